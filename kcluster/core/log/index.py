@@ -91,9 +91,7 @@ class OffsetIndex:
         index = cls()
         index.offsets = columns[0::2]
         index.positions = columns[1::2]
-        if not (_is_ascending(index.offsets) and _is_ascending(index.positions)):
-            return None
-        return index
+        return index if _is_ascending(index.offsets) and _is_ascending(index.positions) else None
 
 
 class TimeIndex:
@@ -111,10 +109,8 @@ class TimeIndex:
 
     def append_if_later(self, timestamp: int, relative_offset: int) -> None:
         """Add an entry if `timestamp` is larger than the last one."""
-        if timestamp < 0:
-            return
         timestamps = self.timestamps
-        if not timestamps or timestamp > timestamps[-1]:
+        if timestamp >= 0 and (not timestamps or timestamp > timestamps[-1]):
             timestamps.append(timestamp)
             self.offsets.append(relative_offset)
 
@@ -132,12 +128,10 @@ class TimeIndex:
     def encode(self, timestamp: int = NO_TIMESTAMP, relative_offset: int = 0) -> bytes:
         """Return the content of the time index file. An entry for the segment's largest `timestamp`
         is added, as Kafka does for sealed segments."""
-        timestamps, offsets = self.timestamps, self.offsets
-        if timestamp >= 0 and (not timestamps or timestamp > timestamps[-1]):
-            timestamps = timestamps + array("q", (timestamp,))
-            offsets = offsets + array("I", (relative_offset,))
-        longs = array("q", timestamps)
-        ints = array("I", offsets)
+        longs, ints = array("q", self.timestamps), array("I", self.offsets)
+        if timestamp >= 0 and (not longs or timestamp > longs[-1]):
+            longs.append(timestamp)
+            ints.append(relative_offset)
         if _SWAPS:
             longs.byteswap()
             ints.byteswap()
@@ -163,9 +157,7 @@ class TimeIndex:
         if _SWAPS:
             index.timestamps.byteswap()
             index.offsets.byteswap()
-        if not (_is_ascending(index.timestamps) and _is_ascending(index.offsets)):
-            return None
-        return index
+        return index if _is_ascending(index.timestamps) and _is_ascending(index.offsets) else None
 
 
 def _is_ascending(column: array[int]) -> bool:

@@ -112,9 +112,8 @@ class LeaderEpochs:
         `keeps_start` keeps one that begins exactly there, which is an epoch without records."""
         starts = self.starts
         before = len(starts)
-        while starts and (
-            starts[-1] > end_offset or (starts[-1] == end_offset and not keeps_start)
-        ):
+        first_removed = end_offset + 1 if keeps_start else end_offset
+        while starts and starts[-1] >= first_removed:
             starts.pop()
             self.epochs.pop()
         changed = len(starts) != before
@@ -124,25 +123,18 @@ class LeaderEpochs:
     def truncate_from_start(self, start_offset: int) -> bool:
         """Remove the epochs that end before the new log start, and let the first one begin there.
         Returns whether that has changed anything."""
+        if not self.starts or start_offset <= self.starts[0]:
+            return False
         number = bisect_right(self.starts, start_offset) - 1
-        if number < 0 or self.starts[number] == start_offset:
-            if number <= 0:
-                return False
-            del self.starts[:number]
-            del self.epochs[:number]
-        else:
-            del self.starts[:number]
-            del self.epochs[:number]
-            self.starts[0] = start_offset
+        del self.starts[:number]
+        del self.epochs[:number]
+        self.starts[0] = start_offset
         self.is_dirty = True
         return True
 
     def clear(self) -> bool:
-        changed = bool(self.epochs)
-        self.epochs.clear()
-        self.starts.clear()
-        self.is_dirty |= changed
-        return changed
+        """Remove all epochs, and return whether there were any."""
+        return self.truncate_from_end(0)
 
     def encode(self) -> bytes:
         lines = [f"{epoch} {start}" for epoch, start in self.entries()]

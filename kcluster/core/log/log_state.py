@@ -65,17 +65,18 @@ class LogState:
         files: Files,
         config: LogConfig,
         *,
-        lower_recovery_point: Callable[[Turn, LogState, int], None] | None = None,
-        note_log_start: Callable[[LogState], None] | None = None,
+        lower_recovery_point: Callable[[Turn, LogState, int], None] = lambda *_: None,
+        note_log_start: Callable[[LogState], None] = lambda *_: None,
         sync_tokens: Iterator[int] | None = None,
         is_like_kafka: bool = False,
     ) -> None:
-        """Create the state of an empty log. ¶ `lower_recovery_point(turn, log, offset)` is called
-        before the log is truncated below its checkpoints. It must lower the checkpoints to `offset`
-        first, or a crash in between would look like damage. `note_log_start(log)` is called when
-        the log start or the first segment may have changed. `sync_tokens` must be shared by all
-        logs that may ever have the same path. With `is_like_kafka`, each record of a produced batch
-        is validated (`validation.py`)."""
+        """Create the state of an empty log.
+
+        `lower_recovery_point(turn, log, offset)` is called before the log is truncated below its
+        checkpoints. It must lower the checkpoints to `offset` first, or a crash in between would
+        look like damage. `note_log_start(log)` is called when the log start or the first segment
+        may have changed. `sync_tokens` must be shared by all logs that may ever have the same path.
+        With `is_like_kafka`, each record of a produced batch is validated (`validation.py`)."""
         self.tp = tp
         self.directory = directory
         self.files = files
@@ -131,10 +132,11 @@ class LogState:
             self.wake_watchers()
 
     def wake_watchers(self) -> None:
-        """Wake the fetch sessions that watch this log. ¶ Call this when a fetch may get another
-        response: the high watermark, the log start offset or the replica's role has changed
-        (REP-14). The last stable offset changes only with these. A watcher is woken once, so that a
-        session that nobody uses does not slow down writes."""
+        """Wake the fetch sessions that watch this log.
+
+        Call this when a fetch may get another response: the high watermark, the log start offset or
+        the replica's role has changed (REP-14). The last stable offset changes only with these. A
+        watcher is woken once, so that a session that nobody uses does not slow down writes."""
         watchers, self.watchers = self.watchers, {}
         for watcher in watchers:
             watcher.wake()
@@ -161,6 +163,10 @@ class LogState:
 
     # --- operations that are parts of others ----------------------------------------------
 
+    def new_segment(self, turn: Turn, base_offset: int) -> Segment:
+        """Return an empty segment for this log's directory, without adding it to the log."""
+        return Segment(self.files, self.directory, base_offset, self.config, turn.real_ms)
+
     def roll(self, turn: Turn, *, creates_file: bool = True, is_kept: bool = True) -> Segment:
         """Seal the active segment, and begin a new one at the log end. Returns the new one. Its
         file is created at once, or by the first append. Does nothing if the active one is empty.
@@ -175,15 +181,12 @@ class LogState:
             sealed.aborted.write(turn)
             self.syncs.sync_segment(turn, sealed)
         self.take_snapshot(turn)
-        segment = Segment(
-            self.files, self.directory, self.log_end_offset, self.config, turn.real_ms
-        )
+        segment = self.new_segment(turn, self.log_end_offset)
         self.chain.add(segment)
-        if self.note_log_start is not None:
-            self.note_log_start(self)
+        self.note_log_start(self)
         if creates_file:
             turn.disk.append(Replace(segment.path, b""))
-        turn.trace(traces.SegmentRolled(self.tp.topic, self.tp.partition, segment.base_offset))
+        turn.trace(traces.SegmentRolled(*self.tp, segment.base_offset))
         return segment
 
     def take_snapshot(self, turn: Turn) -> None:
@@ -203,10 +206,11 @@ class LogState:
                 self.chain.items[self.chain.index_of(aborted.last_offset)].aborted.add(aborted)
 
     def save_epochs(self, turn: Turn, *, durable: bool = False) -> None:
-        """Write the leader epoch checkpoint. ¶ The write is usually not `durable`, or a failover of
-        a thousand partitions would wait for as many syncs. `flush` makes the file durable before
-        the records. If it is lost before that, recovery rebuilds it from the records, which it
-        reads anyway."""
+        """Write the leader epoch checkpoint.
+
+        The write is usually not `durable`, or a failover of a thousand partitions would wait for as
+        many syncs. `flush` makes the file durable before the records. If it is lost before that,
+        recovery rebuilds it from the records, which it reads anyway."""
         path = f"{self.directory}/{EPOCHS_FILE}"
         turn.disk.append(Replace(path, self.epochs.encode(), durable))
         if durable:

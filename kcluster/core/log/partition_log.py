@@ -5,21 +5,18 @@ When `write(2)` has returned, `written` is called, and only then is the batch re
 counted. If a write fails, `write_failed` removes all staged batches, and the log accepts no more
 appends (INV-15), because the content of the disk is unknown.
 
-This file appends. Most other methods call functions in files of their own: `recovery`, `reading`,
+This file appends. The other work is done in files of their own: `recovery`, `reading`,
 `timestamps`, `truncation` and `retention`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import msgspec
 
-from kcluster.core.log import ages, reading, timestamps, truncation
-from kcluster.core.log import retention as retaining
+from kcluster.core.log import ages, reading, retention, timestamps, truncation
 from kcluster.core.log.follower_validation import check_pushed_batches
 from kcluster.core.log.log_state import LogState, StagedAppend
-from kcluster.core.log.producers import SEQUENCE_MASK, ProducerStates
+from kcluster.core.log.producers import SEQUENCE_MASK
 from kcluster.core.log.reading import ReadResult
 from kcluster.core.log.recovery.recovery import LogRecovery
 from kcluster.core.log.restart import Restart
@@ -27,8 +24,8 @@ from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.validation import validate_batch
 from kcluster.core.turn import Append, Buffer, Turn
 from kcluster.errors import ApiError, ErrorCode, errno_name
-from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.records.batches import HEADER, TRANSACTIONAL, Record, patch_header
+from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
+from kcluster.wire.records.batches import HEADER, TRANSACTIONAL, patch_header
 from kcluster.wire.records.markers import read_marker
 
 __all__ = ["LogAppendInfo", "PartitionLog", "ReadResult", "Restart"]
@@ -125,14 +122,10 @@ class PartitionLog(LogState):
             if original is not None:
                 _, _, original_base, original_last, _ = original
                 return LogAppendInfo(original_base, original_last, -1, self.log_start_offset, True)
-            if (
-                producer_id in producers.transactions.open
-                and not header[Field.ATTRIBUTES] & TRANSACTIONAL
-            ):
-                raise ApiError(
-                    ErrorCode.INVALID_TXN_STATE,
-                    f"the batch does not belong to the open transaction of producer {producer_id}",
-                )
+            is_in_transaction = producer_id in producers.transactions.open
+            if is_in_transaction and not header[Field.ATTRIBUTES] & TRANSACTIONAL:
+                why = f"the batch does not belong to the open transaction of producer {producer_id}"
+                raise ApiError(ErrorCode.INVALID_TXN_STATE, why)
         log_append_time = -1
         if config.is_log_append_time:
             log_append_time = max_timestamp = turn.wall_ms
@@ -168,12 +161,8 @@ class PartitionLog(LogState):
         marker is older than the state of its producer."""
         header, marker = HEADER.unpack_from(batch), read_marker(batch)
         assert marker is not None
-        self.producers.check_marker(
-            header[Field.PRODUCER_ID],
-            header[Field.PRODUCER_EPOCH],
-            marker.coordinator_epoch,
-            transaction_version,
-        )
+        id, epoch = header[Field.PRODUCER_ID], header[Field.PRODUCER_EPOCH]
+        self.producers.check_marker(id, epoch, marker.coordinator_epoch, transaction_version)
         return self.append_broker_batch(turn, batch, leader_epoch)
 
     def append_as_follower(self, turn: Turn, buffer: Buffer) -> None:
@@ -206,9 +195,8 @@ class PartitionLog(LogState):
             turn.clock.ahead_ms and ages.is_segment_time_over(self, turn, max_timestamp)
         ):
             segment = self.roll(turn, creates_file=False)
-        if leader_epoch != self.epochs.latest and self.epochs.assign(
-            leader_epoch, self.log_end_offset
-        ):
+        is_other_epoch = leader_epoch != self.epochs.latest
+        if is_other_epoch and self.epochs.assign(leader_epoch, self.log_end_offset):
             # The epoch may be older than the latest: this replica led an epoch without writing, and
             # now follows a leader with records of an older epoch.
             self.save_epochs(turn)
@@ -280,67 +268,20 @@ class PartitionLog(LogState):
         (exclusive), which is at most the last stable offset (TXN-4)."""
         return self.chain.aborted_transactions(offset, upto)
 
-    # --- reading --------------------------------------------------------------------------
+    # --- functions of other files, as methods ---------------------------------------------
 
-    def read(
-        self, offset: int, max_bytes: int, upto: int, at_least_one: bool = True,
-        skips_empty: bool = False,
-    ) -> ReadResult:  # fmt: skip
-        """Return the file ranges of the batches from the one with `offset` to `upto` (exclusive),
-        at most `max_bytes` or one batch. `skips_empty` leaves out empty batches at the start if
-        records follow. Raises ApiError OFFSET_OUT_OF_RANGE, or CorruptLogError, which takes the log
-        offline."""
-        return reading.read(self, offset, max_bytes, upto, at_least_one, skips_empty)
-
-    def headers(self, offset: int, upto: int) -> Iterator[Header]:
-        """Yield the headers of the batches with offsets from `offset` to `upto` (exclusive). Raises
-        CorruptLogError, which takes the log offline."""
-        return reading.read_headers(self, offset, upto)
-
-    def read_bytes(self, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:
-        """Read at least one batch from `offset` on, within the limits of `read`. Returns (the
-        bytes, the next offset)."""
-        return reading.read_bytes(self, offset, max_bytes, upto)
-
-    def read_records(self, offset: int, upto: int) -> Iterator[Record]:
-        """Yield the records from `offset` to `upto` (exclusive). One batch is in memory at a
-        time."""
-        return reading.read_records(self, offset, upto)
-
-    def verify_segment(self, base_offset: int) -> None:
-        """Check a whole segment now, instead of when it is read. Raises CorruptLogError."""
-        reading.verify_segment(self, base_offset)
-
-    def offset_for_timestamp(self, timestamp: int) -> tuple[int, int, int] | None:
-        """Return (offset, timestamp, leader epoch) of the first record at or after `timestamp`, or
-        None."""
-        return timestamps.offset_for_timestamp(self, timestamp)
-
-    def max_timestamp(self) -> tuple[int, int]:
-        """Return (offset, timestamp) of the first record with the largest timestamp, or (-1,
-        -1)."""
-        return timestamps.max_timestamp(self)
-
-    # --- segments -------------------------------------------------------------------------
-
-    def truncate_to(self, turn: Turn, offset: int) -> None:
-        """Remove the batch that contains `offset`, and all later ones. The caller must adjust the
-        high watermark."""
-        truncation.truncate_to(self, turn, offset)
-
-    def truncate_fully(
-        self, turn: Turn, start: int, producers: ProducerStates | None = None
-    ) -> None:
-        """Remove everything. The log then begins at `start`, with `producers` from before it."""
-        truncation.truncate_fully(self, turn, start, producers)
+    read = reading.read
+    headers = reading.read_headers
+    read_bytes = reading.read_bytes
+    read_records = reading.read_records
+    verify_segment = reading.verify_segment
+    offset_for_timestamp = timestamps.offset_for_timestamp
+    max_timestamp = timestamps.max_timestamp
+    truncate_to = truncation.truncate_to
+    truncate_fully = truncation.truncate_fully
+    apply_retention = retention.apply_retention
 
     def advance_log_start(self, turn: Turn, offset: int) -> None:
         """Let the log start at `offset`, and delete segments that lie below it. Does nothing for a
         lower offset. Raises ApiError OFFSET_OUT_OF_RANGE above the high watermark."""
-        retaining.advance_log_start(self, turn, offset)
-
-    def apply_retention(self, turn: Turn, *, decides: bool = True) -> list[int]:
-        """Delete the segments below the log start offset, and return their base offsets. With
-        `decides`, first move the log start past the records that exceed `retention.ms` or
-        `retention.bytes`."""
-        return retaining.apply_retention(self, turn, decides=decides)
+        retention.advance_log_start(self, turn, offset)

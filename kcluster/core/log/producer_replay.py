@@ -29,10 +29,8 @@ def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
     for header, batch in _written_batches(log, offset, min(log.written_end, log.log_end_offset)):
         log.replay_producer(header, batch)
     for header, staged in _staged_batches(log):
-        if (
-            header[Field.PRODUCER_ID] >= 0
-            and offset <= header[Field.BASE_OFFSET] < log.log_end_offset
-        ):
+        has_producer = header[Field.PRODUCER_ID] >= 0
+        if has_producer and offset <= header[Field.BASE_OFFSET] < log.log_end_offset:
             log.replay_producer(header, staged)
 
 

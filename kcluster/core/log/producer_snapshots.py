@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import insort
 
 from kcluster.core.log.producers import ProducerStates
+from kcluster.core.log.scan import read_file
 from kcluster.core.log.segment import SNAPSHOT, file_name
 from kcluster.core.turn import Delete, Files, Replace, Turn
 from kcluster.errors import CorruptLogError
@@ -43,11 +44,8 @@ class ProducerSnapshots:
     def read(self, offset: int) -> ProducerStates | None:
         """Read the snapshot at `offset`. Returns None if the file is missing, damaged, or has
         batches from `offset` on."""
-        path = self.path(offset)
         try:
-            producers = ProducerStates.decode(
-                self._files.read(path, 0, max(self._files.size(path), 0))
-            )
+            producers = ProducerStates.decode(read_file(self._files, self.path(offset)))
         except CorruptLogError:
             return None
         return producers if producers.end_offset <= offset else None

@@ -40,6 +40,7 @@ import struct
 from collections.abc import Iterator
 from typing import Final
 
+import msgspec
 from fastcrc import crc32
 
 from kcluster.basics.limits import LIMITS
@@ -71,20 +72,17 @@ _LAST_OFFSET: Final = 3
 _NO_BATCH: Final = (-1, -1, -1, -1, -1)
 
 
-class ProducerStateEntry:
-    __slots__ = ("batches", "coordinator_epoch", "epoch", "last_timestamp", "may_skip")
-
-    def __init__(self, epoch: int) -> None:
-        self.epoch = epoch
-        self.coordinator_epoch = -1
-        """The epoch of the transaction coordinator that wrote its last marker; -1 without one."""
-        self.last_timestamp = -1
-        """The timestamp of the producer's last batch or marker, in ms since 1970."""
-        self.may_skip = False
-        """Whether its next batch may have any later sequence."""
-        self.batches: list[Batch] = []
-        """The last batches of this epoch, at most 5, oldest first. There are none after a marker
-        that has raised the epoch."""
+class ProducerStateEntry(msgspec.Struct, eq=False):
+    epoch: int
+    coordinator_epoch: int = -1
+    """The epoch of the transaction coordinator that wrote its last marker; -1 without one."""
+    last_timestamp: int = -1
+    """The timestamp of the producer's last batch or marker, in ms since 1970."""
+    may_skip: bool = False
+    """Whether its next batch may have any later sequence."""
+    batches: list[Batch] = []
+    """The last batches of this epoch, at most 5, oldest first. There are none after a marker that
+    has raised the epoch."""
 
     @property
     def last_batch(self) -> Batch:
@@ -98,10 +96,8 @@ class ProducerStateEntry:
 
 
 def _stale_epoch_error(producer_id: int, producer_epoch: int, epoch: int) -> ApiError:
-    return ApiError(
-        ErrorCode.INVALID_PRODUCER_EPOCH,
-        f"producer {producer_id}: epoch {producer_epoch} is older than {epoch}",
-    )
+    why = f"producer {producer_id}: epoch {producer_epoch} is older than {epoch}"
+    return ApiError(ErrorCode.INVALID_PRODUCER_EPOCH, why)
 
 
 class ProducerStates:
@@ -169,17 +165,13 @@ class ProducerStates:
                     return batch
             if known.may_skip and (base_sequence - last) & SEQUENCE_MASK < SEQUENCE_MASK // 2:
                 return None
-            raise ApiError(
-                ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
-                f"producer {producer_id}: sequence {base_sequence} after {last}",
-            )
+            why = f"producer {producer_id}: sequence {base_sequence} after {last}"
+            raise ApiError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, why)
         if producer_epoch < epoch:
             raise _stale_epoch_error(producer_id, producer_epoch, epoch)
         if base_sequence != 0 and not known.may_skip:
-            raise ApiError(
-                ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
-                f"producer {producer_id}: sequence {base_sequence} first in a new epoch",
-            )
+            why = f"producer {producer_id}: sequence {base_sequence} first in a new epoch"
+            raise ApiError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, why)
         return None
 
     def check_epoch(self, producer_id: int, producer_epoch: int) -> None:
@@ -196,10 +188,8 @@ class ProducerStates:
         if len(self.transactions.open) >= self._limit:
             # No other producer may be forgotten to make room. Clients try again after this error,
             # which Kafka also uses when it cannot verify a transaction (KIP-890).
-            raise ApiError(
-                ErrorCode.NOT_ENOUGH_REPLICAS,
-                f"{self._limit} other producers have open transactions in this partition",
-            )
+            why = f"{self._limit} other producers have open transactions in this partition"
+            raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS, why)
 
     def update(self, header: Header, base_offset: int, timestamp: int) -> None:
         """Update the state with a batch that is in the log at `base_offset`. `timestamp` is its
@@ -269,10 +259,8 @@ class ProducerStates:
         """Whether the transaction coordinator knows that this log is in the current transaction of
         the producer, so that a batch may be appended to it (TXN-6)."""
         transactions = self.transactions
-        if (
-            producer_id in transactions.open
-            and self._producers[producer_id].epoch == producer_epoch
-        ):
+        is_open = producer_id in transactions.open
+        if is_open and self._producers[producer_id].epoch == producer_epoch:
             return True
         guard = transactions.guards.get(producer_id)
         return guard is not None and guard.is_verified and guard.epoch == producer_epoch
@@ -317,9 +305,8 @@ class ProducerStates:
         )
         if first_offset < 0 or marker.is_commit:
             return None
-        return AbortedTransaction(
-            producer_id, first_offset, offset, oldest if oldest >= 0 else offset + 1
-        )
+        last_stable_offset = oldest if oldest >= 0 else offset + 1
+        return AbortedTransaction(producer_id, first_offset, offset, last_stable_offset)
 
     # --- snapshots ------------------------------------------------------------------------
 
@@ -333,10 +320,7 @@ class ProducerStates:
             batches = [batch for batch in known.batches if batch[_LAST_OFFSET] < offset]
             # What markers have said about a producer may not be in the log from `offset` on.
             if batches or known.coordinator_epoch >= 0 or producer_id in open:
-                producer = ProducerStateEntry(known.epoch)
-                producer.batches = batches
-                producer.coordinator_epoch = known.coordinator_epoch
-                producer.last_timestamp = known.last_timestamp
+                producer = msgspec.structs.replace(known, batches=batches, may_skip=False)
                 kept.append((producer_id, producer))
         kept.sort(key=lambda entry: entry[1].last_batch[_LAST_OFFSET])
         below = ProducerStates(self._limit)
@@ -377,12 +361,9 @@ class ProducerStates:
         if version != SNAPSHOT_VERSION:
             raise CorruptLogError(f"a producer snapshot of version {version}")
         entries_end = _HEAD.size + count * _ENTRY.size
-        is_whole = count >= 0 and entries_end <= len(data)
-        if (
-            crc32.iscsi(data[_CRC_END:]) != crc
-            or not is_whole
-            or (len(data) - entries_end) % ENDED_BYTES
-        ):
+        rest_bytes = len(data) - entries_end
+        is_whole = count >= 0 and rest_bytes >= 0 and rest_bytes % ENDED_BYTES == 0
+        if crc32.iscsi(data[_CRC_END:]) != crc or not is_whole:
             raise CorruptLogError("a producer snapshot has a wrong CRC")
         producers = cls(limit)
         transactions = producers.transactions

@@ -38,14 +38,15 @@ def read(
     offset: int,
     max_bytes: int,
     upto: int,
-    at_least_one: bool,
+    at_least_one: bool = True,
     skips_empty: bool = False,
 ) -> ReadResult:
+    """Return the file ranges of the batches from the one with `offset` to `upto` (exclusive), at
+    most `max_bytes` or one batch. `skips_empty` leaves out empty batches at the start if records
+    follow. Raises ApiError OFFSET_OUT_OF_RANGE, or CorruptLogError, which takes the log offline."""
     if not log.log_start_offset <= offset <= log.log_end_offset:
-        raise ApiError(
-            ErrorCode.OFFSET_OUT_OF_RANGE,
-            f"{log.tp}: {offset} is not between {log.log_start_offset} and {log.log_end_offset}",
-        )
+        why = f"{log.tp}: {offset} is not between {log.log_start_offset} and {log.log_end_offset}"
+        raise ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, why)
     upto = min(upto, log.written_end)
     if offset >= upto:
         return ReadResult([], 0, offset, offset)
@@ -133,6 +134,8 @@ def _read_limit(segment: Segment, upto: int) -> tuple[int, int]:
 
 
 def read_headers(log: LogState, offset: int, upto: int) -> Iterator[Header]:
+    """Yield the headers of the batches with offsets from `offset` to `upto` (exclusive). Raises
+    CorruptLogError, which takes the log offline."""
     try:
         for segment in log.chain.items[log.chain.index_of(offset) :]:
             start, _ = segment.find_batch(max(offset, segment.base_offset))
@@ -146,7 +149,9 @@ def read_headers(log: LogState, offset: int, upto: int) -> Iterator[Header]:
 
 
 def read_bytes(log: LogState, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:
-    result = read(log, offset, max_bytes, upto, True)
+    """Read at least one batch from `offset` on, within the limits of `read`. Returns (the bytes,
+    the next offset)."""
+    result = read(log, offset, max_bytes, upto)
     parts = [log.files.read(span.path, span.position, span.size) for span in result.spans]
     data = parts[0] if len(parts) == 1 else b"".join(parts)
     if len(data) != result.size:
@@ -156,6 +161,7 @@ def read_bytes(log: LogState, offset: int, max_bytes: int, upto: int) -> tuple[b
 
 
 def read_records(log: LogState, offset: int, upto: int) -> Iterator[Record]:
+    """Yield the records from `offset` to `upto` (exclusive). One batch is in memory at a time."""
     while offset < min(upto, log.written_end):
         data, following = read_bytes(log, offset, REPLAY_BYTES, upto)
         if following <= offset:
@@ -168,6 +174,7 @@ def read_records(log: LogState, offset: int, upto: int) -> Iterator[Record]:
 
 
 def verify_segment(log: LogState, base_offset: int) -> None:
+    """Check a whole segment now, instead of when it is read. Raises CorruptLogError."""
     for segment in log.chain:
         if segment.base_offset == base_offset and segment.unchecked_size:
             end = min(segment.unchecked_size, segment.written_size)

@@ -46,10 +46,8 @@ class DeletionDue(Timer, msgspec.Struct):
 
 def advance_log_start(log: LogState, turn: Turn, offset: int) -> None:
     if offset > log.high_watermark:
-        raise ApiError(
-            ErrorCode.OFFSET_OUT_OF_RANGE,
-            f"{log.tp}: {offset} is above the high watermark {log.high_watermark}",
-        )
+        why = f"{log.tp}: {offset} is above the high watermark {log.high_watermark}"
+        raise ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, why)
     if offset > log.log_start_offset:
         _set_log_start(log, turn, offset)
         _drop_below_start(log, turn)
@@ -60,8 +58,7 @@ def accept_lost_start(log: LogState) -> None:
     """Stop treating missing first segments as damage, now and after restarts. Called when the
     leader does not have these records either, or when this replica leads."""
     log.has_lost_start = False
-    if log.note_log_start is not None:
-        log.note_log_start(log)
+    log.note_log_start(log)
 
 
 def apply_retention(log: LogState, turn: Turn, *, decides: bool = True) -> list[int]:
@@ -96,9 +93,8 @@ def _drop_below_start(log: LogState, turn: Turn, causes: Sequence[str] = ()) -> 
         _snapshot_producers(log, turn, log.chain.bases[count])
         for number in range(count):
             _drop_oldest_segment(log, turn, causes[number] if number < len(causes) else "log start")
-        if log.note_log_start is not None:
-            # Even if the log start has not moved: writing it to disk also deletes the files.
-            log.note_log_start(log)
+        # Even if the log start has not moved: writing it to disk also deletes the files.
+        log.note_log_start(log)
     return bases
 
 
@@ -142,8 +138,7 @@ def _set_log_start(log: LogState, turn: Turn, offset: int) -> None:
     log.wake_watchers()
     if log.epochs.truncate_from_start(offset):
         log.save_epochs(turn)
-    if log.note_log_start is not None:
-        log.note_log_start(log)
+    log.note_log_start(log)
 
 
 def _drop_oldest_segment(log: LogState, turn: Turn, cause: str) -> None:
@@ -152,11 +147,7 @@ def _drop_oldest_segment(log: LogState, turn: Turn, cause: str) -> None:
     log.dropped_files += [*segment.paths(), *log.snapshots.drop_below(segment.end_offset)]
     # Later segments may be synced already, and no further sync would raise `flushed_end`.
     log.syncs.update_flushed_end(max(log.syncs.flushed_end, segment.end_offset))
-    turn.trace(
-        traces.SegmentDeleted(
-            log.tp.topic, log.tp.partition, segment.base_offset, segment.size, cause
-        )
-    )
+    turn.trace(traces.SegmentDeleted(*log.tp, segment.base_offset, segment.size, cause))
 
 
 def _snapshot_producers(log: LogState, turn: Turn, offset: int) -> None:

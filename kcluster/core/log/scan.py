@@ -20,6 +20,11 @@ CHECK_BYTES: Final = 1 << 20
 """How much is read from the file at a time."""
 
 
+def read_file(files: Files, path: str) -> bytes:
+    """Return the whole content of a file, or no bytes if it is missing."""
+    return files.read(path, 0, max(files.size(path), 0))
+
+
 def checked_batches(
     files: Files,
     path: str,
@@ -57,28 +62,23 @@ def checked_batches(
             raise CorruptLogError(f"{path}: there is no complete batch at {position}")
         if not check_crc(chunk, at, size):
             raise CorruptLogError(f"{path}: wrong CRC of the batch at {position}")
-        if header[Field.BASE_OFFSET] != expected or header[Field.LAST_OFFSET_DELTA] < 0:
-            actual = header[Field.BASE_OFFSET]
+        offset, epoch = header[Field.BASE_OFFSET], header[Field.LEADER_EPOCH]
+        last_offset = offset + header[Field.LAST_OFFSET_DELTA]
+        if offset != expected or last_offset < offset:
             raise CorruptLogError(
-                f"{path}: the batch at {position} has offset {actual}, not {expected}"
+                f"{path}: the batch at {position} has offset {offset}, not {expected}"
             )
-        epoch = header[Field.LEADER_EPOCH]
         if epoch < last_epoch:
             raise CorruptLogError(
                 f"{path}: the batch at {position} has leader epoch {epoch}, after {last_epoch}"
             )
         # The batch that contains the log start may begin before the first entry of the cache.
-        if epochs is not None and epochs.epoch_of(
-            expected + header[Field.LAST_OFFSET_DELTA]
-        ) not in (
-            epoch,
-            -1,
-        ):
+        if epochs is not None and epochs.epoch_of(last_offset) not in (epoch, -1):
             raise CorruptLogError(
                 f"{path}: the batch at {position} has leader epoch {epoch}, but the leader epoch "
                 f"cache has another one for its offset {expected}"
             )
         yield position, header
         last_epoch = epoch
-        expected += header[Field.LAST_OFFSET_DELTA] + 1
+        expected = last_offset + 1
         position += size

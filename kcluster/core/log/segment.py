@@ -67,19 +67,13 @@ class Segment:
     ) -> None:
         self.files = files
         self.base_offset = base_offset
-        self.path = f"{directory}/{file_name(base_offset, LOG)}"
-        self.indexes = SegmentIndexes(
-            self,
-            f"{directory}/{file_name(base_offset, INDEX)}",
-            f"{directory}/{file_name(base_offset, TIME_INDEX)}",
-            config,
-        )
-        self.aborted = TransactionIndex(f"{directory}/{file_name(base_offset, TXN_INDEX)}")
+        stem = f"{directory}/{file_name(base_offset, '')}"
+        self.path = stem + LOG
+        self.indexes = SegmentIndexes(self, stem + INDEX, stem + TIME_INDEX, config)
+        self.aborted = TransactionIndex(stem + TXN_INDEX)
         self.created_ms = real_ms
         """When this process first saw the segment, in real time. Its age is computed from this when
         its records have no timestamps."""
-        self.known: dict[int, int] = {}
-        """{offset: position}, for batches that begin with this offset, and for the segment's end"""
         self._checked: list[tuple[int, int]] = []
         """Ranges (start, end) below `unchecked_size` that were checked; disjoint and ascending."""
         self.clear()
@@ -98,8 +92,8 @@ class Segment:
         """Exclusive; includes the batches of the current turn."""
         self._staged_timestamps: list[tuple[int, int]] = []
         """(last offset, max timestamp) of batches that may not be in the file yet."""
-        self.known.clear()
-        self.known[self.base_offset] = 0
+        self.known = {self.base_offset: 0}
+        """{offset: position}, for batches that begin with this offset, and for the segment's end"""
         self.indexes.clear()
         self.aborted.truncate(0)
 

@@ -20,7 +20,8 @@ from kcluster.core.log.index import (
     OffsetIndex,
     TimeIndex,
 )
-from kcluster.core.turn import Delete, Files, Replace, Turn
+from kcluster.core.log.scan import read_file
+from kcluster.core.turn import Delete, Replace, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
 from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC
@@ -85,17 +86,15 @@ class SegmentIndexes:
     def offsets(self) -> OffsetIndex:
         if self._offsets is None:
             self._load()
-        index = self._offsets
-        assert index is not None
-        return index
+        assert self._offsets is not None
+        return self._offsets
 
     @property
     def times(self) -> TimeIndex:
         if self._times is None:
             self._load()
-        index = self._times
-        assert index is not None
-        return index
+        assert self._times is not None
+        return self._times
 
     def add(self, position: int, last_offset: int, size: int, max_timestamp: int) -> None:
         """Update the indexes for a batch of `size` bytes that was added to the segment at
@@ -144,17 +143,13 @@ class SegmentIndexes:
         `offset`, or 0 if there is none."""
         index = self.offsets
         # The index may already have entries of batches that are not written yet.
-        number = min(
-            index.floor(offset - self._segment.base_offset),
-            index.floor_position(self._segment.written_size - 1),
-        )
+        last_written = index.floor_position(self._segment.written_size - 1)
+        number = min(index.floor(offset - self._segment.base_offset), last_written)
         if number < 0:
             return 0
-        return (
-            index.positions[number]
-            if self._verify_offset_entry(number)
-            else self.position_for(offset)
-        )
+        if not self._verify_offset_entry(number):
+            return self.position_for(offset)
+        return index.positions[number]
 
     def position_before(self, end: int, start: int) -> int:
         """Return the position of the last indexed batch that begins in (`start`, `end`], which are
@@ -183,14 +178,11 @@ class SegmentIndexes:
         """Return whether an entry of the offset index matches the log. If not, rebuild both
         indexes."""
         segment, index = self._segment, self.offsets
-        position, relative = index.positions[number], index.offsets[number]
+        position, offset = index.positions[number], segment.base_offset + index.offsets[number]
         data = segment.files.read(segment.path, position, HEADER_BYTES)
         if len(data) == HEADER_BYTES:
             header: Header = HEADER.unpack(data)
-            if (
-                header[Field.MAGIC_BYTE] == MAGIC
-                and last_offset_of(header) == segment.base_offset + relative
-            ):
+            if header[Field.MAGIC_BYTE] == MAGIC and last_offset_of(header) == offset:
                 return True
         if position >= segment.unchecked_size:
             raise CorruptLogError(f"{segment.path}: there is no batch at {position}")
@@ -227,8 +219,8 @@ class SegmentIndexes:
         segment = self._segment
         offsets = times = None
         if self.has_files:
-            offsets = OffsetIndex.decode(_read_all(segment.files, self.offset_path))
-            times = TimeIndex.decode(_read_all(segment.files, self.time_path))
+            offsets = OffsetIndex.decode(read_file(segment.files, self.offset_path))
+            times = TimeIndex.decode(read_file(segment.files, self.time_path))
         reach = segment.end_offset - segment.base_offset
         if (
             offsets is None
@@ -304,7 +296,3 @@ class SegmentIndexes:
         turn.disk.append(Delete(self.offset_path))
         turn.disk.append(Delete(self.time_path))
         self.has_files = False
-
-
-def _read_all(files: Files, path: str) -> bytes:
-    return files.read(path, 0, max(files.size(path), 0))

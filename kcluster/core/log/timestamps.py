@@ -21,14 +21,15 @@ if TYPE_CHECKING:
 
 
 def offset_for_timestamp(log: LogState, timestamp: int) -> tuple[int, int, int] | None:
+    """Return (offset, timestamp, leader epoch) of the first record at or after `timestamp`, or
+    None."""
     for segment in log.chain:
         if segment.end_offset <= log.log_start_offset or not segment.written_size:
             continue
         if segment.indexes.largest_timestamp()[0] < timestamp:
             continue
-        start, _ = segment.find_batch(
-            max(segment.indexes.search_start_for(timestamp), log.log_start_offset)
-        )
+        first_offset = max(segment.indexes.search_start_for(timestamp), log.log_start_offset)
+        start, _ = segment.find_batch(first_offset)
         for position, header in segment.headers(start, segment.written_size):
             if header[Field.MAX_TIMESTAMP] < timestamp or not header[Field.RECORD_COUNT]:
                 continue
@@ -39,6 +40,7 @@ def offset_for_timestamp(log: LogState, timestamp: int) -> tuple[int, int, int] 
 
 
 def max_timestamp(log: LogState) -> tuple[int, int]:
+    """Return (offset, timestamp) of the first record with the largest timestamp, or (-1, -1)."""
     best, first = -1, -1
     bounds = sorted(
         (-segment.indexes.largest_timestamp()[0], segment.base_offset, segment)
@@ -82,9 +84,8 @@ def _batch_with_max_timestamp(log: LogState, segment: Segment) -> tuple[int, Hea
         timestamp = header[Field.MAX_TIMESTAMP] if header[Field.RECORD_COUNT] else -1
         if header[Field.RECORD_COUNT] and header[Field.BASE_OFFSET] < log.log_start_offset:
             times = _record_timestamps(log, segment, at, header)
-            timestamp = max(
-                (ms for offset, ms in times if offset >= log.log_start_offset), default=-1
-            )
+            remaining = (ms for offset, ms in times if offset >= log.log_start_offset)
+            timestamp = max(remaining, default=-1)
         if timestamp >= 0 and (latest is None or timestamp > latest[2]):
             latest = at, header, timestamp
     return latest

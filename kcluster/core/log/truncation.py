@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 
 def truncate_to(log: LogState, turn: Turn, offset: int) -> None:
+    """Remove the batch that contains `offset`, and all later ones. The caller must adjust the high
+    watermark."""
     if offset >= log.log_end_offset:
         return
     if offset < log.log_start_offset:
@@ -51,9 +53,10 @@ def truncate_to(log: LogState, turn: Turn, offset: int) -> None:
 def truncate_fully(
     log: LogState, turn: Turn, start_offset: int, producers: ProducerStates | None = None
 ) -> None:
+    """Remove everything. The log then begins at `start_offset`, with `producers` from before it."""
     log.cancel_compaction(turn)
     _lower_recovery_point(log, turn, start_offset)
-    segment = Segment(log.files, log.directory, start_offset, log.config, turn.real_ms)
+    segment = log.new_segment(turn, start_offset)
     for old in reversed(log.chain.items):
         _delete_files(turn, old)
     turn.disk.extend(Delete(path) for path in log.dropped_files)
@@ -69,8 +72,7 @@ def truncate_fully(
     if log.epochs.clear():
         log.save_epochs(turn)
     log.last_epoch = -1
-    if log.note_log_start is not None:
-        log.note_log_start(log)
+    log.note_log_start(log)
     log.snapshots.delete_above(turn, -1)
     log.producers = producers or ProducerStates()
     if len(log.producers):
@@ -94,11 +96,8 @@ def undo_failed_write(log: LogState, turn: Turn) -> None:
 
 def _find_truncation_point(log: LogState, segment: Segment, offset: int) -> tuple[int, int]:
     """Return (position, base offset) of the batch that contains `offset`, written or not."""
-    if offset > log.written_end:
-        staged = segment.find_staged_batch(offset)
-        if staged is not None:
-            return staged
-    return segment.find_batch(offset)
+    staged = segment.find_staged_batch(offset) if offset > log.written_end else None
+    return staged or segment.find_batch(offset)
 
 
 def _truncate_segment(turn: Turn, segment: Segment, position: int, end_offset: int) -> None:
@@ -117,19 +116,15 @@ def _adjust_to_log_end(log: LogState, turn: Turn) -> None:
     log.first_dirty_offset = min(log.first_dirty_offset, end_offset)
     if log.epochs.truncate_from_end(end_offset):
         log.save_epochs(turn)
-    log.last_epoch = (
-        log.epochs.epoch_of(end_offset - 1) if end_offset > log.log_start_offset else -1
-    )
+    has_records = end_offset > log.log_start_offset
+    log.last_epoch = log.epochs.epoch_of(end_offset - 1) if has_records else -1
     log.snapshots.delete_above(turn, end_offset)
     if log.producers.reaches_offset(end_offset):
         rebuild_producers(log)
 
 
 def _lower_recovery_point(log: LogState, turn: Turn, offset: int) -> None:
-    is_below_checkpoint = offset < max(
-        log.syncs.flushed_end, log.log_start_offset, log.high_watermark
-    )
-    if is_below_checkpoint and log.lower_recovery_point is not None:
+    if offset < max(log.syncs.flushed_end, log.log_start_offset, log.high_watermark):
         log.lower_recovery_point(turn, log, offset)
 
 

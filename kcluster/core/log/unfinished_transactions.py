@@ -19,23 +19,22 @@ import struct
 from collections import deque
 from typing import Final
 
+import msgspec
+
 ENDED_BYTES: Final = 16
 _ENDED: Final = struct.Struct(">qq")
 
 
-class VerificationGuard:
+class VerificationGuard(msgspec.Struct, eq=False):
     """Tracks whether the transaction coordinator has confirmed that this partition is in a
     producer's transaction."""
 
-    __slots__ = ("end_epoch", "epoch", "is_verified")
-
-    def __init__(self, epoch: int, end_epoch: int) -> None:
-        self.epoch = epoch
-        self.end_epoch = end_epoch
-        """The lowest producer epoch of the marker that ends the transaction."""
-        self.is_verified = False
-        """Whether the coordinator has said that this partition is in the transaction. It then
-        writes a marker here, whatever happens."""
+    epoch: int
+    end_epoch: int
+    """The lowest producer epoch of the marker that ends the transaction."""
+    is_verified: bool = False
+    """Whether the coordinator has said that this partition is in the transaction. It then writes a
+    marker here, whatever happens."""
 
 
 class UnfinishedTransactions:

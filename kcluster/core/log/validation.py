@@ -85,10 +85,8 @@ def validate_batch(
         code = ErrorCode.INVALID_RECORD if magic in (0, 1) else ErrorCode.CORRUPT_MESSAGE
         raise ApiError(code, f"the record batch has magic {magic}, which is not supported")
     if size > config.max_message_bytes:
-        raise ApiError(
-            ErrorCode.MESSAGE_TOO_LARGE,
-            f"the record batch has {size} bytes, max.message.bytes is {config.max_message_bytes}",
-        )
+        why = f"the record batch has {size} bytes, max.message.bytes is {config.max_message_bytes}"
+        raise ApiError(ErrorCode.MESSAGE_TOO_LARGE, why)
     if crc32.iscsi(batch[CRC_START:]) != crc:
         raise ApiError(ErrorCode.CORRUPT_MESSAGE, "the CRC of the record batch is wrong")
     if attributes & _PLAIN:
@@ -100,27 +98,19 @@ def validate_batch(
             ErrorCode.INVALID_RECORD,
             f"the batch has {record_count} records, but a last offset delta of {last_offset_delta}",
         )
-    if (
-        record_count * LEAST_RECORD_BYTES > size - HEADER_BYTES
-        and not attributes & COMPRESSION_MASK
-    ):
-        raise ApiError(
-            ErrorCode.INVALID_RECORD,
-            f"{record_count} records do not fit into {size - HEADER_BYTES} bytes",
-        )
+    body_bytes = size - HEADER_BYTES
+    if record_count * LEAST_RECORD_BYTES > body_bytes and not attributes & COMPRESSION_MASK:
+        why = f"{record_count} records do not fit into {body_bytes} bytes"
+        raise ApiError(ErrorCode.INVALID_RECORD, why)
     if producer_id > NO_PRODUCER and (producer_epoch < 0 or base_sequence < 0):
-        raise ApiError(
-            ErrorCode.INVALID_RECORD,
-            f"producer {producer_id} has epoch {producer_epoch} and sequence {base_sequence}",
-        )
+        why = f"producer {producer_id} has epoch {producer_epoch} and sequence {base_sequence}"
+        raise ApiError(ErrorCode.INVALID_RECORD, why)
     if is_like_kafka:
         header = _check_records(batch, header, config, turn, tp, is_like_kafka=True)
         if size > config.segment_bytes:
             # Kafka's UnifiedLog.append refuses a batch that fits into no segment.
-            raise ApiError(
-                ErrorCode.RECORD_LIST_TOO_LARGE,
-                f"the record batch has {size} bytes, segment.bytes is {config.segment_bytes}",
-            )
+            why = f"the record batch has {size} bytes, segment.bytes is {config.segment_bytes}"
+            raise ApiError(ErrorCode.RECORD_LIST_TOO_LARGE, why)
     elif (
         max_timestamp < base_timestamp
         or max_timestamp <= 0
@@ -219,14 +209,10 @@ def _check_attributes(attributes: int, producer_id: int, may_be_transactional: b
         raise ApiError(ErrorCode.INVALID_RECORD, "clients may not write control batches")
     if attributes & TRANSACTIONAL and not may_be_transactional:
         # KafkaApis.handleProduceRequest does not authorize such a request either.
-        raise ApiError(
-            ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            "the request has a transactional batch, but no transactional id",
-        )
+        why = "the request has a transactional batch, but no transactional id"
+        raise ApiError(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, why)
     if attributes & TRANSACTIONAL and producer_id <= NO_PRODUCER:
         raise ApiError(ErrorCode.INVALID_TXN_STATE, "a transactional batch names no producer")
     if attributes & COMPRESSION_MASK > ZSTD:
-        raise ApiError(
-            ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
-            f"compression codec {attributes & COMPRESSION_MASK} does not exist",
-        )
+        why = f"compression codec {attributes & COMPRESSION_MASK} does not exist"
+        raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, why)

@@ -97,7 +97,7 @@ def run_compactor(files: Files) -> Operations:
 def compact_segments(job: Job, files: Files) -> Generator[DiskOperation, None, CompactionResult]:
     """Yield the disk operations that compact a job's segments, and return the result. Raises
     CorruptLogError when the log is damaged."""
-    return (yield from Cleaner(job, files).run())
+    return Cleaner(job, files).run()
 
 
 class Cleaner:
@@ -120,6 +120,8 @@ class Cleaner:
         self.records_before = self.records_after = 0
         self.transactions = CleanedTransactions(job.aborted)
         self.markers_removed = 0
+        self.delete_horizon_ms = min(job.wall_ms + job.delete_retention_ms, LONG_MAX)
+        """When the tombstones and unneeded markers that this run sees first may be removed."""
 
     def run(self) -> Generator[DiskOperation, None, CompactionResult]:
         self._build_offset_map()
@@ -140,9 +142,8 @@ class Cleaner:
             bytes_after += output.segment.size
             if is_changed:
                 bases = [source.base_offset for source in members]
-                groups.append(
-                    SegmentGroup(bases[0], members[-1].end_offset, output.segment.size, bases)
-                )
+                merged = output.segment
+                groups.append(SegmentGroup(bases[0], merged.end_offset, merged.size, bases))
         return CompactionResult(
             self.job.number,
             groups,
@@ -155,13 +156,8 @@ class Cleaner:
         )
 
     def _batch_headers(self, source: SourceSegment) -> Iterator[tuple[int, Header]]:
-        return checked_batches(
-            self.files,
-            _source_path(self.job, source),
-            (0, source.size),
-            source.base_offset,
-            self.epochs,
-        )
+        path = _source_path(self.job, source)
+        return checked_batches(self.files, path, (0, source.size), source.base_offset, self.epochs)
 
     def _read_batch(self, source: SourceSegment, position: int, header: Header) -> bytes:
         path, size = _source_path(self.job, source), size_of(header)
@@ -185,24 +181,19 @@ class Cleaner:
                 end = last_offset_of(header) + 1
                 if header[Field.ATTRIBUTES] & TRANSACTIONAL and header[Field.RECORD_COUNT]:
                     self.transactions.observe_batch(header)
-                if header[Field.ATTRIBUTES] & CONTROL:
-                    if header[Field.PRODUCER_ID] in active:
-                        last_markers[header[Field.PRODUCER_ID]] = header[Field.BASE_OFFSET]
-                elif header[Field.PRODUCER_ID] in active:
-                    epoch, bases = last.get(
-                        header[Field.PRODUCER_ID], (-1, deque(maxlen=BATCHES_KEPT))
-                    )
-                    if epoch != header[Field.PRODUCER_EPOCH]:
-                        bases = deque(maxlen=BATCHES_KEPT)
-                    bases.append(header[Field.BASE_OFFSET])
-                    last[header[Field.PRODUCER_ID]] = header[Field.PRODUCER_EPOCH], bases
+                producer_id, epoch = header[Field.PRODUCER_ID], header[Field.PRODUCER_EPOCH]
+                if producer_id in active and header[Field.ATTRIBUTES] & CONTROL:
+                    last_markers[producer_id] = header[Field.BASE_OFFSET]
+                elif producer_id in active:
+                    if producer_id not in last or last[producer_id][0] != epoch:
+                        last[producer_id] = epoch, deque(maxlen=BATCHES_KEPT)
+                    last[producer_id][1].append(header[Field.BASE_OFFSET])
                 if end > self.mapped_end and room > 0:
                     room -= self._map_keys(source, position, header)
                     self.mapped_end = end
             if end != source.end_offset:
-                raise CorruptLogError(
-                    f"{_source_path(self.job, source)} ends at {end}, not at {source.end_offset}"
-                )
+                path = _source_path(self.job, source)
+                raise CorruptLogError(f"{path} ends at {end}, not at {source.end_offset}")
         self.kept_bases = {base for _, bases in last.values() for base in bases}
         self.kept_bases.update(last_markers.values())
         self.remaining = sorted(self.latest.values())
@@ -210,11 +201,8 @@ class Cleaner:
     def _map_keys(self, source: SourceSegment, position: int, header: Header) -> int:
         """Add the keys of one batch to the offset map. Returns how much memory that takes, in
         bytes."""
-        if (
-            not header[Field.RECORD_COUNT]
-            or header[Field.ATTRIBUTES] & CONTROL
-            or self.transactions.is_aborted(header)
-        ):
+        has_keys = header[Field.RECORD_COUNT] and not header[Field.ATTRIBUTES] & CONTROL
+        if not has_keys or self.transactions.is_aborted(header):
             return 0
         latest, base_offset = self.latest, header[Field.BASE_OFFSET]
         cost = 0
@@ -245,12 +233,11 @@ class Cleaner:
             count = header[Field.RECORD_COUNT]
             self.records_before += count
             data: bytes | None = None
-            if header[Field.BASE_OFFSET] not in self.kept_bases and self._is_batch_superseded(
-                header
-            ):
+            keeps_header = header[Field.BASE_OFFSET] in self.kept_bases
+            if not keeps_header and self._is_batch_superseded(header):
                 is_changed = True
                 count = 0
-            elif count or header[Field.BASE_OFFSET] in self.kept_bases:
+            elif count or keeps_header:
                 data = whole = self._read_batch(source, position, header)
                 is_mapped = last_offset_of(header) < self.mapped_end
                 if header[Field.ATTRIBUTES] & CONTROL:
@@ -259,7 +246,7 @@ class Cleaner:
                     data, count = None, 0
                 elif count and is_mapped:
                     data, count = self._filter_batch(header, whole)
-                if data is None and header[Field.BASE_OFFSET] in self.kept_bases:
+                if data is None and keeps_header:
                     data = _without_records(header)
                 is_changed |= data is not whole
             else:
@@ -277,11 +264,8 @@ class Cleaner:
         """Whether all records of a batch are replaced by later ones, as is true for most offset
         commits. Such a batch need not be read again."""
         first, last = header[Field.BASE_OFFSET], last_offset_of(header)
-        if (
-            not header[Field.RECORD_COUNT]
-            or header[Field.ATTRIBUTES] & CONTROL
-            or first in self.unreadable
-        ):
+        has_keys = header[Field.RECORD_COUNT] and not header[Field.ATTRIBUTES] & CONTROL
+        if not has_keys or first in self.unreadable:
             return False
         if not self.job.first_dirty_offset <= last < self.mapped_end:
             return False
@@ -291,16 +275,14 @@ class Cleaner:
     def _filter_batch(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
         """Remove the obsolete records from a batch. Returns what remains of it, or None, and the
         number of its records."""
-        horizon = (
-            header[Field.BASE_TIMESTAMP] if header[Field.ATTRIBUTES] & DELETE_HORIZON else None
-        )
-        is_over = horizon is not None and self.job.wall_ms >= horizon
+        has_horizon = bool(header[Field.ATTRIBUTES] & DELETE_HORIZON)
+        is_over = has_horizon and self.job.wall_ms >= header[Field.BASE_TIMESTAMP]
         walk = RecordWalker(header, whole)
         count = 0
         has_tombstone = False
         try:
             for _, walked in walk:
-                kept = self._retained_records(header[Field.BASE_OFFSET], walked, is_over)
+                kept = self._retained_records(header, walked, is_over)
                 count += len(kept)
                 has_tombstone = has_tombstone or not all(has_value for *_, has_value in kept)
         except RemoteProtocolError:
@@ -308,43 +290,33 @@ class Cleaner:
             return whole, header[Field.RECORD_COUNT]
         if not count:
             return None, 0
-        new_horizon: int | None = None
-        if has_tombstone and horizon is None:
-            new_horizon = min(self.job.wall_ms + self.job.delete_retention_ms, LONG_MAX)
-        elif count == header[Field.RECORD_COUNT]:
+        new_horizon = self.delete_horizon_ms if has_tombstone and not has_horizon else None
+        if new_horizon is None and count == header[Field.RECORD_COUNT]:
             return whole, count
-        parts = (
-            (body, self._retained_records(header[Field.BASE_OFFSET], walked, is_over))
-            for body, walked in walk
-        )
+        parts = ((body, self._retained_records(header, walked, is_over)) for body, walked in walk)
         return rebuild_batch(header, parts, new_horizon), count
 
     def _filter_marker(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
         """Decide whether a control batch stays. Returns the batch or None, and the number of its
         records."""
         base_offset, attributes = header[Field.BASE_OFFSET], header[Field.ATTRIBUTES]
-        if (
-            not attributes & TRANSACTIONAL
-            or base_offset in self.transactions.needed_markers
-            or base_offset in self.kept_bases
-        ):
+        is_needed = base_offset in self.transactions.needed_markers
+        if not attributes & TRANSACTIONAL or is_needed or base_offset in self.kept_bases:
             return whole, header[Field.RECORD_COUNT]
         if not attributes & DELETE_HORIZON:
-            horizon = min(self.job.wall_ms + self.job.delete_retention_ms, LONG_MAX)
-            return rebuild_batch(header, RecordWalker(header, whole), horizon), header[
-                Field.RECORD_COUNT
-            ]
+            rebuilt = rebuild_batch(header, RecordWalker(header, whole), self.delete_horizon_ms)
+            return rebuilt, header[Field.RECORD_COUNT]
         if self.job.wall_ms < header[Field.BASE_TIMESTAMP]:
             return whole, header[Field.RECORD_COUNT]
         self.markers_removed += 1
         return None, 0
 
     def _retained_records(
-        self, base_offset: int, walked: list[Walked], is_over: bool
+        self, header: Header, walked: list[Walked], is_over: bool
     ) -> list[Walked]:
         """Return the records that compaction keeps. `is_over` means that the batch's tombstones
         have expired."""
-        latest, kept = self.latest, []
+        latest, base_offset, kept = self.latest, header[Field.BASE_OFFSET], []
         for record in walked:
             _, _, _, offset_delta, key, has_value = record
             if key is None or (is_over and not has_value):
@@ -356,17 +328,14 @@ class Cleaner:
 
 def _without_records(header: Header) -> bytes:
     """Build an empty batch with the offsets and the producer data of `header`."""
+    producer = header[Field.PRODUCER_ID], header[Field.PRODUCER_EPOCH], header[Field.BASE_SEQUENCE]
     return empty_batch(
         header[Field.BASE_OFFSET],
         last_offset_of(header),
         header[Field.LEADER_EPOCH],
         header[Field.MAX_TIMESTAMP],
         attributes=header[Field.ATTRIBUTES],
-        producer=(
-            header[Field.PRODUCER_ID],
-            header[Field.PRODUCER_EPOCH],
-            header[Field.BASE_SEQUENCE],
-        ),
+        producer=producer,
     )
 
 
@@ -430,20 +399,19 @@ class CleanedSegment:
 
     def drop_batch(self, header: Header) -> None:
         base_offset, last_offset = header[Field.BASE_OFFSET], last_offset_of(header)
+        epoch, max_timestamp = header[Field.LEADER_EPOCH], header[Field.MAX_TIMESTAMP]
         run = self._run
         if (
             run is not None
-            and run.leader_epoch == header[Field.LEADER_EPOCH]
+            and run.leader_epoch == epoch
             and last_offset - run.base_offset <= RELATIVE_OFFSET_MAX
         ):
             run.last_offset = last_offset
-            run.max_timestamp = max(run.max_timestamp, header[Field.MAX_TIMESTAMP])
+            run.max_timestamp = max(run.max_timestamp, max_timestamp)
             self.joined = True
         else:
             self._append_empty_batch()
-            self._run = EmptiedBatches(
-                base_offset, last_offset, header[Field.LEADER_EPOCH], header[Field.MAX_TIMESTAMP]
-            )
+            self._run = EmptiedBatches(base_offset, last_offset, epoch, max_timestamp)
 
     def _append_empty_batch(self) -> None:
         run, self._run = self._run, None

@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from kcluster.core.log.compaction.cleaned_transactions import Aborted
+from kcluster.core.log.scan import read_file
 from kcluster.core.log.segment import INDEX, LOG, TIME_INDEX, file_name
 from kcluster.core.turn import Files
 from kcluster.errors import CorruptLogError
@@ -95,11 +96,8 @@ class CompactionResult(msgspec.Struct, frozen=True):
 def cleaned_paths(directory: str, base_offset: int) -> tuple[str, str, str]:
     """Return the paths of the `.cleaned` offset index, time index and log, in the order of their
     renaming."""
-    return (
-        f"{directory}/{file_name(base_offset, INDEX)}{CLEANED}",
-        f"{directory}/{file_name(base_offset, TIME_INDEX)}{CLEANED}",
-        f"{directory}/{file_name(base_offset, LOG)}{CLEANED}",
-    )
+    stem = f"{directory}/{file_name(base_offset, '')}"
+    return stem + INDEX + CLEANED, stem + TIME_INDEX + CLEANED, stem + LOG + CLEANED
 
 
 def encode(value: Job | CompactionResult) -> bytes:
@@ -120,6 +118,6 @@ def read_outcome(files: Files) -> CompactionResult:
 
 def _decode_file(files: Files, path: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
     try:
-        return decoder.decode(files.read(path, 0, max(files.size(path), 0)))
+        return decoder.decode(read_file(files, path))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise CorruptLogError(f"{path}: {error}") from None

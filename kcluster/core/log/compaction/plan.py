@@ -40,11 +40,12 @@ class CompactionPlan(NamedTuple):
         return self.is_overdue or self.dirty_ratio > config.min_cleanable_dirty_ratio
 
     def make_job(self, number: int, wall_ms: int, map_bytes: int) -> Job:
-        log, config = self.log, self.log.config
+        log, config, segments = self.log, self.log.config, self.segments
+        aborted = log.aborted_transactions(segments[0].base_offset, segments[-1].end_offset)
         return Job(
             number,
             log.directory,
-            [SourceSegment(s.base_offset, s.end_offset, s.size) for s in self.segments],
+            [SourceSegment(s.base_offset, s.end_offset, s.size) for s in segments],
             self.first_dirty_offset,
             wall_ms,
             config.delete_retention_ms,
@@ -54,12 +55,7 @@ class CompactionPlan(NamedTuple):
             map_bytes,
             log.producers.ids(),
             log.epochs.entries(),
-            [
-                (aborted.producer_id, aborted.first_offset, aborted.last_offset)
-                for aborted in log.aborted_transactions(
-                    self.segments[0].base_offset, self.segments[-1].end_offset
-                )
-            ],
+            [(entry.producer_id, entry.first_offset, entry.last_offset) for entry in aborted],
         )
 
 
@@ -87,17 +83,16 @@ def plan_compaction(log: PartitionLog, turn: Turn) -> CompactionPlan | None:
     if not dirty_bytes:
         return None
     ratio = dirty_bytes / (clean_bytes + dirty_bytes)
-    is_overdue = _is_overdue(log, segments, first_dirty, turn)
-    return CompactionPlan(log, segments, first_dirty, ratio, is_overdue)
+    oldest_dirty = next(segment for segment in segments if segment.end_offset > first_dirty)
+    return CompactionPlan(log, segments, first_dirty, ratio, _is_overdue(log, oldest_dirty, turn))
 
 
 def waits_for_sync(log: PartitionLog) -> bool:
     """Whether the log's last closed segment is still being synced. The log may become due for
     compaction when that has ended."""
     items = log.chain.items
-    return (
-        bool(log.syncs.under_way) and len(items) > 1 and items[-2].synced_end < items[-2].end_offset
-    )
+    is_unsynced = len(items) > 1 and items[-2].synced_end < items[-2].end_offset
+    return is_unsynced and bool(log.syncs.under_way)
 
 
 def _is_too_new(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
@@ -105,11 +100,6 @@ def _is_too_new(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
     return bool(lag_ms) and turn.wall_ms - ages.last_write_ms(log, turn, segment) < lag_ms
 
 
-def _is_overdue(log: PartitionLog, segments: list[Segment], first_dirty: int, turn: Turn) -> bool:
+def _is_overdue(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
     lag_ms = log.config.max_compaction_lag_ms
-    if lag_ms == LONG_MAX:
-        return False
-    for segment in segments:
-        if segment.end_offset > first_dirty:
-            return turn.wall_ms - ages.first_write_ms(log, turn, segment) > lag_ms
-    return False
+    return lag_ms != LONG_MAX and turn.wall_ms - ages.first_write_ms(log, turn, segment) > lag_ms

@@ -15,7 +15,7 @@ called at the end of a round of `settle`, and `replace_segments` at the beginnin
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.core import traces
@@ -71,16 +71,15 @@ class SegmentSwap:
         if self.outcome.markers_removed:
             # For these snapshots, the transactions that the markers have ended are still open.
             log.snapshots.delete_below(turn, self.outcome.cleaned_end)
+        renamed = set()
         for group in self.outcome.groups:
             paths = self._final_paths(group)
             for path in paths:
                 turn.disk.append(Rename(path + CLEANED, path + SWAP))
+                renamed.add(path + CLEANED)
             self._tokens.add(log.syncs.sync_file(turn, paths[-1] + SWAP))
         # Delete the compacted files of segments in which nothing has changed.
-        kept = {
-            path + CLEANED for group in self.outcome.groups for path in self._final_paths(group)
-        }
-        delete_cleaned(log.files, log.directory, turn, kept)
+        delete_cleaned(log.files, log.directory, turn, kept=renamed)
         if not self._tokens:
             self._finish()
 
@@ -88,7 +87,7 @@ class SegmentSwap:
         log = self._log
         if log.files.size(self._final_paths(group)[-1] + CLEANED) != group.size:
             return False
-        first = self._first_segment_index(group)
+        first = log.chain.index_of(group.base_offset)
         current = log.chain.items[first : first + len(group.sources)]
         return (
             [self._sources.get(base) for base in group.sources] == current
@@ -100,9 +99,6 @@ class SegmentSwap:
         """Return the final paths of a new segment's offset index, time index and log."""
         cleaned = cleaned_paths(self._log.directory, group.base_offset)
         return [path.removesuffix(CLEANED) for path in cleaned]
-
-    def _first_segment_index(self, group: SegmentGroup) -> int:
-        return self._log.chain.index_of(group.base_offset)
 
     def cancel(self, turn: Turn) -> None:
         """Give up the compaction and delete its files, because the log is about to remove or
@@ -125,9 +121,8 @@ class SegmentSwap:
             self._tokens.clear()
             self.stage = SwapStage.FAILED
         elif event.errno:
-            self._log.mark_failed(
-                f"sync of {event.path}: {errno_name(event.errno)}", is_damage=True
-            )
+            why = f"sync of {event.path}: {errno_name(event.errno)}"
+            self._log.mark_failed(why, is_damage=True)
         elif not self._tokens and self.stage is SwapStage.PREPARING:
             self.stage = SwapStage.READY
         elif not self._tokens and self.stage is SwapStage.FINISHING:
@@ -168,9 +163,9 @@ class SegmentSwap:
     def _insert_segment(self, turn: Turn, group: SegmentGroup) -> list[str]:
         """Put the new segment into the log. Returns the paths to delete."""
         log = self._log
-        first, count = self._first_segment_index(group), len(group.sources)
+        first, count = log.chain.index_of(group.base_offset), len(group.sources)
         old = log.chain.items[first : first + count]
-        segment = Segment(log.files, log.directory, group.base_offset, log.config, turn.real_ms)
+        segment = log.new_segment(turn, group.base_offset)
         segment.created_ms = max(source.created_ms for source in old)
         segment.use_compacted_files(group.size, group.end_offset)
         log.chain.replace(first, count, segment)
@@ -200,9 +195,7 @@ class SegmentSwap:
         )
 
 
-def delete_cleaned(
-    files: Files, directory: str, turn: Turn, kept: frozenset[str] | set[str] = frozenset()
-) -> None:
+def delete_cleaned(files: Files, directory: str, turn: Turn, kept: Container[str] = ()) -> None:
     """Delete the `*.cleaned` files of a compactor, except `kept`."""
     paths = (f"{directory}/{name}" for name in files.list(directory) if name.endswith(CLEANED))
     turn.disk.extend(Delete(path) for path in paths if path not in kept)

@@ -106,11 +106,7 @@ class LogRecovery:
             # Unsynced data that a power failure has destroyed is no damage to report.
             log.repairs.clear()
         if not is_new and (self.restart is not Restart.CLEAN or self.cut_bytes):
-            self.turn.trace(
-                traces.LogRecovered(
-                    log.tp.topic, log.tp.partition, log.log_end_offset, self.cut_bytes
-                )
-            )
+            self.turn.trace(traces.LogRecovered(*log.tp, log.log_end_offset, self.cut_bytes))
         if log.log_end_offset < log_start_offset:
             # All remaining records are below the log start, so they are removed, as in Kafka.
             truncation.truncate_fully(log, self.turn, log_start_offset)
@@ -155,9 +151,8 @@ class LogRecovery:
         indexes = segment.indexes
         offset_bytes = contents.size(indexes.offset_path)
         time_bytes = contents.size(indexes.time_path)
-        indexes.has_files = offset_bytes >= 0 and time_bytes >= 0
-        if offset_bytes % OFFSET_ENTRY_BYTES or time_bytes % TIME_ENTRY_BYTES:
-            indexes.has_files = False
+        is_whole = not (offset_bytes % OFFSET_ENTRY_BYTES or time_bytes % TIME_ENTRY_BYTES)
+        indexes.has_files = offset_bytes >= 0 and time_bytes >= 0 and is_whole
         if not indexes.has_files:
             if self.restart is Restart.CLEAN and segment.size:
                 # After a clean shutdown, each segment with records should have both indexes.
@@ -194,9 +189,8 @@ class LogRecovery:
             is_last = number + 1 == len(segments)
             bound = -1 if is_last else segments[number + 1].base_offset
             # In a damaged log, everything is checked.
-            trusted = not self.repair and (
-                self.restart is Restart.CLEAN or 0 <= bound <= self.recovery_point
-            )
+            is_durable = self.restart is Restart.CLEAN or 0 <= bound <= self.recovery_point
+            trusted = is_durable and not self.repair
             size = segment.written_size
             if trusted:
                 problem = find_end_without_scan(segment, self.epochs, self.log.repairs)
@@ -211,22 +205,18 @@ class LogRecovery:
             kept.append(segment)
             expected = segment.end_offset
             if problem is not None:
-                if (
-                    trusted
-                    or expected < self.recovery_point
-                    or (
-                        self.restart is Restart.CRASH
-                        and self._is_worse_than_torn_write(segment, size, is_last)
-                    )
-                ):
+                is_synced = trusted or expected < self.recovery_point
+                if is_synced or self._is_damage_after_crash(segment, size, is_last):
                     self._raise_unless_repairing(str(problem))
                 self._cut_log_end(segments[number + 1 :], segment)
                 break
         return kept
 
-    def _is_worse_than_torn_write(self, segment: Segment, size: int, is_last: bool) -> bool:
-        """Whether the invalid bytes at which a segment's scan stopped are real damage, and not just
-        a write that a crash left unfinished."""
+    def _is_damage_after_crash(self, segment: Segment, size: int, is_last: bool) -> bool:
+        """Whether only the process has crashed, and the invalid bytes at which a segment's scan
+        stopped are more than a write that it left unfinished."""
+        if self.restart is not Restart.CRASH:
+            return False
         return not is_last or not damage.is_torn(
             segment.files, segment.path, segment.size, size, segment.end_offset
         )

@@ -36,11 +36,10 @@ def find_end_without_scan(
             position += size_of(header)
     except CorruptLogError as error:
         problem = error
+        indexes.has_files = False
     else:
         position = size
-    if problem is not None:
-        indexes.has_files = False
-    elif lacks_entries and indexes.has_files:
+    if lacks_entries and indexes.has_files:
         repairs.append(f"{indexes.offset_path} was rebuilt: it contradicted the log")
         indexes.has_files = False
     segment.unchecked_size = position
