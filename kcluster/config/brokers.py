@@ -68,6 +68,19 @@ _IDENTITY: Final = (
 )  # fmt: skip
 """Settings that kcluster sets itself for each broker. Clients can read them."""
 
+
+def _group_bound(
+    name: str, default: str, *, low: int = 1, high: int | None = None, in_kafka: str = ""
+) -> Definition:
+    """Define `group.TYPE.min.NAME` or `group.TYPE.max.NAME`, which bounds the setting `TYPE.NAME`
+    of groups. `in_kafka` is Kafka's default, if that differs."""
+    _, group_type, bound, rest = name.split(".", 3)
+    extreme = "lowest" if bound == "min" else "highest"
+    remark = f" (Kafka: {in_kafka})" if in_kafka else ""
+    doc = f"The {extreme} value of {group_type}.{rest} for a group{remark}."
+    return Definition(name, _I, default, doc, low, high)
+
+
 BROKER_SETTINGS: Final = index_by_name(
     *_TOPIC_DEFAULTS,
     Definition("log.flush.scheduler.interval.ms", _L, str(LONG_MAX),
@@ -197,16 +210,12 @@ BROKER_SETTINGS: Final = index_by_name(
     Definition("group.consumer.session.timeout.ms", _I, "45000", low=1,
          doc="A member of a consumer group (KIP-848) that has sent no heartbeat for this time is "
          "removed."),
-    Definition("group.consumer.min.session.timeout.ms", _I, "6000", low=1,
-         doc="The lowest value of consumer.session.timeout.ms for a group (Kafka: 45000)."),
-    Definition("group.consumer.max.session.timeout.ms", _I, "60000", low=1,
-         doc="The highest value of consumer.session.timeout.ms for a group."),
+    _group_bound("group.consumer.min.session.timeout.ms", "6000", in_kafka="45000"),
+    _group_bound("group.consumer.max.session.timeout.ms", "60000"),
     Definition("group.consumer.heartbeat.interval.ms", _I, "5000", low=1,
          doc="How often members of consumer groups (KIP-848) send a heartbeat."),
-    Definition("group.consumer.min.heartbeat.interval.ms", _I, "500", low=1,
-         doc="The lowest value of consumer.heartbeat.interval.ms for a group (Kafka: 5000)."),
-    Definition("group.consumer.max.heartbeat.interval.ms", _I, "15000", low=1,
-         doc="The highest value of consumer.heartbeat.interval.ms for a group."),
+    _group_bound("group.consumer.min.heartbeat.interval.ms", "500", in_kafka="5000"),
+    _group_bound("group.consumer.max.heartbeat.interval.ms", "15000"),
     Definition("group.consumer.max.size", _I, str(INT_MAX), low=1,
          doc="The largest number of members of a consumer group (KIP-848)."),
     Definition("group.consumer.assignors", _LIST, "uniform,range", choices=("uniform", "range"),
@@ -218,35 +227,25 @@ BROKER_SETTINGS: Final = index_by_name(
          "protocol."),
     Definition("group.share.session.timeout.ms", _I, "45000", low=1,
          doc="A member of a share group that has sent no heartbeat for this time is removed."),
-    Definition("group.share.min.session.timeout.ms", _I, "45000", low=1,
-         doc="The lowest value of share.session.timeout.ms for a group."),
-    Definition("group.share.max.session.timeout.ms", _I, "60000", low=1,
-         doc="The highest value of share.session.timeout.ms for a group."),
+    _group_bound("group.share.min.session.timeout.ms", "45000"),
+    _group_bound("group.share.max.session.timeout.ms", "60000"),
     Definition("group.share.heartbeat.interval.ms", _I, "5000", low=1,
          doc="How often members of share groups send a heartbeat."),
-    Definition("group.share.min.heartbeat.interval.ms", _I, "5000", low=1,
-         doc="The lowest value of share.heartbeat.interval.ms for a group."),
-    Definition("group.share.max.heartbeat.interval.ms", _I, "15000", low=1,
-         doc="The highest value of share.heartbeat.interval.ms for a group."),
+    _group_bound("group.share.min.heartbeat.interval.ms", "5000"),
+    _group_bound("group.share.max.heartbeat.interval.ms", "15000"),
     Definition("group.share.record.lock.duration.ms", _I, "30000", low=1000, high=3_600_000,
          doc="How long a member of a share group holds a record before it is delivered again."),
-    Definition("group.share.min.record.lock.duration.ms", _I, "15000", low=1000, high=30_000,
-         doc="The lowest value of share.record.lock.duration.ms for a group."),
-    Definition("group.share.max.record.lock.duration.ms", _I, "60000", low=30_000, high=3_600_000,
-         doc="The highest value of share.record.lock.duration.ms for a group."),
+    _group_bound("group.share.min.record.lock.duration.ms", "15000", low=1000, high=30_000),
+    _group_bound("group.share.max.record.lock.duration.ms", "60000", low=30_000, high=3_600_000),
     Definition("group.share.delivery.count.limit", _I, "5", low=2, high=10,
          doc="A record that was delivered to a share group this often, and not accepted, is "
          "archived."),
-    Definition("group.share.min.delivery.count.limit", _I, "2", low=2, high=5,
-         doc="The lowest value of share.delivery.count.limit for a group."),
-    Definition("group.share.max.delivery.count.limit", _I, "10", low=5, high=25,
-         doc="The highest value of share.delivery.count.limit for a group."),
+    _group_bound("group.share.min.delivery.count.limit", "2", low=2, high=5),
+    _group_bound("group.share.max.delivery.count.limit", "10", low=5, high=25),
     Definition("group.share.partition.max.record.locks", _I, "2000", low=100, high=10_000,
          doc="The largest number of records of one partition that a share group has in flight."),
-    Definition("group.share.min.partition.max.record.locks", _I, "100", low=100, high=2000,
-         doc="The lowest value of share.partition.max.record.locks for a group."),
-    Definition("group.share.max.partition.max.record.locks", _I, "4000", low=2000, high=10_000,
-         doc="The highest value of share.partition.max.record.locks for a group."),
+    _group_bound("group.share.min.partition.max.record.locks", "100", low=100, high=2000),
+    _group_bound("group.share.max.partition.max.record.locks", "4000", low=2000, high=10_000),
     Definition("group.share.max.size", _I, "200", low=1, high=1000,
          doc="The largest number of members of a share group."),
     Definition("group.share.max.share.sessions", _I, "2000", low=1,
@@ -258,16 +257,12 @@ BROKER_SETTINGS: Final = index_by_name(
          doc="The name of each dead-letter topic must begin with this text."),
     Definition("group.streams.session.timeout.ms", _I, "45000", low=1,
          doc="A member of a streams group that has sent no heartbeat for this time is removed."),
-    Definition("group.streams.min.session.timeout.ms", _I, "6000", low=1,
-         doc="The lowest value of streams.session.timeout.ms for a group (Kafka: 45000)."),
-    Definition("group.streams.max.session.timeout.ms", _I, "60000", low=1,
-         doc="The highest value of streams.session.timeout.ms for a group."),
+    _group_bound("group.streams.min.session.timeout.ms", "6000", in_kafka="45000"),
+    _group_bound("group.streams.max.session.timeout.ms", "60000"),
     Definition("group.streams.heartbeat.interval.ms", _I, "5000", low=1,
          doc="How often members of streams groups send a heartbeat."),
-    Definition("group.streams.min.heartbeat.interval.ms", _I, "500", low=1,
-         doc="The lowest value of streams.heartbeat.interval.ms for a group (Kafka: 5000)."),
-    Definition("group.streams.max.heartbeat.interval.ms", _I, "15000", low=1,
-         doc="The highest value of streams.heartbeat.interval.ms for a group."),
+    _group_bound("group.streams.min.heartbeat.interval.ms", "500", in_kafka="5000"),
+    _group_bound("group.streams.max.heartbeat.interval.ms", "15000"),
     Definition("group.streams.initial.rebalance.delay.ms", _I, "0", low=0,
          doc="How long a new streams group waits for more members before it assigns tasks "
          "(Kafka: 3000)."),

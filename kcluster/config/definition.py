@@ -82,9 +82,8 @@ class Definition(msgspec.Struct, frozen=True):
         elif value in self.choices:
             return value
         kind = " (case insensitive)" if self.ignores_case else ""
-        raise self.invalid_value_error(
-            value, f"String must be one of{kind}: {', '.join(self.choices)}"
-        )
+        choices = ", ".join(self.choices)
+        raise self.invalid_value_error(value, f"String must be one of{kind}: {choices}")
 
     def _parse_list(self, value: str) -> str:
         if self.has_places:
@@ -98,10 +97,8 @@ class Definition(msgspec.Struct, frozen=True):
             )
         if not unique and not self.may_be_empty:
             known = f"[{', '.join(self.choices)}]" if self.choices else "any non-empty value"
-            raise ApiError(
-                ErrorCode.INVALID_CONFIG,
-                f"Configuration '{self.name}' must not be empty. Valid values include: {known}",
-            )
+            why = f"Configuration '{self.name}' must not be empty. Valid values include: {known}"
+            raise ApiError(ErrorCode.INVALID_CONFIG, why)
         if self.choices:
             for item in unique:
                 self._parse_choice(item)

@@ -98,7 +98,5 @@ def check_retention(name: str, value: str) -> None:
     """Raise ApiError INVALID_REQUEST for a retention time of 0. Only topics may have that, not
     brokers (`KafkaConfig.getLogRetentionTimeMillis`)."""
     if name in RETENTION and int(value) == 0:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST,
-            "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
-        )
+        why = "log.retention.ms must be unlimited (-1) or, greater than or equal to 1"
+        raise ApiError(ErrorCode.INVALID_REQUEST, why)

@@ -10,6 +10,8 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.definition import Definition, index_by_name
 from kcluster.config.unhonoured import ONLY_STICKY
@@ -30,90 +32,75 @@ _BY_DURATION: Final = (
     r"(?:T(?=.)(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?)"
 )
 
+
+def _override(name: str, *, doc: str = "", no_effect: str = "") -> Definition:
+    """Define the group setting that overrides the broker setting `group.NAME`. It has the same
+    type, default and lowest value."""
+    broker = BROKER_SETTINGS[f"group.{name}"]
+    definition = Definition(name, broker.kind, broker.default, doc, broker.low, no_effect=no_effect)
+    return replace(definition, synonym=broker.name, is_listed=broker.is_listed)
+
+
 GROUP_SETTINGS: Final = index_by_name(
-    Definition("consumer.assignment.interval.ms", _I, "1000", low=0,
-         synonym="group.consumer.assignment.interval.ms",
-         no_effect=AT_ONCE,
+    _override("consumer.assignment.interval.ms", no_effect=AT_ONCE,
          doc="The time between two assignments of a group."),
-    Definition("consumer.heartbeat.interval.ms", _I, "5000", low=1,
-         synonym="group.consumer.heartbeat.interval.ms",
+    _override("consumer.heartbeat.interval.ms",
          doc="How often the members of the group send a heartbeat."),
-    Definition("consumer.session.timeout.ms", _I, "45000", low=1,
-         synonym="group.consumer.session.timeout.ms",
+    _override("consumer.session.timeout.ms",
          doc="A member of the group that has sent no heartbeat for this time is removed."),
     Definition(DEAD_LETTER_COPY, _B, "false",
          doc="Whether a record in the dead-letter topic has the key and value of the original."),
     Definition(DEAD_LETTER_TOPIC, _S, "",
          doc="The topic that gets a record for each one that the share group rejects, or has "
          "delivered too often (KIP-1191)."),
-    Definition("share.assignment.interval.ms", _I, "1000", low=0, no_effect=AT_ONCE,
-         synonym="group.share.assignment.interval.ms",
+    _override("share.assignment.interval.ms", no_effect=AT_ONCE,
          doc="The time between two assignments of a share group."),
     Definition("share.auto.offset.reset", _S, "latest",
          doc="Where a share group begins in a partition that it has not read: latest, earliest, "
          "or by_duration:PT1H for the records of the last hour (an ISO 8601 duration)."),
-    Definition("share.delivery.count.limit", _I, "5", low=2,
-         synonym="group.share.delivery.count.limit",
+    _override("share.delivery.count.limit",
          doc="A record that was delivered this often, and not accepted, is archived."),
-    Definition("share.heartbeat.interval.ms", _I, "5000", low=1,
-         synonym="group.share.heartbeat.interval.ms",
+    _override("share.heartbeat.interval.ms",
          doc="How often the members of the share group send a heartbeat."),
     Definition("share.isolation.level", _S, "read_uncommitted",
          choices=("read_committed", "read_uncommitted"),
          doc="With read_committed, the share group gets no records of open or aborted "
          "transactions."),
-    Definition("share.partition.max.record.locks", _I, "2000", low=100,
-         synonym="group.share.partition.max.record.locks",
+    _override("share.partition.max.record.locks",
          doc="The largest number of records of one partition that the share group has in flight."),
-    Definition("share.record.lock.duration.ms", _I, "30000", low=1000,
-         synonym="group.share.record.lock.duration.ms",
+    _override("share.record.lock.duration.ms",
          doc="How long a member holds a record before it is delivered again."),
     Definition("share.renew.acknowledge.enable", _B, "true",
          doc="Whether a member may renew the lock of a record that it holds (KIP-1222)."),
-    Definition("share.session.timeout.ms", _I, "45000", low=1,
-         synonym="group.share.session.timeout.ms",
+    _override("share.session.timeout.ms",
          doc="A member of the share group that has sent no heartbeat for this time is removed."),
-    Definition("streams.acceptable.recovery.lag", Kind.LONG, "10000", low=0, is_listed=False,
-         synonym="group.streams.acceptable.recovery.lag",
+    _override("streams.acceptable.recovery.lag",
          doc="The lag, in offsets, up to which members count a task as caught up."),
-    Definition("streams.assignment.interval.ms", _I, "1000", low=0, no_effect=AT_ONCE,
-         synonym="group.streams.assignment.interval.ms"),
+    _override("streams.assignment.interval.ms", no_effect=AT_ONCE),
     Definition("streams.assignor.name", _S, "sticky", choices=("sticky",), no_effect=ONLY_STICKY,
          synonym="group.streams.assignors"),
-    Definition("streams.heartbeat.interval.ms", _I, "5000", low=1,
-         synonym="group.streams.heartbeat.interval.ms",
+    _override("streams.heartbeat.interval.ms",
          doc="How often the members of the streams group send a heartbeat."),
-    Definition("streams.initial.rebalance.delay.ms", _I, "0", low=0,
-         synonym="group.streams.initial.rebalance.delay.ms",
+    _override("streams.initial.rebalance.delay.ms",
          doc="How long the streams group waits for more members before it first assigns tasks."),
-    Definition("streams.num.standby.replicas", _I, "0", low=0,
-         synonym="group.streams.num.standby.replicas",
+    _override("streams.num.standby.replicas",
          doc="The number of standby tasks for each stateful task."),
-    Definition("streams.num.warmup.replicas", _I, "2", low=0, no_effect=ONLY_STICKY,
-         synonym="group.streams.num.warmup.replicas", is_listed=False),
-    Definition(RACK_TAGS, Kind.LIST, "", synonym=f"group.{RACK_TAGS}",
+    _override("streams.num.warmup.replicas", no_effect=ONLY_STICKY),
+    _override(RACK_TAGS,
          doc="The client tags that members are asked to have. As in Kafka, the assignor ignores "
          "them."),
-    Definition("streams.session.timeout.ms", _I, "45000", low=1,
-         synonym="group.streams.session.timeout.ms",
+    _override("streams.session.timeout.ms",
          doc="A member of the streams group that has sent no heartbeat for this time is removed."),
-    Definition("streams.task.offset.interval.ms", _I, "60000", low=1, is_listed=False,
-         synonym="group.streams.task.offset.interval.ms",
+    _override("streams.task.offset.interval.ms",
          doc="How often the members report the offsets of their tasks."),
-    *(Definition(f"{kind}.assignor.offload.enable", _B, "true", no_effect=AT_ONCE, is_listed=False,
-         synonym=f"group.{kind}.assignor.offload.enable") for kind in _KINDS),
+    *(_override(f"{kind}.assignor.offload.enable", no_effect=AT_ONCE) for kind in _KINDS),
 )  # fmt: skip
 
+_NO_METRICS: Final = "kcluster takes no metrics from clients (KIP-714)."
 CLIENT_METRICS_SETTINGS: Final = index_by_name(
-    Definition(
-        "interval.ms", _I, "300000", no_effect="kcluster takes no metrics from clients (KIP-714)."
-    ),
-    Definition(
-        "match", Kind.LIST, "", no_effect="kcluster takes no metrics from clients (KIP-714)."
-    ),
-    Definition(
-        "metrics", Kind.LIST, "", no_effect="kcluster takes no metrics from clients (KIP-714)."
-    ),
+    Definition("interval.ms", _I, "300000", no_effect=_NO_METRICS),
+    Definition("match", Kind.LIST, "", no_effect=_NO_METRICS),
+    Definition("metrics", Kind.LIST, "", no_effect=_NO_METRICS),
 )
 
 
@@ -185,18 +172,16 @@ def check_group_bounds(given: Mapping[str, str], of_broker: Callable[[str], int]
         allowed = f"in the range {of_broker(low)} to {of_broker(high)} inclusive."
         if is_low and name == "share.record.lock.duration.ms":
             # Tests want short locks, so Kafka's message is followed by the way to get them.
-            allowed += (
-                f" To allow this value, start the cluster with `kcluster up -X {low}={value}`."
-            )
+            command = f"kcluster up -X {low}={value}"
+            allowed += f" To allow this value, start the cluster with `{command}`."
         raise _out_of_range_error(name, allowed)
     for kind in _KINDS:
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
         if session not in given and heartbeat not in given:
             continue
-        times = [
-            int(given.get(name) or of_broker(f"group.{name}")) for name in (session, heartbeat)
-        ]
-        if times[0] <= times[1]:
+        session_ms = int(given.get(session) or of_broker(f"group.{session}"))
+        heartbeat_ms = int(given.get(heartbeat) or of_broker(f"group.{heartbeat}"))
+        if session_ms <= heartbeat_ms:
             raise _out_of_range_error(session, f"greater than {heartbeat}")
 
 

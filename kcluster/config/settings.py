@@ -116,6 +116,9 @@ class Settings:
             # The active segment is never compacted. Roll it early enough for its records to be
             # compacted within max.compaction.lag.ms.
             segment_ms = min(segment_ms, max_compaction_lag_ms)
+        unclean_election = string_setting("unclean.leader.election.enable")
+        throttled_leaders = string_setting("leader.replication.throttled.replicas")
+        throttled_followers = string_setting("follower.replication.throttled.replicas")
         return LogConfig(
             segment_bytes=int_setting("segment.bytes"),
             segment_ms=segment_ms,
@@ -134,8 +137,7 @@ class Settings:
             is_log_append_time=string_setting("message.timestamp.type") == "LogAppendTime",
             min_insync_replicas=int_setting("min.insync.replicas"),
             caps_min_isr=not is_before(self.like_kafka, CAPS_MIN_ISR),
-            allows_unclean_election=string_setting("unclean.leader.election.enable").lower()
-            == "true",
+            allows_unclean_election=unclean_election.lower() == "true",
             producer_id_expiration_ms=self.int("producer.id.expiration.ms"),
             is_compacted="compact" in policy,
             applies_retention="delete" in policy,
@@ -143,12 +145,8 @@ class Settings:
             min_compaction_lag_ms=int_setting("min.compaction.lag.ms"),
             max_compaction_lag_ms=max_compaction_lag_ms,
             delete_retention_ms=int_setting("delete.retention.ms"),
-            leader_throttled_replicas=throttled_replicas(
-                string_setting("leader.replication.throttled.replicas")
-            ),
-            follower_throttled_replicas=throttled_replicas(
-                string_setting("follower.replication.throttled.replicas")
-            ),
+            leader_throttled_replicas=throttled_replicas(throttled_leaders),
+            follower_throttled_replicas=throttled_replicas(throttled_followers),
         )
 
 
@@ -167,12 +165,9 @@ def _values_from_synonyms(given: Mapping[str, str | None]) -> dict[str, str]:
 
 @functools.cache
 def _defaults_of(release: Release | None) -> dict[str, str]:
-    defaults = {
-        name: definition.default for name, definition in definitions_of(release).brokers.items()
-    }
-    return {name: default or "" for name, default in defaults.items()} | _values_from_synonyms(
-        defaults
-    )
+    definitions = definitions_of(release).brokers
+    defaults = {name: definition.default for name, definition in definitions.items()}
+    return {name: text or "" for name, text in defaults.items()} | _values_from_synonyms(defaults)
 
 
 class LogConfig(msgspec.Struct, frozen=True):

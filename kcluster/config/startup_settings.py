@@ -113,11 +113,8 @@ def validate_settings(given: Mapping[str, str], hint: str) -> StartupSettings:
     first = start.refused[0]
     if len(start.refused) == 1:
         raise InvalidInput(f"config {first.given} is not accepted", first.why, hint)
-    raise InvalidInput(
-        f"{len(start.refused)} configs are not accepted",
-        "\n".join(f"{refusal.given}: {refusal.why}" for refusal in start.refused),
-        hint,
-    )
+    reasons = "\n".join(f"{refusal.given}: {refusal.why}" for refusal in start.refused)
+    raise InvalidInput(f"{len(start.refused)} configs are not accepted", reasons, hint)
 
 
 def _add_setting(start: StartupSettings, name: str, value: str) -> str:
@@ -184,9 +181,8 @@ def _find_conflicts(options: dict[str, str]) -> list[RefusedSetting]:
         least, most = settings.int(low), settings.int(high)
         if (low in options or high in options) and least > most > 0:
             given = " ".join(f"{name}={options[name]}" for name in (low, high) if name in options)
-            refusals.append(
-                RefusedSetting(given, f"{low} must be at most {high}: {least} is more than {most}.")
-            )
+            why = f"{low} must be at most {high}: {least} is more than {most}."
+            refusals.append(RefusedSetting(given, why))
     try:
         check_topic_conflicts(settings.topic_values({}))
     except ApiError as error:
@@ -200,9 +196,8 @@ def merge_settings(lower: Mapping[str, str], higher: Mapping[str, str]) -> dict[
     """Merge two sets of settings. A setting in `higher` replaces the same setting in `lower` under
     any of its names, as `log.retention.hours` replaces `log.retention.ms`."""
     replaced = {*map(canonical_name, higher)}
-    return {name: lower[name] for name in lower if canonical_name(name) not in replaced} | {
-        **higher
-    }
+    kept = {name: value for name, value in lower.items() if canonical_name(name) not in replaced}
+    return {**kept, **higher}
 
 
 def canonical_name(typed: str) -> str:
