@@ -205,12 +205,8 @@ def acl_from_request(creation: AclCreation) -> Acl:
         Operation(creation.operation),
         Permission(creation.permission_type),
     )
-    if acl.pattern == Pattern.MATCH or Resource.ANY in (
-        acl.resource,
-        acl.pattern,
-        acl.operation,
-        acl.permission,
-    ):
+    codes = acl.resource, acl.pattern, acl.operation, acl.permission
+    if acl.pattern == Pattern.MATCH or Resource.ANY in codes:  # ANY has the same code in all four
         raise ValueError("only filters may have ANY and MATCH")
     return acl
 

@@ -81,34 +81,35 @@ def _message_class(api_key: int, suffix: str) -> type[Message]:
     return cls
 
 
+_NOTES: Final = {
+    "Produce": "advertised as 0-13, because librdkafka before 2.8 otherwise drops compression"
+    " (KAFKA-18659)",
+    "InitProducerId": "version 6 is unstable in Kafka, and not advertised there either",
+    "AddPartitionsToTxn": "versions 4 and 5 are for brokers (KIP-890)",
+    "AlterReplicaLogDirs": "a broker has one log directory, so a replica can only stay where it is",
+    "DescribeDelegationToken": "the same response as from Kafka without SASL",
+    "AlterClientQuotas": "quotas for bytes produced, bytes consumed and request time; Kafka's"
+    " others are refused",
+    "ConsumerGroupHeartbeat": "a change leads to a new assignment at once",
+    "StreamsGroupHeartbeat": "a change leads to a new assignment at once",
+    "StreamsGroupTopologyDescriptionUpdate": "the same response as from Kafka without a plugin for"
+    " descriptions",
+}
+"""The `note` of each API that has one."""
+
+
 def _define_api(
-    key: int,
-    name: str,
-    served: str,
-    flexible_from: int | None,
-    *,
-    advertised: str = "",
-    note: str = "",
+    key: int, name: str, served: str, flexible_from: int | None, *, advertised: str = ""
 ) -> Api:
-    return Api(
-        key,
-        name,
-        version_range(served),
-        version_range(advertised or served),
-        HIGHEST + 1 if flexible_from is None else flexible_from,
-        note,
-    )
+    versions, offered = version_range(served), version_range(advertised or served)
+    flexible_from = HIGHEST + 1 if flexible_from is None else flexible_from
+    return Api(key, name, versions, offered, flexible_from, _NOTES.get(name, ""))
 
 
-# fmt: off
 APIS: Final[dict[int, Api]] = {
     api.key: api
     for api in (
-        _define_api(
-            0, "Produce", "3-13", 9, advertised="0-13",
-            note="advertised as 0-13, because librdkafka before 2.8 otherwise drops compression"
-            " (KAFKA-18659)",
-        ),
+        _define_api(0, "Produce", "3-13", 9, advertised="0-13"),
         _define_api(1, "Fetch", "4-18", 12),
         _define_api(2, "ListOffsets", "1-11", 6),
         _define_api(3, "Metadata", "0-13", 9),
@@ -126,15 +127,9 @@ APIS: Final[dict[int, Api]] = {
         _define_api(19, "CreateTopics", "2-7", 5),
         _define_api(20, "DeleteTopics", "1-6", 4),
         _define_api(21, "DeleteRecords", "0-2", 2),
-        _define_api(
-            22, "InitProducerId", "0-5", 2,
-            note="version 6 is unstable in Kafka, and not advertised there either",
-        ),
+        _define_api(22, "InitProducerId", "0-5", 2),
         _define_api(23, "OffsetForLeaderEpoch", "2-4", 4),
-        _define_api(
-            24, "AddPartitionsToTxn", "0-5", 3,
-            note="versions 4 and 5 are for brokers (KIP-890)",
-        ),
+        _define_api(24, "AddPartitionsToTxn", "0-5", 3),
         _define_api(25, "AddOffsetsToTxn", "0-4", 3),
         _define_api(26, "EndTxn", "0-5", 3),
         _define_api(27, "WriteTxnMarkers", "1-2", 1),
@@ -144,17 +139,11 @@ APIS: Final[dict[int, Api]] = {
         _define_api(31, "DeleteAcls", "1-3", 2),
         _define_api(32, "DescribeConfigs", "1-4", 4),
         _define_api(33, "AlterConfigs", "0-2", 2),
-        _define_api(
-            34, "AlterReplicaLogDirs", "1-2", 2,
-            note="a broker has one log directory, so a replica can only stay where it is",
-        ),
+        _define_api(34, "AlterReplicaLogDirs", "1-2", 2),
         _define_api(35, "DescribeLogDirs", "1-5", 2),
         _define_api(36, "SaslAuthenticate", "0-2", 2),
         _define_api(37, "CreatePartitions", "0-3", 2),
-        _define_api(
-            41, "DescribeDelegationToken", "1-3", 2,
-            note="the same response as from Kafka without SASL",
-        ),
+        _define_api(41, "DescribeDelegationToken", "1-3", 2),
         _define_api(42, "DeleteGroups", "0-3", 2),
         _define_api(43, "ElectLeaders", "0-2", 2),
         _define_api(44, "IncrementalAlterConfigs", "0-1", 1),
@@ -162,11 +151,7 @@ APIS: Final[dict[int, Api]] = {
         _define_api(46, "ListPartitionReassignments", "0", 0),
         _define_api(47, "OffsetDelete", "0", None),
         _define_api(48, "DescribeClientQuotas", "0-1", 1),
-        _define_api(
-            49, "AlterClientQuotas", "0-1", 1,
-            note="quotas for bytes produced, bytes consumed and request time; Kafka's"
-            " others are refused",
-        ),
+        _define_api(49, "AlterClientQuotas", "0-1", 1),
         _define_api(50, "DescribeUserScramCredentials", "0", 0),
         _define_api(51, "AlterUserScramCredentials", "0", 0),
         _define_api(55, "DescribeQuorum", "0-2", 0),
@@ -176,10 +161,7 @@ APIS: Final[dict[int, Api]] = {
         _define_api(64, "UnregisterBroker", "0", 0),
         _define_api(65, "DescribeTransactions", "0", 0),
         _define_api(66, "ListTransactions", "0-2", 0),
-        _define_api(
-            68, "ConsumerGroupHeartbeat", "0-1", 0,
-            note="a change leads to a new assignment at once",
-        ),
+        _define_api(68, "ConsumerGroupHeartbeat", "0-1", 0),
         _define_api(69, "ConsumerGroupDescribe", "0-1", 0),
         _define_api(74, "ListConfigResources", "0-1", 0),
         _define_api(75, "DescribeTopicPartitions", "0", 0),
@@ -187,21 +169,14 @@ APIS: Final[dict[int, Api]] = {
         _define_api(77, "ShareGroupDescribe", "1", 0),
         _define_api(78, "ShareFetch", "1-2", 0),
         _define_api(79, "ShareAcknowledge", "1-2", 0),
-        _define_api(
-            88, "StreamsGroupHeartbeat", "0-1", 0,
-            note="a change leads to a new assignment at once",
-        ),
+        _define_api(88, "StreamsGroupHeartbeat", "0-1", 0),
         _define_api(89, "StreamsGroupDescribe", "0-1", 0),
         _define_api(90, "DescribeShareGroupOffsets", "0-1", 0),
         _define_api(91, "AlterShareGroupOffsets", "0", 0),
         _define_api(92, "DeleteShareGroupOffsets", "0", 0),
-        _define_api(
-            93, "StreamsGroupTopologyDescriptionUpdate", "0", 0,
-            note="the same response as from Kafka without a plugin for descriptions",
-        ),
+        _define_api(93, "StreamsGroupTopologyDescriptionUpdate", "0", 0),
     )
 }
-# fmt: on
 """The supported APIs, by key."""
 
 _BY_NAME: Final = {api.name: api for api in APIS.values()}

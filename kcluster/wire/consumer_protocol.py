@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable
-from typing import Annotated, ClassVar, Final, TypeVar
+from typing import Annotated, Any, ClassVar, Final, TypeVar
 
 from kcluster.basics import model
 from kcluster.errors import RemoteProtocolError
@@ -88,11 +88,7 @@ def decode_subscription(data: bytes) -> Subscription:
     """Decode the subscription in a member's JoinGroup metadata. Raise RemoteProtocolError if it is
     malformed."""
     message = _decode_versioned(ConsumerProtocolSubscription, data)
-    owned = [
-        model.TopicPartition(entry.topic, partition)
-        for entry in message.owned_partitions
-        for partition in entry.partitions
-    ]
+    owned = _flatten_partitions(message.owned_partitions)
     return Subscription(message.topics, owned, message.generation_id, message.user_data)
 
 
@@ -101,9 +97,8 @@ def subscribed_topics(data: bytes) -> list[str]:
 
     Some clients name a version whose fields they do not write. So every version is read as version
     0, as by Kafka's coordinator (`ClassicGroup.computeSubscribedTopics`)."""
-    return _decode_versioned(
-        ConsumerProtocolSubscription, _PREFIX.pack(0) + data[_PREFIX.size :]
-    ).topics
+    as_version_0 = _PREFIX.pack(0) + data[_PREFIX.size :]
+    return _decode_versioned(ConsumerProtocolSubscription, as_version_0).topics
 
 
 def encode_assignment(partitions: Iterable[model.TopicPartition]) -> bytes:
@@ -122,11 +117,12 @@ def decode_assignment(data: bytes) -> list[model.TopicPartition]:
     if not data:
         return []
     message = _decode_versioned(ConsumerProtocolAssignment, data)
-    return [
-        model.TopicPartition(entry.topic, partition)
-        for entry in message.assigned_partitions
-        for partition in entry.partitions
-    ]
+    return _flatten_partitions(message.assigned_partitions)
+
+
+def _flatten_partitions(topics: Iterable[Any]) -> list[model.TopicPartition]:
+    """Return all partitions in the topics of a subscription or an assignment."""
+    return [model.TopicPartition(item.topic, index) for item in topics for index in item.partitions]
 
 
 def user_data_of(assignment: bytes) -> bytes:

@@ -106,13 +106,10 @@ def _matching_entries(cls: Any, asked: Any) -> list[Any]:
         return []
     lists = [field for field in fields_of(type(asked)) if field.is_array]
     entries: list[Any] = []
+    wanted = _identifying_fields(cls)
     for field in lists:
         is_plain = not isinstance(field.type, type)
-        if (
-            is_plain
-            or not _identifying_fields(cls)
-            or _identifying_fields(field.type) & _identifying_fields(cls)
-        ):
+        if is_plain or not wanted or _identifying_fields(field.type) & wanted:
             entries += getattr(asked, field.name) or ()
     # AlterReplicaLogDirs names topics within directories, and gets a response for each topic.
     return entries or [
@@ -291,15 +288,13 @@ def sort_results(response: M, places: Mapping[str | bytes, int]) -> M:
     result of `request_order`."""
 
     def position_in_request(result: Any) -> int:
-        return min(
-            (places[key] for key in _entry_keys(result) if key in places), default=len(places)
-        )
+        positions = (places[key] for key in _entry_keys(result) if key in places)
+        return min(positions, default=len(places))
 
     for field in fields_of(type(response)):
         if field.is_array and _has_error_field(field.type):
-            setattr(
-                response, field.name, sorted(getattr(response, field.name), key=position_in_request)
-            )
+            results = sorted(getattr(response, field.name), key=position_in_request)
+            setattr(response, field.name, results)
     return response
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from enum import IntEnum
 from typing import TypeVar
 
@@ -18,39 +18,35 @@ E = TypeVar("E", bound=IntEnum)
 def api_key(text: str) -> int:
     """The key of an API that a user names: `Produce`, `produce`, `create-topics` or 19. Raises
     UsageError for any other text."""
-    codes = {_normalize_name(api.name): api.key for api in APIS.values()}
-    return _find_code("API", text, codes, (api.name for api in APIS.values()))
+    return _find_code("API", text, {api.name: api.key for api in APIS.values()})
 
 
 def error_code(text: str) -> int:
     """The code of an error that a user names: NOT_LEADER_OR_FOLLOWER, the name of Java's exception
     (NotLeaderOrFollowerException), or 6. Raises UsageError for any other text."""
-    errors = [error for error in ErrorCode if error is not ErrorCode.NONE]
-    codes = {_normalize_name(error.name): int(error) for error in errors}
-    return _find_code("error", text, codes, (error.name for error in errors))
+    codes = {error.name: int(error) for error in ErrorCode if error is not ErrorCode.NONE}
+    return _find_code("error", text, codes)
 
 
 def code_of(kind: type[E], what: str, text: str, example: str) -> E:
     """The member of an enumeration that a user names: DESCRIBE_CONFIGS, `describe-configs`,
     `DescribeConfigs` or 10. Raises UsageError for any other text. `what` is what the members are,
     and `example` is a command line with one."""
-    codes = {_normalize_name(member.name): int(member) for member in kind}
-    return kind(_find_code(what, text, codes, (member.name for member in kind), example))
+    return kind(_find_code(what, text, {member.name: int(member) for member in kind}, example))
 
 
 def _normalize_name(text: str) -> str:
     return re.sub(r"[\W_]|exception$", "", text.strip().lower())
 
 
-def _find_code(
-    what: str, text: str, codes: Mapping[str, int], names: Iterable[str], example: str = EXAMPLE
-) -> int:
+def _find_code(what: str, text: str, by_name: Mapping[str, int], example: str = EXAMPLE) -> int:
+    codes = {_normalize_name(name): code for name, code in by_name.items()}
     plain = _normalize_name(text)
     numbers = {str(number): number for number in codes.values()}
     number = codes.get(plain, numbers.get(text.strip()))
     if number is None:
         similar = difflib.get_close_matches(plain, codes, 3, 0.6)
-        near = [name for name in names if _normalize_name(name) in similar]
+        near = [name for name in by_name if _normalize_name(name) in similar]
         why = f"similar names: {', '.join(near)}" if near else f"no {what} has a similar name"
         raise InvalidInput(f"{text!r} is no {what} of Kafka's protocol", why, example)
     return number

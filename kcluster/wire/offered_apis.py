@@ -79,9 +79,7 @@ def offered_apis(release: Release | None) -> Mapping[int, Api]:
     for key, api in APIS.items():
         high = min([api.versions.high, *(added.get(api.name, HIGHEST) - 1 for added in later)])
         if high >= api.versions.low:
-            offered[key] = replace(
-                api,
-                versions=VersionRange(api.versions.low, high),
-                advertised=VersionRange(api.advertised.low, high),
-            )
+            versions = VersionRange(api.versions.low, high)
+            advertised = VersionRange(api.advertised.low, high)
+            offered[key] = replace(api, versions=versions, advertised=advertised)
     return offered

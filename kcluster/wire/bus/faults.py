@@ -123,9 +123,8 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
     def of_processes(self, known: Container[int]) -> LinkFault:
         """Return a copy of the fault in which the process ids that the user gave are replaced by
         their addresses on the bus."""
-        left, right = (
-            [bus_address_of_id(id, known) for id in side] for side in (self.left, self.right)
-        )
+        left = [bus_address_of_id(id, known) for id in self.left]
+        right = [bus_address_of_id(id, known) for id in self.right]
         return msgspec.structs.replace(self, left=left, right=right)
 
     @property
@@ -186,9 +185,8 @@ class ClientFault(BrokerFaultMixin, MessageFault, frozen=True, tag="clients"):
         affected = "responses" if self.only == RESPONSES else self.only
         effects = self._describe_effects(affected or "requests and responses")
         if self.close:
-            effects.append(
-                f"closes connections in the middle of {self._describe_share('responses')}"
-            )
+            responses = self._describe_share("responses")
+            effects.append(f"closes connections in the middle of {responses}")
         return ", ".join(effects)
 
     def check(self) -> None:

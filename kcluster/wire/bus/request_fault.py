@@ -111,8 +111,9 @@ class RequestFault(
         from kcluster.wire.error_responses import has_topics  # noqa: PLC0415 - rarely needed
 
         ends = [self.error != 0, self.no_answer, self.close]
+        api = None if self.api is None else APIS.get(self.api)
         problem = ""
-        if self.api is not None and self.api not in APIS:
+        if self.api is not None and api is None:
             problem = f"kcluster has no API with key {self.api}"
         elif self.error not in set(ErrorCode):
             problem = f"Kafka has no error with code {self.error}"
@@ -126,14 +127,12 @@ class RequestFault(
             problem = "the share must be above 0% and at most 100%"
         elif self.first < 1 or self.times < 0:
             problem = "requests are counted from 1 on"
-        elif self.topic and self.api is not None and not has_topics(APIS[self.api].request):
-            problem = f"{APIS[self.api].name} requests name no topics"
+        elif self.topic and api is not None and not has_topics(api.request):
+            problem = f"{api.name} requests name no topics"
         elif self.partition is not None:
             if not self.topic or self.partition < 0:
                 problem = "a partition needs a topic, and a number from 0 on"
-            elif self.api is not None and not has_topics(
-                APIS[self.api].request, with_partitions=True
-            ):
-                problem = f"{APIS[self.api].name} requests name no partitions"
+            elif api is not None and not has_topics(api.request, with_partitions=True):
+                problem = f"{api.name} requests name no partitions"
         if problem:
             raise InvalidInput("requests cannot have this fault", problem, EXAMPLE)

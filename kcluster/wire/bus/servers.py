@@ -551,8 +551,6 @@ def accepts_envelope(
     were sent to an earlier incarnation of this process, which ZeroMQ may deliver to this one, or by
     an incarnation that has been replaced.
     """
-    if envelope.target != id:
-        return False
-    if envelope.target_epoch not in (0, incarnation):
+    if envelope.target != id or envelope.target_epoch not in (0, incarnation):
         return False
     return envelope.source_epoch == 0 or envelope.source_epoch >= known.get(envelope.source, 0)

@@ -347,13 +347,8 @@ def build_batch(
     the next one."""
     builder = BatchBuilder()
     for record in records:
-        builder.append(
-            record.timestamp,
-            record.key,
-            record.value,
-            record.headers,
-            None if record.offset < 0 else record.offset - base_offset,
-        )
+        offset_delta = None if record.offset < 0 else record.offset - base_offset
+        builder.append(record.timestamp, record.key, record.value, record.headers, offset_delta)
     return builder.build(
         base_offset=base_offset,
         leader_epoch=leader_epoch,

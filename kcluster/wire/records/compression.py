@@ -24,6 +24,8 @@ from typing import Any, Final
 
 from kcluster.errors import RemoteProtocolError
 
+Buffer = bytes | bytearray | memoryview
+
 _FIRST_BYTES: Final = 64 << 10
 
 XERIAL_MAGIC: Final = b"\x82SNAPPY\x00"
@@ -61,7 +63,7 @@ class TooLargeError(RemoteProtocolError):
         super().__init__(f"a compressed batch has more than {limit} bytes after decompression")
 
 
-def compress(data: bytes | bytearray | memoryview, compression: Compression) -> bytes:
+def compress(data: Buffer, compression: Compression) -> bytes:
     if compression == Compression.NONE:
         return bytes(data)
     import cramjam  # noqa: PLC0415
@@ -77,9 +79,7 @@ def compress(data: bytes | bytearray | memoryview, compression: Compression) -> 
             return bytes(cramjam.zstd.compress(data, level=3))
 
 
-def decompress(
-    data: bytes | bytearray | memoryview, compression: Compression, limit: int
-) -> memoryview:
+def decompress(data: Buffer, compression: Compression, limit: int) -> memoryview:
     """Decompress `data` at once. Raises DecompressionError if it is damaged, and TooLargeError if
     the result has more than `limit` bytes; use `piecewise.decompress_pieces` then."""
     view = memoryview(data)
@@ -107,7 +107,6 @@ def _decompress_growing(codec: Any, cramjam: Any, view: memoryview, limit: int) 
     that the data is damaged.
     """
     room = min(limit, max(_FIRST_BYTES, 4 * len(view)))
-    output = bytearray()
     while True:
         output = bytearray()  # free the smaller buffer before allocating the larger one
         output = bytearray(room)
@@ -123,7 +122,7 @@ def _decompress_growing(codec: Any, cramjam: Any, view: memoryview, limit: int) 
         room = min(limit, room * 4)
 
 
-def xerial_frame(parts: Iterable[bytes | bytearray | memoryview]) -> bytes:
+def xerial_frame(parts: Iterable[Buffer]) -> bytes:
     """Compress with Snappy, in the framing of the Xerial library."""
     import cramjam  # noqa: PLC0415
 
@@ -134,7 +133,7 @@ def xerial_frame(parts: Iterable[bytes | bytearray | memoryview]) -> bytes:
     return b"".join(frame)
 
 
-def lz4_frame(parts: Iterable[bytes | bytearray | memoryview]) -> bytes:
+def lz4_frame(parts: Iterable[Buffer]) -> bytes:
     """Compress with LZ4, as one frame of independent blocks."""
     import cramjam  # noqa: PLC0415
 
@@ -149,9 +148,7 @@ def lz4_frame(parts: Iterable[bytes | bytearray | memoryview]) -> bytes:
     return b"".join(frame)
 
 
-def _split_into_blocks(
-    parts: Iterable[bytes | bytearray | memoryview], size: int
-) -> Iterator[memoryview]:
+def _split_into_blocks(parts: Iterable[Buffer], size: int) -> Iterator[memoryview]:
     """Split each part into blocks of `size` bytes. The last block of a part may be smaller."""
     for part in parts:
         view = memoryview(part)

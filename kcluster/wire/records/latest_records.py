@@ -86,12 +86,9 @@ class LatestRecords:
                 if marker is not None:
                     self._end_transaction(header.producer_id, is_commit=marker.is_commit)
             else:
-                is_transactional = header.attributes & TRANSACTIONAL
-                latest = (
-                    self._open_transaction(header.producer_id)
-                    if is_transactional
-                    else self.committed
-                )
+                latest = self.committed
+                if header.is_transactional:
+                    latest = self._open_transaction(header.producer_id)
                 for record in read_records(data, position):
                     if record.key is not None and record.offset >= first_offset:
                         if record.value is None:
@@ -154,12 +151,9 @@ class LatestRecords:
                     if size < 0x80:
                         at += 5
                     else:
-                        attributes, timestamp, delta, key_size = (
-                            timestamp,
-                            delta,
-                            key_size,
-                            following,
-                        )
+                        # The size has a second byte, so each field is one byte further on.
+                        attributes, timestamp, delta = timestamp, delta, key_size
+                        key_size = following
                         at += 6
                     if key_size > 0x7F:
                         key_size = key_size & 0x7F | data[at] << 7

@@ -41,11 +41,8 @@ def build_marker(
     marker: Marker, producer_id: int, producer_epoch: int, timestamp: int
 ) -> bytearray:
     """Encode a marker as a batch. `timestamp` is in ms since 1970."""
-    record = Record(
-        _VALUE.pack(0, marker.coordinator_epoch),
-        _KEY.pack(0, COMMIT if marker.is_commit else ABORT),
-        timestamp=timestamp,
-    )
+    key = _KEY.pack(0, COMMIT if marker.is_commit else ABORT)
+    record = Record(_VALUE.pack(0, marker.coordinator_epoch), key, timestamp=timestamp)
     return build_batch(
         [record],
         producer_id=producer_id,

@@ -28,6 +28,7 @@ from kcluster.wire.codec import varint
 from kcluster.wire.records.compression import (
     XERIAL_HEADER_BYTES,
     XERIAL_MAGIC,
+    Buffer,
     Compression,
     DecompressionError,
     TooLargeError,
@@ -35,8 +36,6 @@ from kcluster.wire.records.compression import (
     lz4_frame,
     xerial_frame,
 )
-
-Buffer = bytes | bytearray | memoryview
 
 PIECE_BYTES: Final = 256 << 10
 
@@ -187,14 +186,12 @@ def _corrupt_batch_error(why: object) -> DecompressionError:
 
 def _gzip_pieces(view: memoryview) -> Iterator[Buffer]:
     decoder = zlib.decompressobj(_GZIP_WINDOW)
-    is_begun = False
     for at in range(0, len(view), _FED_BYTES):
         fed: Buffer = view[at : at + _FED_BYTES]
         while len(fed):
             if decoder.eof:
                 # The next member of the gzip file begins.
                 decoder = zlib.decompressobj(_GZIP_WINDOW)
-            is_begun = True
             try:
                 piece = decoder.decompress(fed, PIECE_BYTES)
             except zlib.error as error:
@@ -202,7 +199,7 @@ def _gzip_pieces(view: memoryview) -> Iterator[Buffer]:
             fed = decoder.unused_data if decoder.eof else decoder.unconsumed_tail
             if piece:
                 yield piece
-    while is_begun and not decoder.eof:
+    while not decoder.eof:
         # All input was used, but the last pieces of output are still in the decoder.
         piece = decoder.decompress(b"", PIECE_BYTES)
         if not piece:

@@ -199,13 +199,8 @@ def trim_empty_batch(batch: Buffer, offset: int) -> bytes:
     header: Header = HEADER.unpack_from(batch)
     last_offset = last_offset_of(header)
     assert header[Field.RECORD_COUNT] == 0 and header[Field.BASE_OFFSET] < offset <= last_offset
-    cut = empty_batch(
-        offset,
-        last_offset,
-        header[Field.LEADER_EPOCH],
-        header[Field.MAX_TIMESTAMP],
-        attributes=header[Field.ATTRIBUTES],
-    )
+    epoch, timestamp = header[Field.LEADER_EPOCH], header[Field.MAX_TIMESTAMP]
+    cut = empty_batch(offset, last_offset, epoch, timestamp, attributes=header[Field.ATTRIBUTES])
     return cut + bytes(memoryview(batch)[size_of(header) :])
 
 
