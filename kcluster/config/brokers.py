@@ -49,7 +49,7 @@ _IDENTITY: Final = (
     Definition("broker.rack", _S, None, refused="`kcluster up --racks` sets it.",
          doc="The rack of this broker."),
     Definition(LIKE_KAFKA, _S, None, is_listed=False, refused="`kcluster up --like-kafka` sets it.",
-         doc="The release of Apache Kafka that the cluster is like (kcluster only)."),
+         doc="The release of Apache Kafka that the cluster imitates (kcluster only)."),
     Definition("listener.security.protocol.map", _S,
          "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
          is_dynamic=True,
@@ -133,7 +133,7 @@ BROKER_SETTINGS: Final = index_by_name(
     Definition("connections.max.idle.ms", _L, "600000",
          doc="A connection without requests is closed after this time; never if negative."),
     Definition("ssl.client.auth", _S, "none", choices=("required", "requested", "none"),
-         doc="Whether clients show a certificate, which names their user, in a cluster with TLS "
+         doc="Whether clients present a certificate, which names their user, in a cluster with TLS "
          "and without SASL."),
     Definition("ssl.principal.mapping.rules", _S, "DEFAULT",
          doc="Rules that turn the subject of a client's certificate into the name of a user "
@@ -160,7 +160,7 @@ BROKER_SETTINGS: Final = index_by_name(
     Definition("sasl.oauthbearer.scope.claim.name", _S, "scope",
          doc="The claim of a signed token that has its scopes. None may be empty or repeated."),
     Definition("sasl.oauthbearer.clock.skew.seconds", _I, "30",
-         doc="By how much the clock of who has issued a token may differ."),
+         doc="By how much the clock of a token's issuer may differ from that of the broker."),
     Definition("sasl.oauthbearer.unsigned.tokens.enable", _B, "false", is_listed=False,
          doc="Whether tokens without a signature are accepted, which anybody can make (kcluster "
          "only)."),
@@ -188,7 +188,7 @@ BROKER_SETTINGS: Final = index_by_name(
          doc="Users who may do everything in a cluster with ACLs, as in User:bob;User:carol. The "
          "user admin always may."),
     Definition("allow.everyone.if.no.acl.found", _B, "false", is_listed=False,
-         doc="Whether everybody may use a topic, group or other resource that no ACL is about."),
+         doc="Whether everybody may use a topic, group or other resource that has no ACL."),
     Definition("fault.injection.enable", _B, "true", is_listed=False,
          doc="Whether the disks of the servers can be made to fail (kcluster only)."),
     Definition("fetch.max.bytes", _I, "57671680", low=1024,

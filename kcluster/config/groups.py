@@ -96,7 +96,7 @@ GROUP_SETTINGS: Final = index_by_name(
     *(_override(f"{kind}.assignor.offload.enable", no_effect=AT_ONCE) for kind in _KINDS),
 )  # fmt: skip
 
-_NO_METRICS: Final = "kcluster takes no metrics from clients (KIP-714)."
+_NO_METRICS: Final = "kcluster collects no metrics from clients (KIP-714)."
 CLIENT_METRICS_SETTINGS: Final = index_by_name(
     Definition("interval.ms", _I, "300000", no_effect=_NO_METRICS),
     Definition("match", Kind.LIST, "", no_effect=_NO_METRICS),

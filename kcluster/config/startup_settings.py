@@ -154,7 +154,7 @@ def _add_other_setting(start: StartupSettings, name: str) -> str:
     elif definition.refused:
         return definition.refused
     elif definition.name.startswith(_OF_SECURITY) and not definition.no_effect:
-        return f"{FOR_ALL_LISTENERS} Give it as {definition.name}."
+        return f"{FOR_ALL_LISTENERS} Set it as {definition.name}."
     else:
         no_effect = definition.no_effect or FOR_ALL_LISTENERS
     if not no_effect:
@@ -169,7 +169,7 @@ def _explain_unknown(name: str) -> str:
         hint = f"; {synonym} is its default for all topics" if synonym else ""
         return f"This is a setting of topics (kcluster topic create -X){hint}."
     near = difflib.get_close_matches(name, BROKER_SETTINGS, 3, 0.8)
-    similar = f"; similar are {', '.join(near)}" if near else ""
+    similar = f"; similar names: {', '.join(near)}" if near else ""
     return f"Unknown broker setting{similar}."
 
 

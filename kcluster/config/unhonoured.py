@@ -22,7 +22,7 @@ from kcluster.config.values import Kind
 ONLY_STICKY: Final = "Streams groups always have the assignor `sticky`, without warm-up tasks."
 
 _REFUSED: Final = {
-    "The data of a cluster lies in one directory: use `kcluster up --dir`.": """
+    "The data of a cluster is in one directory: use `kcluster up --dir`.": """
         log.dir list /tmp/kafka-logs
         metadata.log.dir string null
         cordoned.log.dirs list '' dynamic
@@ -174,7 +174,7 @@ _WITHOUT_EFFECT: Final = {
         ssl.trustmanager.algorithm string PKIX dynamic
         ssl.truststore.type string JKS dynamic
     """,
-    "The brokers of kcluster authenticate nowhere, and have no Kerberos or delegation tokens.": """
+    "kcluster's brokers are never SASL clients, and have no Kerberos or delegation tokens.": """
         delegation.token.expiry.check.interval.ms long 3600000 1..
         delegation.token.expiry.time.ms long 86400000 1..
         delegation.token.max.lifetime.ms long 604800000 1..

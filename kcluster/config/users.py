@@ -11,7 +11,7 @@ from typing import Final
 
 _EFFECTS: Final = {
     "super.users": "Kafka would not start with it.",
-    "ssl.principal.mapping.rules": "Brokers refuse every client that shows a certificate.",
+    "ssl.principal.mapping.rules": "Brokers refuse every client that presents a certificate.",
 }
 """The consequence of an invalid stored value, by the name of the setting."""
 

@@ -59,7 +59,7 @@ def test_brokers_do_not_get_what_is_only_reported(name: str, value: str, says: s
         ("num.replica.fetchers", "many", "Not a number"),
         ("delegation.token.master.key", "secret", "no delegation tokens"),
         ("listener.name.internal.plain.sasl.jaas.config", "a", "kcluster up --auth"),
-        ("listener.name.internal.ssl.client.auth", "required", "Give it as ssl.client.auth."),
+        ("listener.name.internal.ssl.client.auth", "required", "Set it as ssl.client.auth."),
     ],
 )
 def test_mistakes_and_settings_of_security_are_refused(name: str, value: str, says: str) -> None:

@@ -54,7 +54,7 @@ def test_a_compose_file_of_a_single_broker_is_understood() -> None:
         ("ssl.principal.mapping.rules", "alice", "Invalid rule: alice"),
         ("authorizer.class.name", "org.example.Authorizer", "--acls"),
         ("retention.ms", "5", "log.retention.ms is its default"),
-        ("num.partition", "5", "similar are num.partitions"),
+        ("num.partition", "5", "similar names: num.partitions"),
         ("num.partitions", "1_000", "Not a number of type INT"),
         ("log.segment.bytes", "1000", "Value must be at least 1048576"),
         ("log.retention.hours", "0", "greater than or equal to 1"),

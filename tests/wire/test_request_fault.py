@@ -41,7 +41,7 @@ def test_a_misspelt_name_is_refused_with_similar_ones() -> None:
     ("fault", "why"),
     [
         ({}, "no effect"),
-        ({"error": 6, "close": True}, "either an error"),
+        ({"error": 6, "close": True}, "either send an error"),
         ({"error": 9999}, "no error with code"),
         ({"api": 999, "error": 6}, "no API"),
         ({"error": 6, "share": 0.0}, "share"),

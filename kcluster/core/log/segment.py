@@ -89,11 +89,11 @@ class Segment:
         self.empties_end = 0
         """Only batches before this position may be empty (see `compaction/cleaning.py`)."""
         self.end_offset = self.base_offset
-        """Exclusive; includes the batches of the current turn."""
+        """The exclusive end of the records. It includes the batches of the current turn."""
         self._staged_timestamps: list[tuple[int, int]] = []
         """(last offset, max timestamp) of batches that may not be in the file yet."""
         self.known = {self.base_offset: 0}
-        """{offset: position}, for batches that begin with this offset, and for the segment's end"""
+        """The cached positions of batches, and of the segment's end, by their base offsets."""
         self.indexes.clear()
         self.aborted.truncate(0)
 

@@ -152,7 +152,7 @@ class Kill(msgspec.Struct, frozen=True, tag=True):
     """Whether the processes also lose data that they have not synced to disk. Only with SIGKILL."""
     paused: list[int] = []
     """Other processes, which are paused for `paused_ms` before the signal is sent. They go on when
-    the killed ones have ended. A link fault drops what these send to them meanwhile."""
+    the killed ones have exited. A link fault drops what these send to them meanwhile."""
     paused_ms: int = 0
     is_silent: bool = False
     """Whether the supervisor does not tell the other processes that the brokers have exited. Only
@@ -202,7 +202,7 @@ class SetFault(msgspec.Struct, frozen=True, tag=True):
 class Heal(msgspec.Struct, frozen=True, tag=True):
     """End faults. Brokers whose logs they have stopped are restarted. Without `numbers`, all faults
     end, all paused processes continue, and all brokers with stopped logs are restarted,
-    as is a schema registry that has ended."""
+    as is a schema registry that has exited."""
 
     numbers: list[int] = []
     timeout_ms: int = 30_000

@@ -29,7 +29,7 @@ REGISTRY_EVENTS = frozenset({"RegistryStarted", "RegistryReady", "RegistryDied"}
 
 TYPES = {
     "chaos": "faults that commands caused",
-    "process": "processes that started, were ready, or ended",
+    "process": "processes that started, became ready, or exited",
     "broker": "brokers that registered, or were fenced or unfenced",
     "election": "new leaders of partitions",
     "isr": "replicas that left or joined an ISR",

@@ -70,7 +70,7 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
         subclass adds an effect of its own."""
         has_other = bool(has_other or self.delay_ms or self.bytes_per_s)
         if self.drop and has_other:
-            return "what is dropped cannot also be delayed or repeated"
+            return "dropped messages cannot also be delayed or repeated"
         if not 0 < self.share <= 1:
             return "the share must be above 0% and at most 100%"
         if min(self.delay_ms, self.bytes_per_s) < 0:
@@ -192,7 +192,7 @@ class ClientFault(BrokerFaultMixin, MessageFault, frozen=True, tag="clients"):
     def check(self) -> None:
         problem = self._validation_error(has_other=self.close)
         if self.close and (self.delay_ms or self.bytes_per_s):
-            problem = "what ends in the middle cannot also be late; use two faults"
+            problem = "one fault cannot both close connections and slow them down; use two faults"
         if self.close and self.only == REQUESTS:
             problem = "connections are closed in the middle of a response, not of a request"
         if self.only not in ("", REQUESTS, RESPONSES):
@@ -243,7 +243,7 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
         if self.is_full and self.errno:
             problem = "a full disk already fails, with ENOSPC"
         elif self.errno and not isinstance(getattr(errno, self.errno, None), int):
-            problem = f"{self.errno!r} is no error of a disk; usual ones are EIO and EROFS"
+            problem = f"{self.errno!r} is not an errno name; usual ones are EIO and EROFS"
         elif not 0 <= self.delay_ms <= DISK_DELAY_MS_MAX:
             problem = f"a write can take at most {DISK_DELAY_MS_MAX // 1000} s longer"
         elif not (self.is_full or self.errno or self.delay_ms):
@@ -273,7 +273,7 @@ class FaultsSet(msgspec.Struct, frozen=True, tag=True):
 
 
 STRUCK_CLIENTS_MAX: Final = 20
-"""How many client ids are kept of the requests that have met a fault: the first ones."""
+"""How many client ids are kept of the requests that have triggered a fault: the first ones."""
 
 
 class FaultStruck(msgspec.Struct, tag=True):
@@ -301,7 +301,7 @@ class ActiveFault(msgspec.Struct, frozen=True):
     ends_ms: int | None = None
     """When the fault ends, by the wall clock. None if it stays until it is healed."""
     struck: int | None = None
-    """How many requests have met it. None unless its kind is request."""
+    """How many requests have triggered it. None unless its kind is request."""
     client_ids: list[str] = []
     """The client ids of these requests, at most STRUCK_CLIENTS_MAX."""
 

@@ -118,11 +118,11 @@ class RequestFault(
         elif self.error not in set(ErrorCode):
             problem = f"Kafka has no error with code {self.error}"
         elif sum(ends) > 1:
-            problem = "a response is either an error, or missing, or a closed connection"
+            problem = "it can either send an error, send no response, or close the connection"
         elif not any(ends) and not self.delay_ms:
             problem = "it would have no effect: it needs an error, a delay, or no response"
         elif not 0 <= self.delay_ms <= DELAY_MAX_MS:
-            problem = "a delay is between 0 and 1 hour"
+            problem = "the delay must be between 0 and 1 hour"
         elif not 0 < self.share <= 1:
             problem = "the share must be above 0% and at most 100%"
         elif self.first < 1 or self.times < 0:
@@ -131,7 +131,7 @@ class RequestFault(
             problem = f"{api.name} requests name no topics"
         elif self.partition is not None:
             if not self.topic or self.partition < 0:
-                problem = "a partition needs a topic, and a number from 0 on"
+                problem = "a partition needs a topic, and its number cannot be negative"
             elif api is not None and not has_topics(api.request, with_partitions=True):
                 problem = f"{api.name} requests name no partitions"
         if problem:

@@ -61,8 +61,9 @@ class ProcessState(msgspec.Struct, frozen=True):
     state: str
     """starting, running, paused, stopped, killed or failed."""
     has_silent_end: bool = False
-    """Whether this incarnation or an earlier one has ended silently, and none has been ready since.
-    The bus still follows `state`, but the controller has to wait for the end of the session."""
+    """Whether this incarnation or an earlier one was killed without the other processes being told,
+    and none has been ready since. The bus still follows `state`, but the controller has to wait for
+    the end of the session."""
 
 
 class LogEnd(msgspec.Struct, frozen=True):
@@ -194,7 +195,8 @@ class Register(msgspec.Struct, frozen=True, tag=True):
     """Used to elect a leader when all replicas of a partition may have lost records."""
     rack: str | None = None
     follows_silent_end: bool = False
-    """Whether an earlier incarnation has ended silently. Its session has to end first."""
+    """Whether an earlier incarnation was killed without the controller being told. Its session has
+    to expire first."""
 
 
 class Registered(msgspec.Struct, frozen=True, tag=True):

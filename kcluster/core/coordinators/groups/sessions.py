@@ -5,9 +5,9 @@ their sessions. Afterwards, a running member must not be removed. But a member t
 not delay a rebalance for a whole session: a librdkafka consumer that has missed its own session
 timeout joins again with a new member id, and never leaves with the old one.
 
-    the broker stood still --> it serves requests again --GRACE_MS--> normal operation
+    the broker was stalled --> it serves requests again --GRACE_MS--> normal operation
     no session expires         No session expires. Requests may have been sent before the broker
-                               stood still, so a request keeps a member only until its next
+                               was stalled, so a request keeps a member only until its next
                                heartbeat is overdue.
 """
 
@@ -24,7 +24,7 @@ GRACE_MS: Final = 5000
 5 s in the consumer protocol (`heartbeat.interval.ms`, `group.consumer.heartbeat.interval.ms`)."""
 
 NOT_SERVING_MS: Final = 100
-"""How often a broker that stood still checks whether it may serve requests again."""
+"""How often a broker that was stalled checks whether it may serve requests again."""
 
 
 class SessionsExpired(Expired):
@@ -42,7 +42,7 @@ class SessionDeadlines(Deadlines):
         self._is_not_serving = False
         """Whether the broker was stalled, and does not serve requests yet."""
         self._sure_from_ms = 0
-        """Requests that arrive from this time on were sent after the broker last stood still."""
+        """Requests that arrive from this time on were sent after the broker was last stalled."""
 
     def on_stall(self, turn: Turn) -> None:
         self._is_not_serving = True

@@ -47,7 +47,7 @@ class GroupSettings(msgspec.Struct, frozen=True):
     accepts_earlier_epochs: bool = True
     """Whether a member may commit offsets with an earlier member epoch (KIP-1251)."""
     own_session_timeout_ms: dict[str, int] = msgspec.field(default_factory=dict)
-    """By group id, for groups with a `consumer.session.timeout.ms` of their own."""
+    """The session timeout of each group that sets `consumer.session.timeout.ms`, by group id."""
     own_heartbeat_interval_ms: dict[str, int] = msgspec.field(default_factory=dict)
 
     def session_timeout_of(self, group_id: str) -> int:

@@ -81,7 +81,7 @@ class CompactionResult(msgspec.Struct, frozen=True):
     groups: list[SegmentGroup] = []
     """The segments to replace. Those without a change are left out."""
     cleaned_end: int = 0
-    """Exclusive end of the part that is compacted now."""
+    """Exclusive end of the part of the log that is compacted after this job."""
     bytes_before: int = 0
     bytes_after: int = 0
     """Total sizes of the sources, and of the segments written for them."""

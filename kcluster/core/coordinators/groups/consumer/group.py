@@ -145,7 +145,7 @@ class ConsumerGroup:
         """{member id: when its session was last renewed}"""
         self.handovers: RebalanceTracker | None = None
         self.is_stale = True
-        """Topics may have changed since the last target assignment."""
+        """Whether topics may have changed since the last target assignment."""
         self.written_end = 0
         """The end of its last record in the log (exclusive). When that is committed, clients may
         see the state of the group."""

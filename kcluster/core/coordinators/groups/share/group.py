@@ -73,7 +73,7 @@ class ShareGroup:
         # The following fields are not stored.
         self.heard: dict[str, LastHeartbeat] = {}
         self.is_stale = True
-        """Topics or `states` may have changed since the last assignment."""
+        """Whether topics or `states` may have changed since the last assignment."""
         self.written_end = 0
         """The end of its last record in the log (exclusive)."""
         self.request: CommitTimeout | None = None
