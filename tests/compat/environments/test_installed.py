@@ -38,7 +38,7 @@ from kcluster.tui.watch_feed import WatchFeed
 async def look():
     watch = WatchFeed("dev")
     watch.start()
-    app = TuiLauncher(watch, is_read_only=True).application()
+    app = TuiLauncher(watch, is_read_only=True).create_app()
     async with app.run_test(size=(140, 40)) as pilot:
         while app.view.snapshot is None:
             await pilot.pause(0.1)
