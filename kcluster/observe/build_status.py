@@ -63,7 +63,7 @@ class BrokerReport(msgspec.Struct, eq=False):
     """Partitions whose replica has changed since the last snapshot."""
 
     def update(self, message: monitoring.Replicas) -> None:
-        """Apply the changes that the broker has pushed to a watcher."""
+        """Apply the broker's response, or the changes that it has pushed to a watcher."""
         for replica in message.replicas:
             key = (replica.topic, replica.partition)
             self.replicas[key] = replica
@@ -110,16 +110,16 @@ def build_snapshot(
     partitions = partitions or PartitionStatusCache()
     if image is not None:
         partitions.update(image, reports, now_ms, description.options)
-    shortages = [
-        text
-        for id, report in sorted(reports.items())
-        if report.is_current and report.counters is not None
-        for text in shortage_texts(id, report.counters.shortages)
-    ]
+    shortages, notices = [], []
+    for id, report in sorted(reports.items()):
+        notices += [f"broker {id}: {notice}" for notice in report.notices]
+        if report.is_current and report.counters is not None:
+            shortages += shortage_texts(id, report.counters.shortages)
     all_problems = describe_problems(description, image, partitions.counts, reports, shortages)
     has_brokers = any(info.state.state == "running" for info in brokers.values())
     unavailable = partitions.counts.offline > 0 or not has_brokers
     registered = image.brokers if image is not None else {}
+    configs = image.configs if image is not None else {}
     return ClusterSnapshot(
         SCHEMA,
         description.name,
@@ -147,26 +147,16 @@ def build_snapshot(
         ],
         partitions.statuses,
         now_ms - description.started_ms,
-        [
-            f"broker {id}: {notice}"
-            for id, report in sorted(reports.items())
-            for notice in report.notices
-        ],
+        notices,
         now_ms,
         description.events,
         description.faults,
         image.clock.ahead_ms if image is not None else 0,
-        _topic_settings(image) if image is not None else {},
+        {name: settings for (kind, name), settings in configs.items() if kind == TOPIC_RESOURCE},
         description.security,
         schema_registry=description.registry,
         like_kafka=description.like_kafka or None,
     )
-
-
-def _topic_settings(image: ClusterImage) -> dict[str, dict[str, str]]:
-    return {
-        name: configs for (kind, name), configs in image.configs.items() if kind == TOPIC_RESOURCE
-    }
 
 
 def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
@@ -207,10 +197,8 @@ def request_broker_reports(
     reports = {}
     for id, (message, _) in sorted(responses.items()):
         if isinstance(message, monitoring.Replicas):
-            replicas = {(replica.topic, replica.partition): replica for replica in message.replicas}
-            reports[id] = BrokerReport(
-                replicas, message.notices, message.counters, message.transactions
-            )
+            reports[id] = BrokerReport({})
+            reports[id].update(message)
     return reports
 
 
@@ -347,8 +335,7 @@ class PartitionStatusCache:
                 if replica.lag is not None and replica.lag >= lags.get(id, 0):
                     lags[id] = replica.lag
                 if replica.role == "offline" and replica.problem:
-                    name = f"{partition.topic}-{partition.partition}"
-                    counts.failed_logs.append(f"{name} on broker {id}: {replica.problem}")
+                    counts.failed_logs.append(f"{partition.tp} on broker {id}: {replica.problem}")
         self.leads, self.assigned, self.lags = leads, assigned, lags
 
 

@@ -105,9 +105,8 @@ def empty_history(
         if event.event == "Died":
             text, cause = f"{event.subject} ended", processes.exit_cause(event.broker)
             ends[event.broker] = PartitionChange(event.seq, event.at_ms, "ended", text, [cause])
-    return PartitionHistory(
-        *tp, False, first.at_ms, [], [], sorted(ends.values(), key=attrgetter("seq"))
-    )
+    earlier_ends = sorted(ends.values(), key=attrgetter("seq"))
+    return PartitionHistory(*tp, False, first.at_ms, [], [], earlier_ends)
 
 
 def explain_partition(
@@ -256,15 +255,11 @@ class _HistoryBuilder:
                 self._follows[event.process] = trace.leader
             case t.FirstCommitted():
                 self._high_watermark = trace.high_watermark
-                after = (
-                    f" {format_elapsed(self._elected, event)} after the election"
-                    if self._elected
-                    else ""
-                )
-                text = f"first records of epoch {trace.leader_epoch} committed{after}"
-                self._add_change(
-                    event, "committed", f"{text}, high watermark {self._high_watermark}"
-                )
+                text = f"first records of epoch {trace.leader_epoch} committed"
+                if self._elected:
+                    text += f" {format_elapsed(self._elected, event)} after the election"
+                text += f", high watermark {trace.high_watermark}"
+                self._add_change(event, "committed", text)
             case t.Truncated():
                 self._on_truncated(event, trace.to_offset, trace.from_offset)
             case t.ReassignmentStarted():
@@ -281,23 +276,19 @@ class _HistoryBuilder:
             case t.LogOffline():
                 self._offline[event.process] = event
                 text = f"the log of broker {event.process} went offline"
-                self._add_change(event, "offline", text, [trace.cause])
+                self._add_change(event, "offline", text, trace.cause)
 
-    def _add_change(
-        self, event: ClusterEvent, kind: str, text: str, causes: Sequence[str] = ()
-    ) -> None:
+    def _add_change(self, event: ClusterEvent, kind: str, text: str, *causes: str) -> None:
         state = self._leader, self._epoch, self._isr or [], self._high_watermark
-        self.changes.append(
-            PartitionChange(event.seq, event.at_ms, kind, text, list(causes), *state)
-        )
+        change = PartitionChange(event.seq, event.at_ms, kind, text, list(causes), *state)
+        self.changes.append(change)
 
     def _on_truncated(self, event: ClusterEvent, begin: int, end: int) -> None:
         leader = self._follows.get(event.process, NO_LEADER)
         name = f"leader {leader}" if leader != NO_LEADER else "its leader"
         text = f"broker {event.process} truncated its log from {end} to {begin}"
-        self._add_change(
-            event, "truncated", text, [f"from there on it differed from the log of {name}"]
-        )
+        why = f"from there on it differed from the log of {name}"
+        self._add_change(event, "truncated", text, why)
         # Other replicas may have had the same records.
         first = self._lost.get(begin, begin)
         if end > first:
@@ -309,20 +300,18 @@ class _HistoryBuilder:
         is_single = end == first + 1
         records = f"{pluralize(end - first, 'record')} {'is' if is_single else 'are'} gone"
         offsets = f"offset {first}" if is_single else f"offsets {first} to {end - 1}"
-        told = f"was told that {'it was' if is_single else 'they were'} written"
+        told = f"told that {'it was' if is_single else 'they were'} written"
         left = self._left.get(event.process)
-        if any(
-            begun.source in UNSAFE_SOURCES
-            for begun in self.leaderships.found
-            if left is None or begun.at_ms >= left.at_ms
-        ):
-            why = f"even a producer with acks=all may have been {told[4:]}"
+        since = (led for led in self.leaderships.found if left is None or led.at_ms >= left.at_ms)
+        if any(leadership.source in UNSAFE_SOURCES for leadership in since):
+            why = f"even a producer with acks=all may have been {told}"
         else:
+            they_are = "it is" if is_single else "they are"
             why = (
-                f"a producer with acks=1 {told}, so {'it is' if is_single else 'they are'} lost;"
+                f"a producer with acks=1 was {told}, so {they_are} lost;"
                 f" one with acks=all was not, and sends {'it' if is_single else 'them'} again"
             )
-        self._add_change(event, "lost", f"{records}, {offsets}", [why])
+        self._add_change(event, "lost", f"{records}, {offsets}", why)
 
     def _on_reassignment_end(
         self, event: ClusterEvent, end: t.ReassignmentCompleted | t.ReassignmentCancelled, how: str
@@ -330,9 +319,8 @@ class _HistoryBuilder:
         if end.leader == self._leader and self._epoch >= 0:
             # When replicas are removed, the leader stays but gets a new epoch.
             self._epoch = end.leader_epoch
-        self._add_change(
-            event, "reassign", f"reassignment {how}: replicas {format_replicas(end.replicas)}"
-        )
+        text = f"reassignment {how}: replicas {format_replicas(end.replicas)}"
+        self._add_change(event, "reassign", text)
 
     # --- leaders --------------------------------------------------------------------------
 
@@ -345,10 +333,7 @@ class _HistoryBuilder:
             self._add_missing_election(event, event.process, epoch)
         self._high_watermark = trace.high_watermark
         text = f"broker {event.process} became leader in epoch {epoch}"
-        if (
-            self._elected is not None
-            and convert_event(self._elected, t.Elected).leader_epoch == epoch
-        ):
+        if self._elected and convert_event(self._elected, t.Elected).leader_epoch == epoch:
             text += f", {format_elapsed(self._elected, event)} after its election"
         text += f"; log end offset {trace.log_end_offset}"
         if self._high_watermark >= 0:
@@ -360,7 +345,7 @@ class _HistoryBuilder:
         """Adds a change of the leader whose election is not in the journal."""
         text = _election_text(self._leader, leader, self._epoch, epoch)
         self._leader, self._epoch, self._elected = leader, epoch, None
-        self._add_change(event, "leader", text, [UNKNOWN])
+        self._add_change(event, "leader", text, UNKNOWN)
         self.leaderships.on_elected(epoch, "", [UNKNOWN])
 
     def _on_elected(self, event: ClusterEvent, trace: t.Elected) -> None:
@@ -372,7 +357,7 @@ class _HistoryBuilder:
         if how := SOURCES.get(trace.source):
             text += f", {how}"
         causes = self._election_causes(event, before, leader, trace.cause)
-        self._add_change(event, "leader", text, causes)
+        self._add_change(event, "leader", text, *causes)
         self.leaderships.on_elected(epoch, trace.source, causes)
 
     def _election_causes(
@@ -408,7 +393,7 @@ class _HistoryBuilder:
         if self._isr is not None and sorted(self._isr) != sorted(before):
             text = f"ISR {format_isr(self._isr)} → {format_isr(before)}"
             self._isr = before
-            self._add_change(event, "isr", text, [UNKNOWN])
+            self._add_change(event, "isr", text, UNKNOWN)
         self._isr = isr
         gone = [id for id in before if id not in isr]
         come = [id for id in isr if id not in before]
@@ -418,7 +403,7 @@ class _HistoryBuilder:
         self._joined |= dict.fromkeys(come, event)
         # When several replicas change at once, their chains become one text.
         chain = causes[0] if len(causes) == 1 else ["; ".join(": ".join(one) for one in causes)]
-        self._add_change(event, "isr", f"ISR {format_isr(before)} → {format_isr(isr)}", chain)
+        self._add_change(event, "isr", f"ISR {format_isr(before)} → {format_isr(isr)}", *chain)
 
     def _removal_causes(self, event: ClusterEvent, id: int, cause: str) -> list[str]:
         """Return the chain of causes for which broker `id` lost its leadership or its place in the
@@ -465,14 +450,11 @@ class _HistoryBuilder:
             return [f"broker {id} was {SOURCES[elected.source]}"]
         added, left = self._added.get(id), self._left.get(id)
         if added is not None and (left is None or left.seq < added.seq):
-            return [
-                f"broker {id} caught up, {format_elapsed(added, event)} after"
-                " a reassignment had added it"
-            ]
+            elapsed = format_elapsed(added, event)
+            return [f"broker {id} caught up, {elapsed} after a reassignment had added it"]
         return self._processes.describe_catch_up(id, left, event)
 
 
 def _election_text(before: int, leader: int, epoch_before: int, epoch: int) -> str:
-    return (
-        f"leader {format_leader(before)} → {format_leader(leader)}, epoch {epoch_before} → {epoch}"
-    )
+    leaders = f"{format_leader(before)} → {format_leader(leader)}"
+    return f"leader {leaders}, epoch {epoch_before} → {epoch}"

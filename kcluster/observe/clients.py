@@ -49,9 +49,8 @@ def producer_connections(
     connection."""
     running = running_brokers(control.states())
     connections: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
-    for id, (response, _) in servers.ask(
-        running, monitoring.DescribeConnections, PRODUCERS_MS
-    ).items():
+    responses = servers.ask(running, monitoring.DescribeConnections, PRODUCERS_MS)
+    for id, (response, _) in responses.items():
         assert isinstance(response, monitoring.Connections)
         every = response.connections + response.closed
         connections |= {(id, it.number, it.first_write_ms): it for it in every if it.writes_to}
@@ -69,13 +68,12 @@ def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[Cli
             clients.setdefault(row, []).append((broker, client))
     rows = {}
     for row, members in clients.items():
-        settings = sorted(
-            {word for _, client in members for word in _setting_labels(client) if word}
-        )
+        labels = {label for _, client in members for label in _setting_labels(client) if label}
+        settings = " ".join(sorted(labels))
         reads = ",".join(sorted({topic for _, client in members for topic in client.reads_from}))
         writes = ",".join(sorted({topic for _, client in members for topic in client.writes_to}))
         topics = f"{reads and 'reads '}{reads} {writes and 'writes '}{writes}".strip()
-        rows[row._replace(settings=" ".join(settings), topics=topics)] = [id for id, _ in members]
+        rows[row._replace(settings=settings, topics=topics)] = [id for id, _ in members]
     return rows
 
 

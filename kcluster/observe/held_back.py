@@ -37,10 +37,9 @@ def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
     leader's state is not known."""
     if leader is None:
         return None
-    oldest = leader.transaction
-    return (
-        leader.high_watermark if oldest is None else min(leader.high_watermark, oldest.first_offset)
-    )
+    if leader.transaction is None:
+        return leader.high_watermark
+    return min(leader.high_watermark, leader.transaction.first_offset)
 
 
 def find_blocking_transaction(

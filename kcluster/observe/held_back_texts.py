@@ -13,8 +13,7 @@ def partitions_by_transaction(snapshot: ClusterSnapshot) -> list[tuple[HeldBack,
     partitions: dict[HeldBack, list[str]] = {}
     for partition in snapshot.partitions:
         if partition.held_back is not None:
-            name = f"{partition.topic}-{partition.partition}"
-            partitions.setdefault(partition.held_back, []).append(name)
+            partitions.setdefault(partition.held_back, []).append(str(partition.tp))
     return sorted(partitions.items(), key=lambda item: item[0].since_ms)
 
 
@@ -31,11 +30,9 @@ def held_back_texts(snapshot: ClusterSnapshot) -> list[str]:
 
 def held_back_text(held: HeldBack, where: str, now_ms: int) -> str:
     seconds = max(0, now_ms - held.since_ms) // 1000
-    whose = (
-        f"producer {held.producer_id}, whose transactional id is not known"
-        if held.transactional_id is None
-        else f"transactional id {held.transactional_id}"
-    )
+    whose = f"transactional id {held.transactional_id}"
+    if held.transactional_id is None:
+        whose = f"producer {held.producer_id}, whose transactional id is not known"
     return f"the last stable offset of {where} has stood still for {seconds} s, because of {whose}"
 
 

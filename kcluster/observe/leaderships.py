@@ -59,18 +59,10 @@ class LeadershipTracker:
             self._elections.pop(number) for number in sorted(self._elections) if number <= epoch
         ]
         sources = [source for source, _ in passed]
-        self.found.append(
-            Leadership(
-                event.at_ms,
-                event.process,
-                epoch,
-                self._leader,
-                self._epoch,
-                trace.log_end_offset,
-                next(
-                    (source for source in sources if source in UNSAFE_SOURCES), (["", *sources])[-1]
-                ),
-                passed[0][1] if passed else (),
-            )
-        )
+        last_source = sources[-1] if sources else ""
+        source = next((source for source in sources if source in UNSAFE_SOURCES), last_source)
+        causes = passed[0][1] if passed else ()
+        before, log_end = (self._leader, self._epoch), trace.log_end_offset
+        leadership = Leadership(event.at_ms, event.process, epoch, *before, log_end, source, causes)
+        self.found.append(leadership)
         self._leader, self._epoch = event.process, epoch

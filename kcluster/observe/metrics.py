@@ -32,6 +32,7 @@ from kcluster.wire.apis import APIS
 from kcluster.wire.bus.monitoring import REQUEST_BOUNDS_MS, BrokerCounters
 
 T = TypeVar("T")
+LabelValues = TypeVar("LabelValues", bound=tuple[str | int, ...])
 Family = TypeVar("Family", GaugeMetricFamily, CounterMetricFamily)
 
 
@@ -39,7 +40,7 @@ class _MetricBuilder(Generic[T]):
     """Builds metrics with one labelled sample for each subject, such as each broker or partition. A
     subject for which `value` returns None has no sample."""
 
-    def __init__(self, labels: str, subjects: Mapping[tuple[str | int, ...], T]) -> None:
+    def __init__(self, labels: str, subjects: Mapping[LabelValues, T]) -> None:
         """`labels` has the names of the labels, and each key of `subjects` their values."""
         self._labels = labels.split()
         self._subjects = [([*map(str, key)], subject) for key, subject in subjects.items()]
@@ -62,9 +63,7 @@ def metric_families(snapshot: ClusterSnapshot, groups: Iterable[Group]) -> Itera
     yield from _event_metrics(snapshot.events)
     yield from _process_metrics(snapshot)
     yield from _broker_metrics(snapshot)
-    yield from _traffic_metrics(
-        {b.id: b.counters for b in snapshot.brokers if b.counters is not None}
-    )
+    yield from _traffic_metrics({b.id: b.counters for b in snapshot.brokers if b.counters})
     yield from _partition_metrics(snapshot.partitions)
     yield from _replica_metrics(snapshot.partitions)
     yield from _group_metrics(list(groups))
@@ -157,10 +156,8 @@ def _broker_metrics(snapshot: ClusterSnapshot) -> Iterator[Metric]:
 def _traffic_metrics(counters: Mapping[int, BrokerCounters]) -> Iterator[Metric]:
     """Yield the byte, record, request and throttle metrics. `counters` has an entry for each broker
     that has responded."""
-    topics = _MetricBuilder(
-        "broker topic",
-        {(id, name): c.topics[name] for id, c in counters.items() for name in sorted(c.topics)},
-    )
+    totals = {(id, name): c.topics[name] for id, c in counters.items() for name in sorted(c.topics)}
+    topics = _MetricBuilder("broker topic", totals)
     for field, name, text in (
         ("bytes_in", "bytesin", "Bytes of record batches that clients wrote"),
         ("bytes_out", "bytesout", "Bytes of record batches that clients read"),
@@ -216,10 +213,8 @@ def _last_stable_offset_lag(partition: PartitionStatus) -> int | None:
 
 
 def _replica_metrics(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
-    gauge = _MetricBuilder(
-        "broker topic partition",
-        {(r.broker, p.topic, p.partition): r for p in partitions for r in p.replicas},
-    ).gauge
+    replicas = {(r.broker, p.topic, p.partition): r for p in partitions for r in p.replicas}
+    gauge = _MetricBuilder("broker topic partition", replicas).gauge
     yield gauge("kafka_log_log_size", "Size of the log in bytes", lambda r: r.size)
     yield gauge(
         "kafka_log_log_numlogsegments",
@@ -236,10 +231,8 @@ def _replica_metrics(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
 
 
 def _group_metrics(groups: Sequence[Group]) -> Iterator[Metric]:
-    gauge = _MetricBuilder(
-        "consumergroup topic partition",
-        {(group.group, p.topic, p.partition): p for group in groups for p in group.partitions},
-    ).gauge
+    offsets = {(group.group, p.topic, p.partition): p for group in groups for p in group.partitions}
+    gauge = _MetricBuilder("consumergroup topic partition", offsets).gauge
     yield gauge(
         "kafka_consumergroup_lag",
         "Records of the partition after the committed offset",

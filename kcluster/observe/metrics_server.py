@@ -49,7 +49,7 @@ class ClusterCollector:
     """A Prometheus collector with the newest state of the cluster, which its threads renew."""
 
     def __init__(self, cluster: str) -> None:
-        self._cluster = cluster
+        self._target = Target(cluster=cluster)
         self._watch = watch(cluster, interval_ms=SNAPSHOT_MS)
         self._snapshot: ClusterSnapshot = self._watch.look().snapshot
         self._groups: list[Group] = []
@@ -96,9 +96,6 @@ class ClusterCollector:
 
     def _describe_groups(self) -> list[Group]:
         """Return the current groups, or the last known ones if no broker responds."""
-        with (
-            contextlib.suppress(KclusterError),
-            connect_admin(Target(cluster=self._cluster), GROUPS_MS) as admin,
-        ):
+        with contextlib.suppress(KclusterError), connect_admin(self._target, GROUPS_MS) as admin:
             return admin.describe_groups()
         return self._groups

@@ -109,9 +109,8 @@ def _describe_write_gap(outage: Outage, write: FirstWrite) -> list[str]:
         return [stopped, f"producers returned {rest} after the election"]
     texts = [f"producers moved {rest} later", stopped]
     returned_ns = write.returned_ns
-    if outage.kind in RETURNS and (
-        write.elected_ns < returned_ns <= write.at_ns < returned_ns + FOLLOWS_NS
-    ):
+    has_waited = write.elected_ns < returned_ns <= write.at_ns < returned_ns + FOLLOWS_NS
+    if has_waited and outage.kind in RETURNS:
         texts.append(f"producers waited for the old leader until {RETURNS[outage.kind]}")
     return texts
 

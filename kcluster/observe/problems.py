@@ -65,9 +65,8 @@ def partition_problems(partitions: PartitionCounts, of_brokers: list[str]) -> li
         texts.append(f"{pluralize(partitions.offline, 'partition')} without a leader")
     texts += of_brokers
     if failed := partitions.failed_logs:
-        texts.append(
-            f"{pluralize(len(failed), 'failed log')}; restart-broker repairs them: {failed[0]}"
-        )
+        logs = pluralize(len(failed), "failed log")
+        texts.append(f"{logs}; restart-broker repairs them: {failed[0]}")
     if under := partitions.under_replicated:
         texts.append(f"{pluralize(under, 'partition')} with fewer in-sync replicas than assigned")
     if partitions.lossy:

@@ -98,20 +98,16 @@ class ProcessHistories:
                 died, ready = self.last_event(id, Died), self.last_event(COORDINATOR, Ready)
                 if died is None:
                     return [f"broker {id} was fenced: its process had ended", UNKNOWN]
-                first = (
-                    f"broker {id} was fenced {format_elapsed(died, fenced)} after its process ended"
-                )
+                elapsed = format_elapsed(died, fenced)
+                first = f"broker {id} was fenced {elapsed} after its process ended"
                 if ready is not None and ready.monotonic_ns > died.monotonic_ns:
                     first += f", because the coordinator was down until {self._clock(ready.at_ms)}"
                 return [first, self.exit_cause(id)]
             case Cause.SESSION_EXPIRED:
                 silent_ms = trace.silent_ms
                 silence = f"no heartbeat for {silent_ms:,} ms" if silent_ms >= 0 else "no heartbeat"
-                first = f"broker {id} was fenced: {silence}"
-                return [
-                    first,
-                    *(self.silence_causes(id, COORDINATOR, fenced, silent_ms) or [UNKNOWN]),
-                ]
+                causes = self.silence_causes(id, COORDINATOR, fenced, silent_ms) or [UNKNOWN]
+                return [f"broker {id} was fenced: {silence}", *causes]
             case Cause.BROKER_RESTARTED:
                 return [f"broker {id} had ended and registered again", self.exit_cause(id)]
         return [f"broker {id} was fenced", trace.cause or UNKNOWN]
@@ -119,18 +115,13 @@ class ProcessHistories:
     def unfencing_causes(self, id: int, at: ClusterEvent) -> list[str]:
         """Explain an election at the event `at` that ended a time without a leader, usually because
         broker `id` was unfenced."""
-        registered, unfenced = (
-            self.last_event(id, BrokerRegistered),
-            self.last_event(id, BrokerUnfenced),
-        )
+        unfenced = self.last_event(id, BrokerUnfenced)
         if unfenced is None or decision_key(unfenced) != decision_key(at):
             return ["there was no leader until a broker could lead again"]
         first = f"there was no leader until broker {id} was unfenced"
-        return (
-            [first, f"{format_elapsed(registered, unfenced)} after it registered"]
-            if registered
-            else [first]
-        )
+        if registered := self.last_event(id, BrokerRegistered):
+            return [first, f"{format_elapsed(registered, unfenced)} after it registered"]
+        return [first]
 
     def shutdown_causes(self, id: int, at: ClusterEvent) -> list[str]:
         """Why the broker was shutting down at the event `at`."""
@@ -140,10 +131,8 @@ class ProcessHistories:
             signal = convert_event(signalled, Signalled).signal
             return [first, f"{signal} by kill-broker, {format_elapsed(signalled, at)} earlier"]
         if asked is not None:
-            return [
-                first,
-                f"requested by stop-broker or restart, {format_elapsed(asked, at)} earlier",
-            ]
+            elapsed = format_elapsed(asked, at)
+            return [first, f"requested by stop-broker or restart, {elapsed} earlier"]
         return [first, UNKNOWN]
 
     def silence_causes(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
@@ -151,16 +140,11 @@ class ProcessHistories:
         Empty when no event says so."""
         died = self.last_event(id, Died, after=self.last_event(id, Ready))
         if died is not None and convert_event(died, Died).is_silent:
-            return [
-                f"its process had ended {format_elapsed(died, until)} earlier",
-                self.exit_cause(id),
-            ]
-        causes = (
-            self.describe_pause(id, until, within_ms),
-            self.faults.describe_between(id, other, until, within_ms),
-        )
-        cause = "; ".join(filter(None, causes))
-        return [cause] if cause else []
+            elapsed = format_elapsed(died, until)
+            return [f"its process had ended {elapsed} earlier", self.exit_cause(id)]
+        pause = self.describe_pause(id, until, within_ms)
+        faults = self.faults.describe_between(id, other, until, within_ms)
+        return ["; ".join(filter(None, (pause, faults)))] if pause or faults else []
 
     def describe_pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:
         """Describes the last pause of the process, if it lasted into the `within_ms` before
@@ -178,14 +162,9 @@ class ProcessHistories:
 
     def record_loss_causes(self, id: int) -> list[str]:
         """Why the controller assumes that the broker has lost records."""
-        registered, signalled = (
-            self.last_event(id, BrokerRegistered),
-            self.last_event(id, Signalled),
-        )
-        if (
-            registered is not None
-            and convert_event(registered, BrokerRegistered).restart == "lossy"
-        ):
+        registered = self.last_event(id, BrokerRegistered)
+        if registered and convert_event(registered, BrokerRegistered).restart == "lossy":
+            signalled = self.last_event(id, Signalled)
             first = f"broker {id} registered after a restart that may have lost records"
             has_cause = signalled is not None and convert_event(signalled, Signalled).power_loss
             return [first, self.exit_cause(id)] if has_cause else [first]

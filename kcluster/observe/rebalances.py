@@ -121,11 +121,8 @@ def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> G
     order."""
     traced = [(event, trace_of(event)) for event in events if is_about_group(event, group)]
     places = [trace.offsets_partition for _, trace in traced if isinstance(trace, t.GroupSettled)]
-    led = (
-        explain_partition(events, TopicPartition(OFFSETS_TOPIC, places[-1]), clock)
-        if places
-        else None
-    )
+    offsets_tp = TopicPartition(OFFSETS_TOPIC, places[-1]) if places else None
+    led = explain_partition(events, offsets_tp, clock) if offsets_tp else None
     elections = [item for item in led.changes if item.kind == "leader"] if led else []
     traces = {event.seq: trace for event, trace in traced}
     reader = _GroupHistoryBuilder([event for event in events if event.type == "topic"], clock)
@@ -186,12 +183,9 @@ class _GroupHistoryBuilder:
             case t.GroupSettled():
                 self._on_group_settled(at_ms, trace)
             case t.ShareGroupChanged(_, epoch, members, member, kind):
-                step = RebalanceStep(
-                    at_ms, kind or "topics", printable(describe_share_change(trace)), member
-                )
-                self.entries.append(
-                    GroupHistoryEntry("epoch", at_ms, at_ms, epoch, members, [step])
-                )
+                text = printable(describe_share_change(trace))
+                steps = [RebalanceStep(at_ms, kind or "topics", text, member)]
+                self.entries.append(GroupHistoryEntry("epoch", at_ms, at_ms, epoch, members, steps))
             case t.GroupDeleted():
                 self.entries.append(GroupHistoryEntry("deleted", at_ms, at_ms))
                 self._open, self._has_members = None, False
@@ -206,9 +200,8 @@ class _GroupHistoryBuilder:
             self._open.steps.append(step)
             self._has_lost_times = True
         elif self._has_members:
-            self.entries.append(
-                GroupHistoryEntry("coordinator", step.at_ms, step.at_ms, steps=[step])
-            )
+            entry = GroupHistoryEntry("coordinator", step.at_ms, step.at_ms, steps=[step])
+            self.entries.append(entry)
 
     def _open_rebalance(self, at_ms: int, *, continues: bool = False) -> GroupHistoryEntry:
         """Return the rebalance in progress, or start one. With `continues`, reopen the last one

@@ -81,10 +81,8 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
         now = trace_of(event) if event.type == TYPE else None
         if isinstance(now, t.DeadLettersWritten):
             for _, records in recent[now.group, now.topic, now.partition]:
-                if (
-                    records.is_archived
-                    and records.first_offset <= now.first_offset <= records.last_offset
-                ):
+                has_offset = records.first_offset <= now.first_offset <= records.last_offset
+                if has_offset and records.is_archived:
                     records.dead_letters.extend(dead_letter_events([event]))
                     break
         if not isinstance(now, t.RecordsReturned):
@@ -119,20 +117,15 @@ def redelivery_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | 
     """Yield (time, kind, text) for each line of output about the first SHOWN ranges. The kinds are
     those of `rebalances.TextLine`."""
     for span in ranges[:SHOWN]:
-        what = (
-            f"{span.topic}-{span.partition}"
-            f" {format_offset_range(span.first_offset, span.last_offset)}"
-        )
+        offsets = format_offset_range(span.first_offset, span.last_offset)
+        what = f"{span.topic}-{span.partition} {offsets}"
         end = "archived" if span.is_archived else "came back"
         count = f"after delivery {span.last.count} of {span.delivery_limit}"
         yield span.last.at_ms, "head", printable(f"{what} in group {span.group}: {end} {count}")
         for delivery in span.deliveries:
             kind = "late" if delivery.cause == t.Returned.LOCK_EXPIRED else "step"
-            text = (
-                f"delivery {delivery.count}:"
-                f" {describe_return_cause(delivery.cause, delivery.member)}"
-            )
-            yield delivery.at_ms, kind, printable(text)
+            cause = describe_return_cause(delivery.cause, delivery.member)
+            yield delivery.at_ms, kind, printable(f"delivery {delivery.count}: {cause}")
         for letters in span.dead_letters:
             kind = "late" if letters.failure else "step"
             yield letters.at_ms, kind, printable(describe_dead_letters(letters))

@@ -31,12 +31,8 @@ def request_in_flight(
     """
     running = running_brokers(control.states())
     responses = servers.ask(running, lambda number: DescribeShares(number, group))
-    return newest_states(
-        state
-        for response, _ in responses.values()
-        if isinstance(response, Shares)
-        for state in response.partitions
-    )
+    reports = [response for response, _ in responses.values() if isinstance(response, Shares)]
+    return newest_states(state for report in reports for state in report.partitions)
 
 
 def newest_states(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
@@ -73,10 +69,8 @@ def describe_most_redelivered(states: Iterable[SharePartitionState]) -> str:
     if not any(returns for returns, _, _ in candidates):
         return ""
     _, state, worst = max(candidates, key=lambda item: item[0])
-    what = (
-        f"{state.topic}-{state.partition}"
-        f" {format_offset_range(worst.first_offset, worst.last_offset)}"
-    )
+    offsets = format_offset_range(worst.first_offset, worst.last_offset)
+    what = f"{state.topic}-{state.partition} {offsets}"
     count_text = f"{worst.delivery_count} of {state.delivery_limit}"
     if worst.state == ACQUIRED:
         lock = f"whose lock ends in {duration_text(worst.lock_left_ms)}"

@@ -26,20 +26,12 @@ def _describe_shortage(shortage: ResourceShortage) -> str:
             )
         case "requests":
             return (
-                f"has {_format_mib(used)} of requests in memory and reads"
-                " no more until it has handled "
-                "some: let clients send less, or start the cluster with "
+                f"has {used >> 20} MiB of requests in memory and reads no more until it has "
+                "handled some: let clients send less, or start the cluster with "
                 f"-X queued.max.request.bytes={2 * limit}"
             )
         case "disk":
-            return (
-                f"has {_format_mib(limit - used)} of disk space left: free"
-                " some, delete topics, or lower "
-                "their retention.ms"
-            )
+            advice = "free some, delete topics, or lower their retention.ms"
+            return f"has {(limit - used) >> 20} MiB of disk space left: {advice}"
         case other:
             return f"has used {used} of {limit} {other}"
-
-
-def _format_mib(size: int) -> str:
-    return f"{size >> 20} MiB"

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.basics.model import NO_LEADER
+from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.observe.held_back import HeldBack
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus.control import RegistryStatus
@@ -68,6 +68,10 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     min_isr: int = 1
     """`min.insync.replicas` of the topic. With fewer replicas in the ISR, producers with acks=all
     are refused."""
+
+    @property
+    def tp(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
 
     @property
     def is_under_replicated(self) -> bool:
@@ -237,7 +241,4 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
 
     def partition(self, topic: str, number: int | None) -> PartitionStatus | None:
         """Find a partition. Returns None when there is no such partition."""
-        return next(
-            (p for p in self.partitions if (p.topic, p.partition) == (topic, number)),
-            None,
-        )
+        return next((p for p in self.partitions if (p.topic, p.partition) == (topic, number)), None)

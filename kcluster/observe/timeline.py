@@ -343,9 +343,8 @@ def _victim_steps(victim: Victim, begin: int) -> list[FailoverStep]:
         return round((at - begin) / 1e6, 1)
 
     def make_step(event: str, at: int, partitions: int | None = None) -> FailoverStep:
-        return FailoverStep(
-            event, victim.id, ms_since_signal(at), partitions, is_late=event in victim.late
-        )
+        is_late = event in victim.late
+        return FailoverStep(event, victim.id, ms_since_signal(at), partitions, is_late=is_late)
 
     def make_partitions_step(event: str, times: dict[TopicPartition, int]) -> FailoverStep:
         """A step that is done when it has happened in all of these partitions."""
@@ -360,24 +359,14 @@ def _victim_steps(victim: Victim, begin: int) -> list[FailoverStep]:
         detected = make_step("detected", victim.detected)
         steps.append(replace(detected, no_heartbeat_ms=victim.no_heartbeat_ms))
     if victim.id != COORDINATOR and victim.is_reached("elected"):
-        led = victim.led
-        steps.append(
-            make_partitions_step("elected", led)
-            if led
-            else make_step("elected", victim.detected, 0)
-        )
+        if victim.led:
+            steps.append(make_partitions_step("elected", victim.led))
+        else:
+            steps.append(make_step("elected", victim.detected, 0))
     writes = {tp: at for tp, at in victim.writes.items() if victim.led.get(tp)}
     if writes:
         tp = min(writes, key=lambda tp: writes[tp])
-        steps.append(
-            FailoverStep(
-                "first_write",
-                victim.id,
-                ms_since_signal(writes[tp]),
-                len(writes),
-                partition=str(tp),
-            )
-        )
+        steps.append(replace(make_step("first_write", writes[tp], len(writes)), partition=str(tp)))
     if victim.registered:
         steps.append(make_step("registered", victim.registered))
     if victim.back and not victim.out:

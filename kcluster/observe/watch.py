@@ -106,7 +106,6 @@ class ClusterWatch(ZmqClient):
         self._poller.register(self._supervisor, zmq.POLLIN)
         self._numbers = itertools.count(1)
         self._follows, self._watches = next(self._numbers), next(self._numbers)
-        self._encoder = msgspec.msgpack.Encoder()
         self._requested_s = 0.0
         self._received_s = time.monotonic()
         self._sources: dict[tuple[int, int], _WatchedProcess] = {}
@@ -166,13 +165,10 @@ class ClusterWatch(ZmqClient):
         now_s = time.monotonic()
         if now_s - self._requested_s > RENEW_S or not self._requested_s:
             self._requested_s = now_s
-            for number, command in (
-                (self._follows, c.Follow(self._after, LEASE_MS)),
-                (self._watches, c.Watch(lease_ms=LEASE_MS)),
-            ):
-                self._supervisor.send(
-                    self._encoder.encode(c.NumberedRequest(number, command)), zmq.NOBLOCK
-                )
+            follow = c.NumberedRequest(self._follows, c.Follow(self._after, LEASE_MS))
+            describe = c.NumberedRequest(self._watches, c.Watch(lease_ms=LEASE_MS))
+            for request in (follow, describe):
+                self._supervisor.send(msgspec.msgpack.encode(request), zmq.NOBLOCK)
         for source in self._sources.values():
             if now_s - source.requested_s > RENEW_S:
                 self._request_pushes(source, source.request)

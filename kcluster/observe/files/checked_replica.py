@@ -121,6 +121,10 @@ class CheckedReplica(msgspec.Struct):
         """Whether a broker may be writing to the files."""
         return self.end >= 0
 
+    def add_note(self, file: str, what: str) -> None:
+        """Report a finding that is not damage."""
+        self.notes.append(f"{self.name}/{file}: {what}")
+
     def report_damage(self, file: str, what: str, offset: int = -1, position: int = -1) -> None:
         topic, partition = self.tp
         path = f"{self.name}/{file}"

@@ -162,15 +162,12 @@ def _dump_offset_index(path: Path) -> Iterator[Entry]:
     whole = len(data) - len(data) % OFFSET_ENTRY_BYTES
     for at in range(0, whole, OFFSET_ENTRY_BYTES):
         relative, position = _OFFSET_ENTRY.unpack_from(data, at)
-        yield IndexEntry(base_offset + relative, position)
+        offset = base_offset + relative
+        yield IndexEntry(offset, position)
         if relative <= before[0] or position <= before[1]:
-            yield Flaw(at, f"{_ORDER}: offset {base_offset + relative}")
-        elif has_log and not _batch_ends_at(files, log, position, base_offset + relative):
-            yield Flaw(
-                at,
-                f"{log} has no batch at byte {position} that ends at offset"
-                f" {base_offset + relative}",
-            )
+            yield Flaw(at, f"{_ORDER}: offset {offset}")
+        elif has_log and not _batch_ends_at(files, log, position, offset):
+            yield Flaw(at, f"{log} has no batch at byte {position} that ends at offset {offset}")
         before = relative, position
     if whole < len(data):
         yield Flaw(whole, f"{len(data) - whole} extra bytes after the last entry")
@@ -224,11 +221,8 @@ def _dump_metadata_snapshot(path: Path) -> Iterator[Entry]:
     image = snapshot.decode_snapshot(path.read_bytes())
     yield NamedValue("next_offset", image.next_offset)
     if image.next_offset != file_offset(path) >= 0:
-        yield Flaw(
-            _NEXT_OFFSET,
-            f"the offset differs from {file_offset(path)} in the file's name; no checksum covers"
-            " these bytes",
-        )
+        what = f"the offset differs from {file_offset(path)} in the file's name"
+        yield Flaw(_NEXT_OFFSET, f"{what}; no checksum covers these bytes")
     for record in image.records():
         yield NamedValue(type(record).__name__, metadata_to_json(record))
 

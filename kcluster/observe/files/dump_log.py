@@ -204,18 +204,14 @@ def record_to_json(record: Record, topic: str, *, is_control: bool = False) -> d
     """A record as JSON values. Keys and values are text, or base64 in `key_base64` and
     `value_base64`. Those of the metadata log and of the internal topics are decoded."""
     fields: dict[str, Any] = {"offset": record.offset, "timestamp": record.timestamp}
-    if is_control and record.key is not None:
-        marker = decode_marker(record)
-        if marker is not None:
-            return fields | {
-                "marker": "commit" if marker.is_commit else "abort",
-                "coordinator_epoch": marker.coordinator_epoch,
-            }
+    marker = decode_marker(record) if is_control and record.key is not None else None
+    if marker is not None:
+        result = "commit" if marker.is_commit else "abort"
+        return fields | {"marker": result, "coordinator_epoch": marker.coordinator_epoch}
     if topic == metadata_log.DIRECTORY.rpartition("-")[0]:
         return fields | _decode_metadata_record(record)
-    fields |= _decode_key_and_value(
-        record, None if is_control and topic == OFFSETS_TOPIC else topic
-    )
+    is_plain = is_control and topic == OFFSETS_TOPIC
+    fields |= _decode_key_and_value(record, None if is_plain else topic)
     if record.headers:
         fields["headers"] = header_list(record.headers)
     return fields

@@ -69,11 +69,8 @@ def detect_encoding(content: bytes, *, is_json: bool = False) -> tuple[str, int]
     for mark, name in MARKS:
         if content.startswith(mark):
             return name, len(mark)
-    if is_json and len(content) >= 4:
-        zeros = tuple(byte == 0 for byte in content[:4])
-        if zeros in _JSON_ZEROS:
-            return _JSON_ZEROS[zeros], 0
-    return None
+    zeros = tuple(byte == 0 for byte in content[:4])
+    return (_JSON_ZEROS[zeros], 0) if is_json and zeros in _JSON_ZEROS else None
 
 
 _JSON_ZEROS: Final = {
@@ -87,20 +84,14 @@ _JSON_ZEROS: Final = {
 def decode_file(content: bytes, place: str, hint: str = "") -> str:
     """Decode the content of a whole file, with \\n as line ends. Raises UsageError, which names the
     line, if it cannot be decoded. `place`: the file's name for the error."""
-    name, length = (
-        detect_encoding(content) or detect_encoding(content, is_json=True) or ("utf-8", 0)
-    )
+    name, length = detect_encoding(content, is_json=True) or ("utf-8", 0)
     try:
         text = content[length:].decode(name)
     except UnicodeDecodeError as error:
         line = content[length : length + error.start].decode(name, "replace").count("\n") + 1
-        raise InvalidInput(
-            f"{place}: line {line} is not {name.upper()}",
-            f"{_describe_decode_error(error)}; the file may be in Windows-1252"
-            " or another legacy code page:"
-            " save it as UTF-8",
-            hint,
-        ) from None
+        advice = "the file may be in Windows-1252 or another legacy code page: save it as UTF-8"
+        why = f"{_describe_decode_error(error)}; {advice}"
+        raise InvalidInput(f"{place}: line {line} is not {name.upper()}", why, hint) from None
     text = text.removesuffix("\x1a")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
@@ -211,9 +202,8 @@ class LineReader:
         except UnicodeEncodeError:
             # Some codecs accept half of a surrogate pair, which UTF-8 cannot represent.
             text, why, number = b"", "it contains half of a surrogate pair", self._count + 1
-        self.problem = InvalidInput(
-            f"line {number} is not {self._name.upper()}", why, self._encoding_hint(BINARY)
-        )
+        what = f"line {number} is not {self._name.upper()}"
+        self.problem = InvalidInput(what, why, self._encoding_hint(BINARY))
         # The line with the error is not returned, not even its beginning.
         return text[: text.rfind(b"\n") + 1]
 
@@ -231,11 +221,8 @@ class LineReader:
 
     def _encoding_error(self, line: bytes, number: int) -> UsageError | None:
         if wide := _guess_utf16_encoding(line):
-            return InvalidInput(
-                f"line {number} looks like UTF-16, but the input has no byte-order mark",
-                "every second byte is zero",
-                self._encoding_hint(wide),
-            )
+            what = f"line {number} looks like UTF-16, but the input has no byte-order mark"
+            return InvalidInput(what, "every second byte is zero", self._encoding_hint(wide))
         try:
             line.decode()
         except UnicodeDecodeError as error:
@@ -243,11 +230,9 @@ class LineReader:
                 self._is_data = True
                 return None
             excerpt = line[max(0, error.start - 12) : error.start + 12].decode("cp1252", "replace")
-            return InvalidInput(
-                f"line {number} is not UTF-8",
-                f"{_describe_decode_error(error)}; in Windows-1252 it would read {excerpt!r}",
-                self._encoding_hint("windows-1252"),
-            )
+            why = f"{_describe_decode_error(error)}; in Windows-1252 it would read {excerpt!r}"
+            hint = self._encoding_hint("windows-1252")
+            return InvalidInput(f"line {number} is not UTF-8", why, hint)
         return None
 
     def _encoding_hint(self, encoding: str) -> str:

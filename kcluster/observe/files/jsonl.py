@@ -11,7 +11,6 @@ needs `"value": null`.
 from __future__ import annotations
 
 import base64
-import binascii
 import difflib
 import json
 import re
@@ -128,18 +127,14 @@ def _json_field_to_bytes(
 def _text_or_base64_to_bytes(
     name: str, text: str | msgspec.UnsetType | None, coded: str | msgspec.UnsetType
 ) -> bytes | None:
-    if coded is not msgspec.UNSET:
-        if text is not msgspec.UNSET:
-            raise ValueError(f"it has both {name} and {name}_base64")
-        return _decode_base64(f"{name}_base64", coded)
-    return text.encode() if isinstance(text, str) else None
-
-
-def _decode_base64(name: str, text: str) -> bytes:
+    if coded is msgspec.UNSET:
+        return text.encode() if isinstance(text, str) else None
+    if text is not msgspec.UNSET:
+        raise ValueError(f"it has both {name} and {name}_base64")
     try:
-        return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError) as problem:
-        raise ValueError(f"{name} is not base64: {problem}") from None
+        return base64.b64decode(coded, validate=True)
+    except ValueError as problem:
+        raise ValueError(f"{name}_base64 is not base64: {problem}") from None
 
 
 def _parse_headers(line: _JsonRecord) -> list[Header]:
@@ -150,9 +145,8 @@ def _parse_headers(line: _JsonRecord) -> list[Header]:
     for header in line.header_list:
         if header.value is msgspec.UNSET and header.value_base64 is msgspec.UNSET:
             raise ValueError(f"header {header.name} has no value")
-        headers.append(
-            (header.name, _text_or_base64_to_bytes("value", header.value, header.value_base64))
-        )
+        value = _text_or_base64_to_bytes("value", header.value, header.value_base64)
+        headers.append((header.name, value))
     return headers
 
 
@@ -195,9 +189,8 @@ def _explain_validation_error(problem: str, line: bytes) -> str:
     """An error message of msgspec, in words for users."""
     if match := _UNKNOWN.search(problem):
         name = match[1]
-        near = OTHER_NAMES.get(name) or next(
-            iter(difflib.get_close_matches(name.lower(), FIELDS, 1, 0.6)), None
-        )
+        similar = difflib.get_close_matches(name.lower(), FIELDS, 1, 0.6)
+        near = OTHER_NAMES.get(name, similar[0] if similar else None)
         known = f"did you mean {near}?" if near else f"known are {', '.join(FIELDS)}"
         return f"it has an unknown field {name}; {known}"
     if match := _BOUND.match(problem):
@@ -215,12 +208,9 @@ def _explain_validation_error(problem: str, line: bytes) -> str:
 
 
 def _explain_syntax_error(line: bytes, problem: str) -> str:
-    text = line.strip()
-    if text in (b"[", b"{", b"]", b"}") or "truncated" in problem:
-        return (
-            "the JSON does not end on this line; write each record as an object on its own line"
-            " (jq -c)"
-        )
+    if line.strip() in (b"[", b"{", b"]", b"}") or "truncated" in problem:
+        advice = "write each record as an object on its own line (jq -c)"
+        return f"the JSON does not end on this line; {advice}"
     why = problem.replace("JSON is malformed: ", "it is not JSON: ")
     if match := _BYTE.search(problem):
         odd = find_typographic_char(line[int(match[1]) :].decode("utf-8", "replace")[:1])

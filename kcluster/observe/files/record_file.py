@@ -48,9 +48,8 @@ def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.InputReco
         if not least <= len(lines) <= RECORDS_MAX:
             why = f"it needs between {least} and {RECORDS_MAX:,}; a few hundred are best"
             raise InvalidInput(f"it has {pluralize(len(lines), 'record')}", why)
-        if _is_jsonl_record(first) or 2 * sum(_is_jsonl_record(line) for line, _ in lines) >= len(
-            lines
-        ):
+        are_records = (_is_jsonl_record(line) for line, _ in lines)
+        if _is_jsonl_record(first) or 2 * sum(are_records) >= len(lines):
             return [jsonl.parse_record(*entry) for entry in lines]
     except UsageError as error:
         raise error.reworded(f"{path}: {error.what}") from None

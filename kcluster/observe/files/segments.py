@@ -101,6 +101,7 @@ def read_segments(
         totals = _SegmentTotals(REAL_TIME if tp.topic in INTERNAL else clock)
         problem = _read_headers(files, path, size, totals.add)
         last_timestamp = totals.last_timestamp if totals.last_timestamp >= 0 else None
+        age_ms = max(0, real_ms + clock.ahead_ms - totals.last_time_ms)
         yield SegmentFile(
             tp.topic,
             tp.partition,
@@ -114,9 +115,7 @@ def read_segments(
             _count_index_entries(files, segment_sibling(path, TIME_INDEX), TIME_ENTRY_BYTES),
             totals.first_timestamp if totals.first_timestamp >= 0 else None,
             last_timestamp,
-            None
-            if last_timestamp is None
-            else max(0, real_ms + clock.ahead_ms - totals.last_time_ms),
+            None if last_timestamp is None else age_ms,
             base_offset == bases[-1],
             totals.epochs,
             str(root / path),
@@ -172,13 +171,11 @@ def _read_headers(
                 position = before + at + header.size
             if position == before:
                 # The batch is larger than the chunk. Only its header is needed.
-                if (
-                    len(chunk) < HEADER_BYTES
-                    or position + (header := read_header(chunk)).size > size
-                ):
+                large = read_header(chunk) if len(chunk) >= HEADER_BYTES else None
+                if large is None or position + large.size > size:
                     return f"no whole batch at byte {position}"
-                add(header)
-                position += header.size
+                add(large)
+                position += large.size
     except RemoteProtocolError as error:
         return f"{error} at byte {position}"
     return ""

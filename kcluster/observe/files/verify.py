@@ -15,6 +15,7 @@ compaction or truncation may have changed the files meanwhile, but real damage i
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
@@ -41,6 +42,7 @@ from kcluster.observe.files.verify_log import check_log
 from kcluster.wire.bus.monitoring import ReplicaState
 
 T = TypeVar("T")
+
 ReplicaStates = dict[int, dict[tuple[str, int], ReplicaState]]
 """What the brokers report, as {broker: {(topic, partition): state}}."""
 Checkpoints = dict[tuple[int, str], dict[TopicPartition, int]]
@@ -119,9 +121,8 @@ def verify_cluster(
         topic, state = partitions[tp]
         replicas, high_watermark = _replicas_to_check(cluster, topic, state, stored, reported)
         batches = _check_partition(cluster, topic, replicas, high_watermark)
-        return _PartitionResult(
-            replicas, batches, {damage for replica in replicas for damage in replica.found}
-        )
+        damage = {finding for replica in replicas for finding in replica.found}
+        return _PartitionResult(replicas, batches, damage)
 
     reported = cluster.replica_states() if cluster.replica_states is not None else {}
     results: dict[TopicPartition, _PartitionResult] = {}
@@ -223,7 +224,7 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
                 files = ReadOnlyFiles(replica.data_dir)
                 held[id] = files.read(batch.path, batch.position, batch.size)
             heads[id] = next(walks[id], None)
-        most = _majority_broker(held, lambda one, other: one == other)
+        most = _majority_broker(held, operator.eq)
         for id, data in held.items():
             if data != held[most]:
                 at = here[id].position + _first_difference(data, held[most])
@@ -235,11 +236,8 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
 
 def _majority_broker(held: dict[int, T], agree: Callable[[T, T], bool]) -> int:
     """The first broker whose content agrees with that of most brokers; -1 if there is none."""
-    return max(
-        held,
-        key=lambda broker: sum(agree(held[broker], other) for other in held.values()),
-        default=-1,
-    )
+    votes = {id: sum(agree(own, other) for other in held.values()) for id, own in held.items()}
+    return max(votes, key=lambda broker: votes[broker], default=-1)
 
 
 def _first_difference(one: bytes, other: bytes) -> int:
@@ -256,10 +254,8 @@ def _check_log_ends(replicas: list[CheckedReplica], high_watermark: int) -> None
             what = f"ends at offset {end}, below the high watermark {high_watermark}"
             replica.report_damage(str(replica.tp), what, end)
         elif end < high_watermark and not replica.is_in_sync:
-            replica.notes.append(
-                f"{replica.name}/{replica.tp}: not in sync, ends at offset {end}; the high"
-                f" watermark is {high_watermark}"
-            )
+            what = f"not in sync, ends at offset {end}; the high watermark is {high_watermark}"
+            replica.add_note(str(replica.tp), what)
 
 
 # --- record by record ---------------------------------------------------------------------

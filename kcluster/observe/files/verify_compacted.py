@@ -65,9 +65,8 @@ class CompactedLog:
         """(path, position) of the batch that has this record; (directory, -1) if there is none."""
         copy = self.replica.copy_without_findings()
         batch = next((stored for stored in check_log(copy) if stored.last_offset >= offset), None)
-        if batch is not None and any(
-            record.offset == offset for record in self._comparable_records(copy, batch)
-        ):
+        records = [] if batch is None else self._comparable_records(copy, batch)
+        if batch is not None and any(record.offset == offset for record in records):
             return batch.path, batch.position
         return str(self.replica.tp), -1
 

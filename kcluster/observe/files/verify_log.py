@@ -40,9 +40,7 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
             replica.report_damage(directory, "the partition's directory is missing")
         return
     if damage.FILE_NAME in names:
-        replica.notes.append(
-            f"{replica.name}/{directory}: marked as damaged; its broker checks it at the next start"
-        )
+        replica.add_note(directory, "marked as damaged; its broker checks it at the next start")
     _check_small_files(replica, files, names)
     epochs = _read_leader_epochs(replica, files, names)
     bases = base_offsets(names, LOG)
@@ -91,9 +89,9 @@ def _check_segment(
     is_last: bool,
 ) -> Iterator[StoredBatch]:
     size = max(files.size(path), 0)
-    entries, times = _read_indexes(
-        replica, files, path, base_offset, is_sealed=not is_last and size > 0
-    )
+    is_sealed = not is_last and size > 0
+    entries, times = _read_indexes(replica, files, path, base_offset, is_sealed=is_sealed)
+    index_path, time_index_path = segment_sibling(path, INDEX), segment_sibling(path, TIME_INDEX)
     position, expected = 0, base_offset
     try:
         for position, header in checked_batches(files, path, (0, size), base_offset, epochs):
@@ -106,16 +104,14 @@ def _check_segment(
                     f"the entry for byte {position} has offset {entry}, but the batch there ends at"
                     f" {last_offset}"
                 )
-                replica.report_damage(segment_sibling(path, INDEX), what, last_offset, position)
+                replica.report_damage(index_path, what, last_offset, position)
             time = times.pop(last_offset, None)
             if time is not None and time != header[Field.MAX_TIMESTAMP]:
                 what = (
                     f"the entry for offset {last_offset} has timestamp {time}, but the batch has"
                     f" {header[Field.MAX_TIMESTAMP]}"
                 )
-                replica.report_damage(
-                    segment_sibling(path, TIME_INDEX), what, last_offset, position
-                )
+                replica.report_damage(time_index_path, what, last_offset, position)
             yield StoredBatch(header, path, position, batch_size)
             position += batch_size
             if 0 <= replica.end <= expected:
@@ -123,29 +119,19 @@ def _check_segment(
                 return
     except CorruptLogError as error:
         what = str(error).removeprefix(f"{path}: ")
-        is_torn = (
-            is_last
-            and not replica.is_running
-            and damage.is_torn(files, path, position, size, expected)
-        )
-        if is_torn:
-            replica.notes.append(
-                f"{replica.name}/{path}: the {size - position} bytes from byte {position} on are an"
-                " unfinished write; the next start of the broker removes them"
-            )
+        may_be_torn = is_last and not replica.is_running
+        if may_be_torn and damage.is_torn(files, path, position, size, expected):
+            torn = f"the {size - position} bytes from byte {position} on are an unfinished write"
+            replica.add_note(path, f"{torn}; the next start of the broker removes them")
         else:
             replica.report_damage(path, what, expected, position)
         return
     if replica.is_running and is_last:
         return
     for position, entry in sorted(entries.items()):
-        replica.report_damage(
-            segment_sibling(path, INDEX), f"no batch begins at byte {position}", entry, position
-        )
+        replica.report_damage(index_path, f"no batch begins at byte {position}", entry, position)
     for offset in sorted(times):
-        replica.report_damage(
-            segment_sibling(path, TIME_INDEX), f"no batch ends at {offset}", offset
-        )
+        replica.report_damage(time_index_path, f"no batch ends at {offset}", offset)
 
 
 def _read_indexes(

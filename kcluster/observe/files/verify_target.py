@@ -23,17 +23,13 @@ def load_verify_target(name: str) -> ClusterToVerify:
                              f"kcluster status -c {name}")  # fmt: skip
 
         def replica_states() -> ReplicaStates:
-            states = control.states()
-            return {
-                id: report.replicas
-                for id, report in request_broker_reports(servers, states).items()
-            }
+            reports = request_broker_reports(servers, control.states())
+            return {id: report.replicas for id, report in reports.items()}
 
         return ClusterToVerify(name, directory, brokers, image, replica_states, recorded.settings)
     try:
         image = read_metadata(directory / "coordinator")
     except CorruptLogError as error:
-        raise CheckFailed(
-            "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
-        ) from error  # fmt: skip
+        hint = f"kcluster logs -c {name} coordinator"
+        raise CheckFailed("the metadata log is damaged", str(error), hint) from error
     return ClusterToVerify(name, directory, brokers, image, options=recorded.settings)

@@ -65,11 +65,7 @@ class TransactionIndexCheck:
         for offset, (producer_id, first_offset) in self._aborted.items():
             entry = entries.get(offset)
             # Retention or compaction may have deleted the first records of the transaction.
-            if (
-                entry is None
-                or entry.producer_id != producer_id
-                or entry.first_offset > first_offset
-            ):
+            if not entry or entry.producer_id != producer_id or entry.first_offset > first_offset:
                 what = f"lacks a transaction of producer {producer_id}, aborted at offset {offset}"
                 replica.report_damage(index.path, what, offset)
         for offset in sorted(entries.keys() - self._markers):

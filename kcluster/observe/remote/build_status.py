@@ -42,15 +42,13 @@ def compose(
         sum(status.is_under_replicated for status in statuses),
     )
     of_brokers = [f"broker {b.id} is {b.state}" for b in brokers if b.state != "running"]
-    of_brokers += [
-        printable(
-            f"broker {b.id} at {format_address(b.host, b.port)} does not respond: {silent[b.id]}"
-        )
-        for b in brokers
-        if b.id in silent
-    ]
+    for id in sorted(silent):
+        address = format_address(state.brokers[id].host, state.brokers[id].port)
+        of_brokers.append(printable(f"broker {id} at {address} does not respond: {silent[id]}"))
     problems = partition_problems(counts, of_brokers)
     is_cut_off = all(broker.id in silent for broker in brokers if broker.state == "running")
+    settings = {name: topic.settings for name, topic in state.topics.items() if topic.settings}
+    offsets_every_ms = offsets.slice_count(state) * offsets.ROUND_MS
     return ClusterSnapshot(
         SCHEMA,
         name,
@@ -65,16 +63,9 @@ def compose(
         statuses,
         at_ms=at_ms,
         events=dict(state.counts),
-        topic_settings={
-            name: topic.settings for name, topic in state.topics.items() if topic.settings
-        },
+        topic_settings=settings,
         external=ExternalStatus(
-            state.every_ms,
-            state.controller,
-            unknown,
-            offsets.slice_count(state) * offsets.ROUND_MS,
-            rates,
-            silent,
+            state.every_ms, state.controller, unknown, offsets_every_ms, rates, silent
         ),
     )
 

@@ -73,9 +73,8 @@ def poll_topic_configs(state: ClusterState, channel: QueryChannel) -> Operation[
             )
             for name in due[first : first + TOPICS_PER_REQUEST]
         ]
-        response = yield from channel.send(
-            DescribeConfigsRequest(resources=resources), 10 * len(resources)
-        )
+        request = DescribeConfigsRequest(resources=resources)
+        response = yield from channel.send(request, 10 * len(resources))
         for result in response.results:
             topic = state.topics.get(result.resource_name)
             if topic is None:
@@ -96,9 +95,8 @@ def poll_topic_configs(state: ClusterState, channel: QueryChannel) -> Operation[
                     partition.status = None
     state.unknown.pop("settings", None)
     if hidden := sum(topic.hides_settings for topic in state.topics.values()):
-        state.unknown["settings"] = missing_permission_text(
-            f"DESCRIBE_CONFIGS on {pluralize(hidden, 'topic')}"
-        )
+        permission = f"DESCRIBE_CONFIGS on {pluralize(hidden, 'topic')}"
+        state.unknown["settings"] = missing_permission_text(permission)
 
 
 def poll_controller(state: ClusterState, channel: QueryChannel) -> Operation[None]:
@@ -127,10 +125,8 @@ def poll_controller(state: ClusterState, channel: QueryChannel) -> Operation[Non
 def poll_reassignments(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     response = yield from channel.send(ListPartitionReassignmentsRequest(timeout_ms=5_000))
     raise_for_error_code(response.error_code, OF_CLUSTER)
-    moving = {
-        p: (e.adding_replicas, e.removing_replicas)
-        for p, e in state.partition_entries(response.topics)
-    }
+    entries = state.partition_entries(response.topics)
+    moving = {p: (entry.adding_replicas, entry.removing_replicas) for p, entry in entries}
     for partition in state.partitions:
         if partition.adding or partition.removing or partition in moving:
             partition.adding, partition.removing = moving.get(partition, ([], []))
@@ -140,13 +136,12 @@ def poll_reassignments(state: ClusterState, channel: QueryChannel) -> Operation[
 def poll_eligible_leaders(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Request the eligible leader replicas (ELR) of the partitions that may have some. A partition
     has them only while its ISR is below the minimum (KIP-966)."""
-    names = {
-        p.topic
-        for p in state.partitions
-        if p.elr
-        or len(p.described.isr_nodes)
-        < min(len(p.described.replica_nodes), state.topics[p.topic].min_isr or 1 << 15)
-    }
+    names = set()
+    for partition in state.partitions:
+        replicas = len(partition.described.replica_nodes)
+        min_isr = min(replicas, state.topics[partition.topic].min_isr or replicas)
+        if partition.elr or len(partition.described.isr_nodes) < min_isr:
+            names.add(partition.topic)
     topics, cursor = [described.TopicRequest(name=name) for name in sorted(names)], None
     while topics:
         request = described.DescribeTopicPartitionsRequest(topics=topics, cursor=cursor)

@@ -88,20 +88,13 @@ class GroupPoller:
         self._of_other_types[id] = sum(listing.type not in KNOWN_TYPES for listing in listed)
         for type in KNOWN_TYPES:
             if some := {listing.group: listing for listing in wanted if listing.type == type}:
-                described = yield from channel.send(
-                    describe_request(type, list(some)), 10 * len(some)
-                )
+                request = describe_request(type, list(some))
+                described = yield from channel.send(request, 10 * len(some))
                 for entry in described.groups:
-                    if entry.group_id in some:
-                        group = group_from_description(some[entry.group_id], entry)
-                        self._update_group(
-                            state,
-                            id,
-                            group.group,
-                            entry.error_code,
-                            group.state,
-                            _polled_members(group),
-                        )
+                    if (name := entry.group_id) in some:
+                        group = group_from_description(some[name], entry)
+                        members = _polled_members(group)
+                        self._update_group(state, id, name, entry.error_code, group.state, members)
         reasons = []
         if hidden := sum(g.hidden_until_ms > 0 for g in self._groups.values()):
             reasons.append(missing_permission_text(f"DESCRIBE on {pluralize(hidden, 'group')}"))
@@ -122,9 +115,8 @@ class GroupPoller:
         for listing in listed:
             if listing.type not in KNOWN_TYPES:
                 continue
-            group = groups.setdefault(
-                listing.group, _PolledGroup([] if id in self._due_ms else None)
-            )
+            new_group = _PolledGroup([] if id in self._due_ms else None)
+            group = groups.setdefault(listing.group, new_group)
             group.listed_ms = now_ms
             if listing.state in EMPTY:
                 self._update_group(state, id, listing.group, 0, listing.state, [])
@@ -155,9 +147,8 @@ class GroupPoller:
         before, group.state = group.state, new_state
         if new_state not in SETTLED:
             if before in SETTLED or not before:
-                state.add_event(
-                    "group", "GroupRebalancing", f"{name} rebalances", broker=id, group=name
-                )
+                text = f"{name} rebalances"
+                state.add_event("group", "GroupRebalancing", text, broker=id, group=name)
             return
         old, group.members = group.members, members
         changes = [] if old is None else _describe_changes(old, members, is_new=not before)
@@ -193,18 +184,15 @@ def _describe_changes(
     changes = []
     if joined := [names[member.id] for member in new if member.id not in old_ids]:
         # A group that is new to this client may come from a broker that it has never reached.
-        changes.append(
-            f"first seen, with {_abbreviate_names(joined)}"
-            if is_new
-            else f"{_abbreviate_names(joined)} joined"
-        )
+        listed = _abbreviate_names(joined)
+        changes.append(f"first seen, with {listed}" if is_new else f"{listed} joined")
     if left := [names[member.id] for member in old if member.id not in new_ids]:
         changes.append(f"{_abbreviate_names(left)} left")
     owners = {key: member.id for member in old for key in member.partitions}
     for member in new:
         moved = sorted(key for key in member.partitions if owners.get(key, member.id) != member.id)
         if moved:
-            partitions = _abbreviate_names(f"{topic}-{number}" for topic, number in moved)
+            partitions = _abbreviate_names(map(str, moved))
             changes.append(f"{partitions} moved to {names[member.id]}")
     return changes
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kcluster.basics.model import TopicPartition, partitions_by_topic
+from kcluster.basics.model import partitions_by_topic
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.list_offsets import EARLIEST, LATEST, list_offsets_request
 from kcluster.errors import DENIALS, ErrorCode
@@ -63,13 +63,11 @@ def poll_offsets(state: ClusterState, channel: QueryChannel) -> Operation[None]:
             _suspend_follower_polls(state)
         else:
             broker.has_failed_offsets = True
-            ends = dict.fromkeys(_topic_partitions(replicated), LATEST)
+            ends = {partition.tp: LATEST for partition in replicated}
             request = list_offsets_request(ends, replica_id=ANY_REPLICA)
             _store_log_ends(state, id, round, (yield from channel.send(request, len(ends))))
     broker.has_failed_offsets = False
-    led = _topic_partitions(
-        [partition for partition in hosted if partition.described.leader_id == id]
-    )
+    led = [partition.tp for partition in hosted if partition.described.leader_id == id]
     if not led:
         return
 
@@ -90,10 +88,6 @@ def poll_offsets(state: ClusterState, channel: QueryChannel) -> Operation[None]:
         partition.log_start = starts.get(partition, partition.log_start)
 
 
-def _topic_partitions(partitions: list[PolledPartition]) -> list[TopicPartition]:
-    return [TopicPartition(partition.topic, partition.number) for partition in partitions]
-
-
 def _offsets_in(state: ClusterState, response: Any) -> dict[PolledPartition, int]:
     """The offsets in a response. A partition with an error, as after an election, is left out, and
     so keeps its last values."""
@@ -106,9 +100,8 @@ def _offsets_in(state: ClusterState, response: Any) -> dict[PolledPartition, int
 
 def _store_log_ends(state: ClusterState, id: int, round: int, response: Any) -> None:
     ends = _offsets_in(state, response)
-    followed = [
-        p for p, _ in state.partition_entries(response.topics) if p.described.leader_id != id
-    ]
+    entries = state.partition_entries(response.topics)
+    followed = [partition for partition, _ in entries if partition.described.leader_id != id]
     if any(partition in ends for partition in followed):
         state.have_followers_responded, state.followers_due_ms = True, 0
         state.unknown.pop("follower lag", None)
@@ -154,43 +147,32 @@ def _store_high_watermark(
 def poll_open_transactions(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Find the producers whose transactions hold back the last stable offsets of this leader's
     partitions."""
-    held = [
-        partition
-        for partition in state.partitions
-        if partition.is_held
-        and partition.held_back is None
-        and partition.described.leader_id == channel.broker
-    ]
+    unexplained = (p for p in state.partitions if p.is_held and p.held_back is None)
+    held = [p.tp for p in unexplained if p.described.leader_id == channel.broker]
     if not held:
         return
-    indexes = partitions_by_topic(_topic_partitions(held))
+    indexes = partitions_by_topic(held)
     topics = [TopicRequest(name=name, partition_indexes=indexes[name]) for name in indexes]
     response = yield from channel.send(DescribeProducersRequest(topics=topics), len(held))
     codes = set()
     for partition, entry in state.partition_entries(response.topics):
         codes.add(entry.error_code)
         for active in entry.active_producers:
-            if (
-                partition.is_held
-                and active.current_txn_start_offset == partition.last_stable_offset
-            ):
+            is_oldest = active.current_txn_start_offset == partition.last_stable_offset
+            if partition.is_held and is_oldest:
                 partition.held_back = HeldBack(active.producer_id, None, active.last_timestamp)
                 partition.status = None
                 state.wanted.add("transactional ids")
     if codes & DENIALS:
-        raise QueryRefused(
-            missing_permission_text("READ on a topic that may have an open transaction")
-        )
+        permission = "READ on a topic that may have an open transaction"
+        raise QueryRefused(missing_permission_text(permission))
 
 
 def poll_transactional_ids(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Request the transactional ids and start times of the transactions that hold back a last
     stable offset, if this broker coordinates them."""
-    unnamed = {
-        partition.held_back.producer_id
-        for partition in state.partitions
-        if partition.held_back is not None and partition.held_back.transactional_id is None
-    }
+    blocking = (partition.held_back for partition in state.partitions if partition.held_back)
+    unnamed = {held.producer_id for held in blocking if held.transactional_id is None}
     if not unnamed:
         return
     listed = yield from channel.send(ListTransactionsRequest(producer_id_filters=sorted(unnamed)))
@@ -198,9 +180,8 @@ def poll_transactional_ids(state: ClusterState, channel: QueryChannel) -> Operat
     ids = [entry.transactional_id for entry in listed.transaction_states]
     if not ids:
         return
-    described = yield from channel.send(
-        DescribeTransactionsRequest(transactional_ids=ids), len(ids)
-    )
+    request = DescribeTransactionsRequest(transactional_ids=ids)
+    described = yield from channel.send(request, len(ids))
     named = {
         entry.producer_id: HeldBack(
             entry.producer_id, entry.transactional_id, entry.transaction_start_time_ms

@@ -95,9 +95,8 @@ class PollScheduler:
         """The number of responses so far."""
         self._bootstrap, self._parts = bootstrap, list(PARTS)
         if follows_groups:
-            self._parts.append(
-                QuerySpec("groups", GroupPoller().poll_groups, 2, is_of_each_broker=True)
-            )
+            groups = QuerySpec("groups", GroupPoller().poll_groups, 2, is_of_each_broker=True)
+            self._parts.append(groups)
         self._metadata = _PollJob(METADATA, None)
         self._jobs: dict[tuple[str, int | None], _PollJob] = {(METADATA.name, None): self._metadata}
         self._busy: set[int] = set()
@@ -114,10 +113,8 @@ class PollScheduler:
     def is_complete(self) -> bool:
         """Whether the state is complete: every query that is needed for it has finished, except at
         brokers that do not respond."""
-        return not any(
-            (job.is_wanted or job.is_awaited) and self._broker_for(job) is not None
-            for job in self._jobs.values()
-        )
+        needed = (job for job in self._jobs.values() if job.is_wanted or job.is_awaited)
+        return all(self._broker_for(job) is None for job in needed)
 
     def refresh_all(self) -> None:
         """Make all queries due now, except those that the cluster has refused. A broker that does
@@ -134,13 +131,8 @@ class PollScheduler:
     def unknown_parts(self) -> dict[str, str]:
         """Return the parts of the cluster state that could not be fetched, such as "sizes", each
         with the reason."""
-        failed = {
-            job.part.name: job.why
-            for job in self._jobs.values()
-            if job.why
-            and job.part not in (METADATA, PRESENCE)
-            and self._broker_for(job) is not None
-        }
+        jobs = (job for job in self._jobs.values() if job.part not in (METADATA, PRESENCE))
+        failed = {j.part.name: j.why for j in jobs if j.why and self._broker_for(j) is not None}
         return dict(sorted((failed | self.state.unknown).items()))
 
     def tick(self, now_ms: int) -> None:
@@ -203,9 +195,8 @@ class PollScheduler:
         self._busy.add(job.connection)
         job.is_awaited, job.is_wanted = job.is_wanted, False
         # Each broker gets the short timeout for the metadata before any gets a longer one.
-        doublings = job.failures // (
-            len(self._metadata_candidates()) if job is self._metadata else 1
-        )
+        brokers = len(self._metadata_candidates()) if job is self._metadata else 1
+        doublings = job.failures // brokers
         timeout_ms = (QUICK_MS if job.part.is_quick else SLOW_MS) << min(doublings, 4)
         channel = QueryChannel(
             self.exchange, broker, job.part.is_quick, min(timeout_ms, TIMEOUT_MS_MAX),

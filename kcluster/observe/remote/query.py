@@ -83,9 +83,8 @@ def raise_for_error_code(code: int, permission: str) -> None:
     if code in DENIALS:
         raise QueryRefused(missing_permission_text(permission))
     if code:
-        raise (QueryRefused if code in REFUSALS else QueryFailed)(
-            f"the cluster responds with {error_name(code)}"
-        )
+        error_class = QueryRefused if code in REFUSALS else QueryFailed
+        raise error_class(f"the cluster responds with {error_name(code)}")
 
 
 def missing_permission_text(permission: str) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from kcluster.basics import clock
-from kcluster.basics.model import COORDINATOR, printable
+from kcluster.basics.model import COORDINATOR, TopicPartition, printable
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import Key, PartitionStatus
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
@@ -44,6 +44,10 @@ class PolledPartition:
     status: PartitionStatus | None = None
     """The cached status that `build_status` has computed from the other fields. Each change resets
     it to None."""
+
+    @property
+    def tp(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.number)
 
 
 @dataclass(slots=True)

@@ -42,15 +42,13 @@ def _metadata_request(names: list[str] | None) -> MetadataRequest:
 
 
 def poll_metadata(state: ClusterState, channel: QueryChannel) -> Operation[None]:
-    response: MetadataResponse = yield from channel.send(
-        _metadata_request(None), len(state.partitions) // 4
-    )
+    request = _metadata_request(None)
+    response: MetadataResponse = yield from channel.send(request, len(state.partitions) // 4)
     raise_for_error_code(response.error_code, "DESCRIBE")
     if not response.brokers:
         raise QueryFailed("a broker responds, but it lists no brokers")
-    missing = yield from _confirm_missing_topics(
-        state, channel, {topic.name for topic in response.topics}
-    )
+    listed = {topic.name for topic in response.topics}
+    missing = yield from _confirm_missing_topics(state, channel, listed)
     is_first = state.cluster_id is None
     state.cluster_id, state.forwarder = response.cluster_id or "", response.controller_id
     if state.is_redpanda:
@@ -64,12 +62,10 @@ def poll_metadata(state: ClusterState, channel: QueryChannel) -> Operation[None]
         elif code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             state.add_event("topic", "TopicHidden", "hidden: the user may not describe it", name)
             del state.topics[name]
-    changes = [
-        change
-        for topic in response.topics
-        if topic.name and topic.partitions
-        for change in _store_topic(state, topic.name, topic, is_first=is_first)
-    ]
+    changes = []
+    for topic in response.topics:
+        if topic.name and topic.partitions:
+            changes += _store_topic(state, topic.name, topic, is_first=is_first)
     for partition, before in changes[:CHANGES_MAX]:
         _add_change_events(state, partition, before)
     if len(changes) > CHANGES_MAX:
@@ -155,10 +151,8 @@ def _store_topic(
             partition.described, partition.status = now, None
     total = len(topic.partitions)
     if not any(id) and len(described.partitions) < total:
-        topic.partitions = {
-            entry.partition_index: topic.partitions[entry.partition_index]
-            for entry in described.partitions
-        }
+        indexes = [entry.partition_index for entry in described.partitions]
+        topic.partitions = {index: topic.partitions[index] for index in indexes}
     if total > count and not is_first:
         state.wanted.add("settings")
         if count:
@@ -176,7 +170,7 @@ def _store_topic(
 def _add_change_events(
     state: ClusterState, partition: PolledPartition, before: MetadataResponsePartition
 ) -> None:
-    now, key = partition.described, (partition.topic, partition.number)
+    now, key = partition.described, partition.tp
     if now.replica_nodes != before.replica_nodes:
         old, new = before.replica_nodes, now.replica_nodes
         text = f"replicas {format_replicas(old)} → {format_replicas(new)}"
@@ -200,9 +194,8 @@ def _add_change_events(
     if now.isr_nodes != before.isr_nodes and not state.is_redpanda:
         old, new = before.isr_nodes, now.isr_nodes
         event = "IsrShrunk" if set(old) - set(new) else "IsrExpanded"
-        state.add_event(
-            "isr", event, f"{format_isr(old)} → {format_isr(new)}", *key, before=old, isr=new
-        )
+        text = f"{format_isr(old)} → {format_isr(new)}"
+        state.add_event("isr", event, text, *key, before=old, isr=new)
 
 
 def ping_broker(state: ClusterState, channel: QueryChannel) -> Operation[None]:
@@ -210,11 +203,8 @@ def ping_broker(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     about 10 s."""
     id = channel.broker
     broker = state.brokers[id]
-    if (
-        broker.responds
-        and broker.heard_ms is not None
-        and state.now_ms < broker.heard_ms + HEARD_MS
-    ):
+    was_heard_recently = broker.heard_ms is not None and state.now_ms < broker.heard_ms + HEARD_MS
+    if broker.responds and was_heard_recently:
         return
     silence = ""
     try:
