@@ -59,12 +59,16 @@ class Action:
     that replaces `done`."""
 
 
-def _command_sender(view: View, command: c.Command) -> Callable[[], object]:
-    def send() -> object:
+def _supervisor_action(
+    view: View, command: c.Command, words: str, doing: str, done: str, broker: int = -1
+) -> Action:
+    """Return the action that sends `command` to the supervisor, as `kcluster WORDS` does."""
+
+    def send_command() -> object:
         with connect(view.name) as control:
             return control.run_command(command, TIMEOUT_MS)
 
-    return send
+    return Action(_command_line(view, words), broker, doing, done, send_command)
 
 
 def _command_line(view: View, words: str) -> str:
@@ -90,17 +94,13 @@ def on_processes(view: View, command: ProcessCommand) -> Action:
             done = f"{names} is {verb.state}"
         case _:
             done = f"{names} runs" if isinstance(command, c.Start) else f"{names} runs again"
-    line = _command_line(view, format_process_command(command))
-    return Action(
-        line, command.ids[0], f"{verb.doing} {names}", done, _command_sender(view, command)
-    )
+    words, doing = format_process_command(command), f"{verb.doing} {names}"
+    return _supervisor_action(view, command, words, doing, done, broker=command.ids[0])
 
 
 def add_broker(view: View) -> Action:
-    return Action(
-        _command_line(view, "add-broker"), -1, "adding a broker", "a broker was added",
-        _command_sender(view, c.AddBroker()),
-    )  # fmt: skip
+    doing, done = "adding a broker", "a broker was added"
+    return _supervisor_action(view, c.AddBroker(), "add-broker", doing, done)
 
 
 def isolate(view: View, id: int) -> Action:
@@ -115,16 +115,9 @@ def isolate(view: View, id: int) -> Action:
 def heal(view: View, number: int | None = None) -> Action:
     """Return the action that ends the fault with this number, or all faults."""
     if number is None:
-        doing, done = "ending all faults", "no fault is active"
-        return Action(_command_line(view, "heal"), -1, doing, done, _command_sender(view, c.Heal()))
+        return _supervisor_action(view, c.Heal(), "heal", "ending all faults", "no fault is active")
     doing, done = f"ending fault {number}", f"fault {number} has ended"
-    return Action(
-        _command_line(view, f"heal {number}"),
-        -1,
-        doing,
-        done,
-        _command_sender(view, c.Heal([number])),
-    )
+    return _supervisor_action(view, c.Heal([number]), f"heal {number}", doing, done)
 
 
 def end_outage(view: View, outage: Outage) -> Action:
@@ -134,10 +127,8 @@ def end_outage(view: View, outage: Outage) -> Action:
         return heal(view, convert_event(outage.begun, FaultSet).fault)
     ids = sorted(outage.away)
     repairs: dict[str, ProcessCommand] = {"paused": c.Resume(ids), "silent": c.Restart(ids)}
-    repair = repairs.get(outage.kind, c.Start(ids))
-    return replace(
-        on_processes(view, repair), done=f"{', '.join(map(_process_name, ids))}: running"
-    )
+    action = on_processes(view, repairs.get(outage.kind, c.Start(ids)))
+    return replace(action, done=f"{', '.join(map(_process_name, ids))}: running")
 
 
 def elect_leaders(view: View) -> Action:
@@ -154,7 +145,7 @@ def elect_leaders(view: View) -> Action:
 def lose_records(view: View, partition: PartitionStatus) -> Action:
     """Return the action that kills the leader while it has records that no follower has copied.
     These records were already acknowledged to producers with acks=1."""
-    name = f"{partition.topic}-{partition.partition}"
+    name = str(partition.tp)
 
     def carry_out() -> str:
         texts = kill_leader_ahead(view.name, name).sentences
@@ -230,10 +221,8 @@ def faults_menu(view: View, partition: PartitionStatus | None, do: Do) -> Menu:
     add_choice("p", f"pause {name} for {seconds} s", on_processes(view, c.Pause([id], PAUSE_MS)))
     add_choice("i", f"isolate {name} from all other processes", isolate(view, id))
     if partition is not None and not partition.is_offline:
-        leader = partition.leader
-        add_choice("l",
-            f"kill broker {leader}, which leads {partition.topic}-{partition.partition}",
-            on_processes(view, c.Kill([leader])))  # fmt: skip
+        text = f"kill broker {partition.leader}, which leads {partition.tp}"
+        add_choice("l", text, on_processes(view, c.Kill([partition.leader])))
         if len(partition.isr) > 1:
             add_choice("g", "the same while its followers lack records: those of acks=1 are gone",
                 lose_records(view, partition))  # fmt: skip
@@ -246,14 +235,3 @@ def faults_menu(view: View, partition: PartitionStatus | None, do: Do) -> Menu:
         again=lambda key: faults_menu(view, partition, do) if _select_by_key(view, key) else None,
         facts=[f"fault {fault.number}: {fault.text}" for fault in active[-FAULTS_SHOWN:]],
     )  # fmt: skip
-
-
-def leave_menu(
-    *, has_load: bool, leave_running: Callable[[], object], stop_cluster: Callable[[], object]
-) -> Menu:
-    choices = [
-        MenuChoice("q", "keep the cluster running (also Ctrl-C)", leave_running),
-        MenuChoice("s", "stop it and keep its data", stop_cluster),
-    ]
-    title = "leave, end the load and print its result" if has_load else "leave the TUI"
-    return Menu(title, choices)

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import io
 import re
-import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -18,11 +18,10 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
 from kcluster.observe.watch import Update
 from kcluster.tui import actions, keys
-from kcluster.tui.feeds import LoadFeed, PageFeed, error_text, run_in_thread, start_action
+from kcluster.tui.feeds import LoadFeed, PageFeed, run_in_thread, start_action
 from kcluster.tui.frame import BROKERS_LINE, Frame
-from kcluster.tui.overview.event_panel import command_event
 from kcluster.tui.overview.load_figures import LoadState
-from kcluster.tui.page import Page
+from kcluster.tui.page import FAR, Page
 from kcluster.tui.pages import import_page, pages_in_bar
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.help import Help
@@ -30,9 +29,9 @@ from kcluster.tui.pages.overview import Overview
 from kcluster.tui.terminal.driver import TerminalDriver
 from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 from kcluster.tui.view import UserAction, View
-from kcluster.tui.watch_feed import WatchFeed
+from kcluster.tui.watch_feed import WatchFeed, error_text
 from kcluster.tui.widgets.canvas import Canvas
-from kcluster.tui.widgets.dialog import Dialog, Prompt
+from kcluster.tui.widgets.dialog import Dialog, Menu, MenuChoice, Prompt
 from kcluster.wire.bus.control import Stop
 
 LEAVE_RUNNING, STOP_CLUSTER = "running", "stop"
@@ -45,7 +44,7 @@ T = TypeVar("T")
 
 
 class Top(App[str]):
-    """The application, which is the `Host` of all pages. `run` returns LEAVE_RUNNING or
+    """The application, which is the `PageHost` of all pages. `run` returns LEAVE_RUNNING or
     STOP_CLUSTER."""
 
     ENABLE_COMMAND_PALETTE = False
@@ -213,9 +212,7 @@ class Top(App[str]):
         self.dialog = dialog
 
     def run_in_thread(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
-        run_in_thread(
-            function, then, lambda problem: self.view.show_note(problem, "bad"), self.do_soon
-        )
+        run_in_thread(function, then, partial(self.view.show_note, style="bad"), self.do_soon)
 
     def at_exit(self, do: Callable[[], object], kill: Callable[[], object] = lambda: None) -> None:
         self._at_end.append(do)
@@ -229,12 +226,12 @@ class Top(App[str]):
 
     def perform_action(self, action: actions.Action) -> None:
         view = self.view
-        view.add_event(command_event(view.next_seq(), action.command, action.broker))
+        view.add_command_event(action.command, action.broker)
         view.show_note(f"{action.doing}: {action.command}")
 
         def show_outcome(problem: str, result: str) -> None:
             if problem:
-                view.add_event(command_event(view.next_seq(), f"failed: {problem}", action.broker))
+                view.add_command_event(f"failed: {problem}", action.broker)
             text = problem or result or action.done
             text = f"{view.name}: {text}" if view.is_external else text
             view.show_note(text, "bad" if problem else "good")
@@ -302,9 +299,7 @@ class Top(App[str]):
             method()
 
     def _record_key_action(self, action: str, about: str) -> None:
-        self.view.done.append(
-            UserAction(time.time_ns() // 1_000_000, action, self.page.name, about)
-        )
+        self.view.done.append(UserAction(action, self.page.name, about))
 
     def click(self, x: int, y: int) -> None:
         self.view.show_note("")
@@ -344,9 +339,7 @@ class Top(App[str]):
 
     def action_move(self, key: str) -> None:
         room = self.page.room
-        by = {
-            "up": -1, "down": 1, "pageup": -room, "pagedown": room, "home": -10**9, "end": 10**9
-        }  # fmt: skip
+        by = {"up": -1, "down": 1, "pageup": -room, "pagedown": room, "home": -FAR, "end": FAR}
         self.page.move(by[key])
 
     def action_enter(self) -> None:
@@ -427,9 +420,8 @@ class Top(App[str]):
 
     def action_stop(self) -> None:
         if self.view.selected == COORDINATOR:
-            self.view.show_note(
-                "the coordinator cannot be stopped alone; k kills it, r starts it again", "warn"
-            )
+            note = "the coordinator cannot be stopped alone; k kills it, r starts it again"
+            self.view.show_note(note, "warn")
         else:
             self.perform_action(actions.on_processes(self.view, Stop([self.view.selected])))
 
@@ -449,7 +441,7 @@ class Top(App[str]):
     def _start_load(self) -> None:
         view = self.view
         state = view.load = LoadState("starting", command=actions.load_command(view))
-        view.add_event(command_event(view.next_seq(), state.command))
+        view.add_command_event(state.command)
         self._load_feed = LoadFeed(
             view.name,
             lambda latest: self.do_soon(lambda: state.update(latest)),
@@ -465,12 +457,14 @@ class Top(App[str]):
         view = self.view
         if view.is_read_only or view.is_external or view.problem or view.snapshot is None:
             self._leave(LEAVE_RUNNING)
-        else:
-            self.dialog = self._leave_menu = actions.leave_menu(
-                has_load=view.load.is_on,
-                leave_running=lambda: self._leave(LEAVE_RUNNING),
-                stop_cluster=lambda: self._leave(STOP_CLUSTER),
-            )
+            return
+        keep, stop = partial(self._leave, LEAVE_RUNNING), partial(self._leave, STOP_CLUSTER)
+        choices = [
+            MenuChoice("q", "keep the cluster running (also Ctrl-C)", keep),
+            MenuChoice("s", "stop it and keep its data", stop),
+        ]
+        title = "leave, end the load and print its result" if view.load.is_on else "leave the TUI"
+        self.dialog = self._leave_menu = Menu(title, choices)
 
     def _leave(self, result: str, *, waits_for_load: bool = True) -> None:
         """End the application. A running load ends first, and its result is shown. When the user

@@ -35,9 +35,8 @@ def client_action(
         with view.admin(TIMEOUT_MS) as admin:
             return carry_out(admin)
 
-    return Action(
-        command_line(view, command, arguments, after=after), -1, doing, done, run_with_admin
-    )
+    line = command_line(view, command, arguments, after=after)
+    return Action(line, -1, doing, done, run_with_admin)
 
 
 def do_if_confirmed(

@@ -21,7 +21,7 @@ from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
 from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedVerdict
 from kcluster.tui.actions import LOAD, Action
 from kcluster.tui.page import Page
-from kcluster.tui.watch_feed import problem_text
+from kcluster.tui.watch_feed import error_text
 
 if TYPE_CHECKING:
     from kcluster.tools.chaos.reports.report import LoadReport
@@ -60,23 +60,13 @@ class PageFeed(threading.Thread):
         page = self._page
         while not self._stops.is_set():
             try:
-                result = page.fetch()
+                show_result = functools.partial(page.apply_fetched, page.fetch())
             except (KclusterError, OSError) as problem:
-                self._post_unless_stopped(
-                    functools.partial(page.show_fetch_error, error_text(problem))
-                )
-            else:
-                self._post_unless_stopped(functools.partial(page.apply_fetched, result))
+                show_result = functools.partial(page.show_fetch_error, error_text(problem))
+            if not self._stops.is_set():
+                self._do_soon(show_result)
             self._stops.wait(page.every_s)
         page.end_fetch()
-
-    def _post_unless_stopped(self, do: Callable[[], object]) -> None:
-        if not self._stops.is_set():
-            self._do_soon(do)
-
-
-def error_text(problem: KclusterError | OSError) -> str:
-    return problem_text(problem) if isinstance(problem, KclusterError) else str(problem)
 
 
 def run_in_thread(
@@ -145,9 +135,7 @@ class LoadFeed(threading.Thread):
     def _show_progress(self, progress: object) -> None:
         from kcluster.tools.chaos.reports import report  # noqa: PLC0415 - too slow for the start of the TUI
 
-        if (
-            isinstance(progress, report.LoadFigures)
-            and progress.seconds >= self._shown_s + FIGURES_S
-        ):
+        due_s = self._shown_s + FIGURES_S
+        if isinstance(progress, report.LoadFigures) and progress.seconds >= due_s:
             self._shown_s = progress.seconds
             self._on_figures(msgspec.convert(progress, PublishedFigures, from_attributes=True))

@@ -38,9 +38,8 @@ class FirstPicture:
         lines = Frame(view, pages_in_bar(view)).draw([Overview(host)], None, *self._console.size)
         segments = []
         for line in lines:
-            segments += [
-                Segment(text, Style.parse(view.palette.rich_style(name))) for text, name in line
-            ]
+            for text, name in line:
+                segments.append(Segment(text, Style.parse(view.palette.rich_style(name))))
             segments.append(Segment.line())
         self.is_shown = self._console.set_alt_screen(True)
         self._console.show_cursor(False)

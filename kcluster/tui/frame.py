@@ -88,11 +88,9 @@ class Frame:
     def process_at(self, x: int, width: int) -> int | None:
         """Return the id of the process that is shown at column `x` of the line about the
         brokers."""
-        return (
-            brokers.status_line(self._view, width).value_at(x)
-            if self.page_top > BROKERS_LINE
-            else None
-        )
+        if self.page_top <= BROKERS_LINE:
+            return None
+        return brokers.status_line(self._view, width).value_at(x)
 
     def _footer(self, page: Page, dialog: Dialog | None, width: int) -> Line:
         """Return the last line of the TUI: a prompt, a note, or the list of keys."""

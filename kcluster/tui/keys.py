@@ -47,8 +47,7 @@ KEYS = (
     KeyBinding("r", "restart", "r", "restart", "restart it, or start it if it does not run", True,
         "local"),
     KeyBinding("s", "stop", "s", "stop", "stop it gracefully: its leaderships move away first",
-        True,
-        "local"),
+        True, "local"),
     KeyBinding("c", "faults", "c", "faults",
         "list and end faults, cause others, elect leaders, add a broker", True, "local"),
     KeyBinding("g", "load", "g", "load",
@@ -77,6 +76,8 @@ KEYS = (
 FILTER = KeyBinding(
     "slash", "filter", "/", "filter", "filter the rows by name; esc clears the filter"
 )
+FORMAT = KeyBinding("f", "format", "f", "format", "show contents as text, JSON or bytes")
+COPY = KeyBinding("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
 ORDER = KeyBinding("o", "order", "o", "order", "order the rows in another way")
 
 LEFT_OUT_FIRST = ("stop", "freeze", "log", "events", "load", "pause", "restart", "select", "faults")

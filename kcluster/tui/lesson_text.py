@@ -41,9 +41,9 @@ ROLES = {
 
 
 def wrap_text(text: str, width: int) -> list[str]:
-    """Wrap the text into lines of at most `width` cells, at spaces where possible."""
+    """Clean the text, and wrap it into lines of at most `width` cells, at spaces where possible."""
     lines = []
-    for paragraph in text.splitlines():
+    for paragraph in map(clean, text.splitlines()):
         line = ""
         for word in paragraph.split():
             if line and width_of(line) + 1 + width_of(word) > width:
@@ -63,12 +63,8 @@ def text_block(
     room = min(width - 4, TEXT_MAX)
     return [
         ((f" {mark if not place else '':<2}", mark_style), (line, style))
-        for place, line in enumerate(wrap_text(clean_lines(text), room))
+        for place, line in enumerate(wrap_text(text, room))
     ]
-
-
-def clean_lines(text: str) -> str:
-    return "\n".join(map(clean, text.splitlines()))
 
 
 # --- the parts of a lesson ------------------------------------------------------------------
@@ -79,12 +75,8 @@ def guess_lines(course: LessonCourse, at: int, width: int, symbols: Symbols) -> 
     guesses. `at` is the index of the choice under the cursor."""
     assert course.open is not None
     lesson = course.open.lesson
-    lines = [
-        *text_block(lesson.see, width),
-        EMPTY,
-        *text_block(lesson.guess.question, width, "title"),
-        EMPTY,
-    ]
+    question = text_block(lesson.guess.question, width, "title")
+    lines = [*text_block(lesson.see, width), EMPTY, *question, EMPTY]
     for place, choice in enumerate(lesson.guess.choices):
         mark = symbols.cursor if place == at else ""
         lines += text_block(choice, width, "cursor" if place == at else "", mark, "focus")
@@ -185,14 +177,13 @@ def cluster_lines(course: LessonCourse, width: int) -> list[Line]:
     assert lesson is not None
     if snapshot is None:
         return []
-    partitions = [
-        status for topic in lesson.lesson.topics for status in course.state.partitions(topic)
-    ]
+    topics = lesson.lesson.topics
+    partitions = [status for topic in topics for status in course.state.partitions(topic)]
     if not partitions:
         return []
     brokers = [broker.id for broker in snapshot.brokers]
     paused = {broker.id for broker in snapshot.brokers if broker.state == "paused"}
-    name = max(9, *(width_of(_partition_name(status)) for status in partitions)) + 1
+    name = max(9, *(width_of(clean(str(status.tp))) for status in partitions)) + 1
     room = width - name - 11
     brokers = brokers[: max(1, room // CELL_MIN)]
     cell = min(CELL_MAX, room // len(brokers))
@@ -201,24 +192,15 @@ def cluster_lines(course: LessonCourse, width: int) -> list[Line]:
         head.add("  ").add(left(f"BROKER {id}", cell - 2), "dim")
     lines = [head.line()]
     for status in partitions[:PARTITIONS_MAX]:
-        row = (
-            Row()
-            .add(" ")
-            .add(left(_partition_name(status), name), "bad" if status.is_offline else "")
-        )
+        style = "bad" if status.is_offline else ""
+        row = Row().add(" ").add(left(clean(str(status.tp)), name), style)
         row.add(right(_readable_count(status), 9))
         replicas = {replica.broker: replica for replica in status.replicas}
         for id in brokers:
             row.add("  ").extend(_replica_cell(replicas.get(id), cell - 2, is_paused=id in paused))
         lines.append(row.line())
     groups = (course.state.groups or {}).values()
-    return lines + [
-        _group_line(group) for group in groups if _reads_any_topic(group, lesson.lesson.topics)
-    ]
-
-
-def _partition_name(partition: PartitionStatus) -> str:
-    return f"{clean(partition.topic)}-{partition.partition}"
+    return lines + [_group_line(group) for group in groups if _reads_any_topic(group, topics)]
 
 
 def _readable_count(partition: PartitionStatus) -> str:
@@ -239,9 +221,8 @@ def _replica_cell(replica: ReplicaStatus | None, width: int, *, is_paused: bool)
 
 def _reads_any_topic(group: Group, topics: Iterable[str]) -> bool:
     of_members = {tp.topic for member in group.members for tp in member.partitions}
-    return not of_members.union(partition.topic for partition in group.partitions).isdisjoint(
-        topics
-    )
+    committed = {partition.topic for partition in group.partitions}
+    return not (of_members | committed).isdisjoint(topics)
 
 
 def _group_line(group: Group) -> Line:

@@ -7,7 +7,7 @@ from typing import ClassVar, Generic, TypeVar
 
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.widgets.dialog import filter_prompt
-from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, fit_line
+from kcluster.tui.widgets.lines import Line, clean, draw_box, fit_line
 
 R = TypeVar("R")
 
@@ -48,9 +48,6 @@ class ListPage(Page, Generic[R]):
 
     def row_line(self, row: R, width: int) -> Line:
         raise NotImplementedError
-
-    def title(self) -> str:
-        return self.name.lower()
 
     def header_line(self, width: int) -> Line | None:
         """Return the line with the column names, or None if the list has none."""
@@ -117,7 +114,7 @@ class ListPage(Page, Generic[R]):
     # --- lines ----------------------------------------------------------------------------
 
     def draw(self, width: int, height: int) -> list[Line]:
-        inner = width - 2
+        inner, symbols = width - 2, self.view.symbols
         below = self.footer_lines(width, height)
         height -= len(below)
         head = self.header_line(inner - 2)
@@ -130,8 +127,8 @@ class ListPage(Page, Generic[R]):
         self._first = max(self._first, at - self.room + 1)
         for place, row in enumerate(rows[self._first : self._first + self.room], self._first):
             is_chosen = place == at
-            mark = self.view.symbols.cursor if is_chosen else " "
-            line = Row().extend(self.row_line(row, inner - 2)).line(inner - 2)
+            mark = symbols.cursor if is_chosen else " "
+            line = fit_line(self.row_line(row, inner - 2), inner - 2)
             if is_chosen:
                 line = tuple((text, style or "cursor") for text, style in line)
             lines.append(((f"{mark} ", "focus"), *line))
@@ -141,9 +138,7 @@ class ListPage(Page, Generic[R]):
         title = f"{self.title()}  {self._title_suffix(len(rows))}"
         if self.filter:
             title += f"  / {clean(self.filter)}"
-        framed = draw_box(
-            title, lines, width, height, self.view.symbols, hint=self.hint, is_active=True
-        )
+        framed = draw_box(title, lines, width, height, symbols, hint=self.hint, is_active=True)
         return framed + below
 
     def _title_suffix(self, count: int) -> str:

@@ -15,6 +15,9 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Dialog
 from kcluster.tui.widgets.lines import Line
 
+FAR = 10**9
+"""The number of rows by which the keys Home and End move."""
+
 T = TypeVar("T")
 
 
@@ -84,6 +87,9 @@ class Page:
         """The number of rows that are shown at once, by which Page Up and Page Down move."""
 
     # --- lines ----------------------------------------------------------------------------
+
+    def title(self) -> str:
+        return self.name.lower()
 
     def draw(self, width: int, height: int) -> list[Line]:
         """Draw the page as exactly `height` lines of `width` cells."""

@@ -23,9 +23,6 @@ class ScrollPage(Page):
         self._is_at_end = self.is_tail
         self._count = 0
 
-    def title(self) -> str:
-        return self.name.lower()
-
     def content_lines(self, width: int) -> Sequence[Line]:
         """Return all lines of the page's content, drawn for this width."""
         raise NotImplementedError

@@ -6,6 +6,7 @@ frozen, the view collects them without showing them, and catches up afterwards.
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -17,6 +18,7 @@ from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
+    ExternalStatus,
     PartitionStatus,
 )
 from kcluster.observe.watch import Update
@@ -26,7 +28,7 @@ from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
 from kcluster.tui.widgets.symbols import UNICODE, Symbols
-from kcluster.wire.bus.events import ClusterEvent
+from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
@@ -56,11 +58,13 @@ EXTERNAL_LEVELS = ("main", "broker", "election", "isr", "topic", "group")
 NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 
 
+COMMAND = "command"
+"""The type of events about what this TUI did itself."""
+
+
 class UserAction(NamedTuple):
     """Something that the user has done in this TUI."""
 
-    at_ms: int
-    """Wall clock time."""
     action: str
     """The action of the key, such as kill or open."""
     page: str
@@ -140,6 +144,11 @@ class View:
     def partitions(self) -> Sequence[PartitionStatus]:
         return self.snapshot.partitions if self.snapshot is not None else ()
 
+    @property
+    def external_status(self) -> ExternalStatus | None:
+        """The part of the last snapshot that only an external cluster has."""
+        return self.snapshot.external if self.snapshot is not None else None
+
     def partition(self, topic: str, index: int | None) -> PartitionStatus | None:
         return self.snapshot.partition(topic, index) if self.snapshot is not None else None
 
@@ -165,7 +174,7 @@ class View:
 
     def is_reachable(self, broker: BrokerStatus) -> bool:
         """Whether the broker runs, and the TUI can reach it."""
-        external = self.snapshot.external if self.snapshot is not None else None
+        external = self.external_status
         return broker.state == "running" and (external is None or broker.id not in external.silent)
 
     def admin(self, timeout_ms: int | None = None) -> Admin:
@@ -200,13 +209,13 @@ class View:
             self.recent_events.append(event)
             self.outages.apply_event(event)
 
-    def add_event(self, event: ClusterEvent) -> None:
-        """Add an event about something that this TUI did."""
+    def add_command_event(self, text: str, broker: int = NO_BROKER) -> None:
+        """Add an event about an action of this TUI. `text` is the equivalent command line, or its
+        error. The sequence number is negative, unlike those of the journal."""
+        seq, now_ns = next(self._seq), time.time_ns()
+        at_ms = now_ns // 1_000_000
+        event = ClusterEvent(seq, at_ms, now_ns, -1, 0, COMMAND, "Command", text, broker=broker)
         (self._pending if self.is_frozen else self.recent_events).append(event)
-
-    def next_seq(self) -> int:
-        """A number for an event of this TUI. It is negative, unlike those of the journal."""
-        return next(self._seq)
 
     def toggle_freeze(self) -> None:
         self.is_frozen = not self.is_frozen
@@ -218,11 +227,10 @@ class View:
             else:
                 self.recent_events.extend(events)
 
-    def _apply_snapshot(self, snapshot: ClusterSnapshot, events: Iterable[ClusterEvent]) -> None:
+    def _apply_snapshot(self, snapshot: ClusterSnapshot, events: list[ClusterEvent]) -> None:
         self.snapshot = snapshot
         if not self.past or snapshot.at_ms - self.past[-1].at_ms >= PAST_STEP_MS:
             self.past.append(snapshot)
-        events = list(events)
         self.recent_events.extend(events)
         if self.note and snapshot.at_ms - self.note_ms > NOTE_MS:
             self.note = ""
@@ -235,11 +243,10 @@ class View:
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
 
     def _sample_processes(self, snapshot: ClusterSnapshot) -> None:
-        self.traffic.setdefault(COORDINATOR, TrafficHistory()).update(
-            snapshot.coordinator, snapshot.at_ms
-        )
+        at_ms = snapshot.at_ms
+        self.traffic.setdefault(COORDINATOR, TrafficHistory()).update(snapshot.coordinator, at_ms)
         for broker in snapshot.brokers:
-            self.traffic.setdefault(broker.id, TrafficHistory()).update(broker, snapshot.at_ms)
+            self.traffic.setdefault(broker.id, TrafficHistory()).update(broker, at_ms)
 
     def _sample_record_rates(self, snapshot: ClusterSnapshot) -> None:
         """Add up the rates of the partitions that each broker leads."""
@@ -256,7 +263,7 @@ class View:
     def records_per_s(self, partition: PartitionStatus) -> float | None:
         """Return the write rate that was measured for a partition of an external cluster, or
         None."""
-        external = self.snapshot.external if self.snapshot is not None else None
+        external = self.external_status
         if external is None or partition.leader in external.silent:
             return None
         return external.records_per_s.get(partition.topic, {}).get(partition.partition)
@@ -273,11 +280,6 @@ class View:
     # --- brokers --------------------------------------------------------------------------
 
     @property
-    def broker(self) -> BrokerStatus | None:
-        """The selected broker; None when the coordinator is selected."""
-        return next((broker for broker in self.brokers if broker.id == self.selected), None)
-
-    @property
     def selected_name(self) -> str:
         return f"broker {self.selected}" if self.selected != COORDINATOR else "the coordinator"
 
@@ -288,8 +290,9 @@ class View:
 
     @property
     def selected_state(self) -> str:
-        if (broker := self.broker) is not None:
-            return broker.state
+        for broker in self.brokers:
+            if broker.id == self.selected:
+                return broker.state
         return self.snapshot.coordinator.state if self.snapshot is not None else ""
 
     @property

@@ -51,7 +51,6 @@ class WatchFeed(threading.Thread):
         """Called after something was put into `found`."""
         self.cluster = name
         self._interval_ms = interval_ms
-        self._after = self.before[-1].seq if self.before else -1
         self._stops = threading.Event()
 
     def stop(self) -> None:
@@ -80,18 +79,17 @@ class WatchFeed(threading.Thread):
                     self._stops.wait(AGAIN_S)
 
     def _follow_local(self) -> None:
+        after = self.before[-1].seq if self.before else -1
         while not self._stops.is_set():
             try:
-                with watch(
-                    self.cluster, interval_ms=self._interval_ms, after=self._after
-                ) as watched:
+                with watch(self.cluster, interval_ms=self._interval_ms, after=after) as watched:
                     while not self._stops.is_set():
                         update = watched.look()
                         if update.events:
-                            self._after = update.events[-1].seq
+                            after = update.events[-1].seq
                         self._publish(update)
             except UsageError as problem:
-                self._publish(problem_text(problem))
+                self._publish(error_text(problem))
                 self._stops.wait(AGAIN_S)
 
     def _publish(self, update: Update | str) -> None:
@@ -99,9 +97,8 @@ class WatchFeed(threading.Thread):
         self.on_found()
 
 
-def problem_text(problem: KclusterError) -> str:
+def error_text(problem: KclusterError | OSError) -> str:
     if isinstance(problem, ControlTimeout | UsageError):
-        return rewrite_commands(
-            f"{problem.what}; try: {problem.hint}" if problem.hint else problem.what
-        )
+        hint = f"; try: {problem.hint}" if problem.hint else ""
+        return rewrite_commands(problem.what + hint)
     return str(problem)

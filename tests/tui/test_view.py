@@ -14,7 +14,7 @@ from kcluster.tools.chaos.load.status_files import PublishedFigures
 from kcluster.tools.chaos.reports import report
 from kcluster.tui import actions
 from kcluster.tui.keys import KEYS, footer_text
-from kcluster.tui.overview.event_panel import collapse_events, command_event
+from kcluster.tui.overview.event_panel import collapse_events
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.overview.partition_rows import PartitionRows, worst_lag
 from kcluster.tui.overview.traffic_history import TrafficHistory
@@ -176,7 +176,7 @@ def test_many_isr_changes_at_once_share_one_line() -> None:
 
 def test_groups_that_are_loaded_at_once_share_one_line() -> None:
     """Otherwise they fill the panel, and the command that caused them is not visible."""
-    done = command_event(1, "kcluster kill-broker 1", 1, at_ms=1_000)
+    done = ClusterEvent(1, 1_000, 0, -1, 0, "command", "Command", "kcluster kill-broker 1")
     loaded = [
         ClusterEvent(2 + n, 1_010 + n, 0, 2, 1, "group", "GroupsLoaded", f"3 groups of {n}")
         for n in range(12)

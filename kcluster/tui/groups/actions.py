@@ -20,7 +20,6 @@ from kcluster.client_core.results import STREAMS, GroupMember
 from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
 from kcluster.tui.groups.members import MEMBERS_MAX, StartedMember, StartedMembers
 from kcluster.tui.groups.watch import WatchedGroup
-from kcluster.tui.overview.event_panel import command_event
 from kcluster.tui.page import PageHost
 from kcluster.tui.widgets.dialog import Form, FormField, Menu, MenuChoice
 from kcluster.tui.widgets.lines import clean
@@ -46,9 +45,8 @@ def _refuse_if_active(host: PageHost, group: WatchedGroup, what: str) -> bool:
     facts += [f"  {program}" for program in programs[:MEMBERS_SHOWN]]
     if (more := len(programs) - MEMBERS_SHOWN) > 0:
         facts.append(f"  and {more} more")
-    host.show_dialog(
-        Menu(f"group {group.name}", [MenuChoice("b", "back", lambda: None)], facts=facts)
-    )
+    back = MenuChoice("b", "back", lambda: None)
+    host.show_dialog(Menu(f"group {group.name}", [back], facts=facts))
     return True
 
 
@@ -75,8 +73,7 @@ def ask_to_reset(host: PageHost, group: WatchedGroup, only: TopicPartition | Non
     if _refuse_if_active(host, group, "reset"):
         return
 
-    def reset_to(target: ResetTarget) -> None:
-        _confirm_reset(host, group, [only] if only is not None else group.partitions, target, only)
+    reset_to = functools.partial(_confirm_reset, host, group, only)
 
     choices = [
         MenuChoice("s", "to the start: read all records again", lambda: reset_to(START), "m"),
@@ -109,15 +106,11 @@ def _ask_for_target(
 
 
 def _confirm_reset(
-    host: PageHost,
-    group: WatchedGroup,
-    partitions: Sequence[TopicPartition],
-    target: ResetTarget,
-    only: TopicPartition | None,
+    host: PageHost, group: WatchedGroup, only: TopicPartition | None, target: ResetTarget
 ) -> None:
-    """Compute the new offsets, and ask whether to set them."""
-    committed = dict(group.course.samples[-1].committed) if group.course.samples else {}
-    deleted = group.course.deleted
+    """Compute the new offsets of all partitions or of `only`, and ask whether to set them."""
+    partitions = group.partitions if only is None else [only]
+    committed, deleted = group.course.committed, group.course.deleted
 
     def fetch_new_offsets() -> dict[TopicPartition, int]:
         with host.view.admin(GROUPS_MS) as admin:
@@ -182,8 +175,8 @@ def ask_to_delete(host: PageHost, group: WatchedGroup) -> None:
         host.view, "group delete", [group.name], f"deleting {group.name}",
         f"{group.name} was deleted", lambda admin: admin.delete_group(group.name),
     )  # fmt: skip
-    committed = group.course.samples[-1].committed if group.course.samples else {}
-    fact = f"its committed offsets in {pluralize(len(committed), 'partition')} cannot be restored"
+    partitions = pluralize(len(group.course.committed), "partition")
+    fact = f"its committed offsets in {partitions} cannot be restored"
     do_if_confirmed(host, action, f"delete the group {group.name}?", [fact], "yes, delete it")
 
 
@@ -244,14 +237,12 @@ def _start_member(
         view.show_note(f"this TUI runs {MEMBERS_MAX} members already; x ends one", "warn")
         return
     text = command_line(view, "consume", arguments)
-    view.add_event(command_event(view.next_seq(), f"{text}  # {member.client_id}"))
+    view.add_command_event(f"{text}  # {member.client_id}")
     view.show_note(f"starting {member.client_id}: {text}")
 
     def on_member_exit(problem: str) -> None:
         if problem:
-            view.add_event(
-                command_event(view.next_seq(), f"{member.client_id} has failed: {problem}")
-            )
+            view.add_command_event(f"{member.client_id} has failed: {problem}")
             view.show_note(problem, "bad")
 
     host.run_in_thread(member.wait, on_member_exit)
@@ -261,16 +252,12 @@ def end_member(
     host: PageHost, members: StartedMembers, group: WatchedGroup, chosen: GroupMember | None
 ) -> None:
     """Ask how to end the chosen member, or else the newest one that this TUI has started."""
-    member = members.find(chosen) if chosen is not None else None
-    if member is None:
-        started = members.in_group(group.name)
-        if chosen is not None or not started:
-            which = "this member" if chosen is not None else f"a member of {group.name}"
-            host.view.show_note(
-                f"this TUI has not started {which}: stop its program yourself", "warn"
-            )
-            return
-        member = started[-1]
+    started = members.in_group(group.name) if chosen is None else members.matching(chosen)
+    if not started:
+        which = "this member" if chosen is not None else f"a member of {group.name}"
+        host.view.show_note(f"this TUI has not started {which}: stop its program yourself", "warn")
+        return
+    member = started[-1]
     ending = "gives back its records" if group.is_shared else "commits its offsets"
     done = "accepted" if group.is_shared else "committed"
     host.show_dialog(Menu(f"end {member.client_id}, a member of {group.name}", [
@@ -283,7 +270,7 @@ def end_member(
 
 def _signal_member(host: PageHost, member: StartedMember, how: signal.Signals) -> None:
     text = f"kill -{how.name.removeprefix('SIG')} {member.pid}  # {member.client_id}"
-    host.view.add_event(command_event(host.view.next_seq(), text))
+    host.view.add_command_event(text)
     if how is signal.SIGKILL:
         member.kill()
         host.view.show_note(

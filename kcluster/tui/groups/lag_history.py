@@ -79,11 +79,8 @@ class OffsetSample(NamedTuple):
         read = 0
         for tp in partitions:
             if tp in self.committed and tp in before.committed:
-                was, at, start = (
-                    before.reached_offset(tp),
-                    self.reached_offset(tp),
-                    self.starts.get(tp, 0),
-                )
+                was, at = before.reached_offset(tp), self.reached_offset(tp)
+                start = self.starts.get(tp, 0)
                 read += at - (start if was < start <= at else was)
         return read
 
@@ -121,34 +118,25 @@ class LagHistory:
         if self.lag is None:
             self.samples.clear()  # What a group reads before its first commit is not known.
         last = self.samples[-1] if self.samples else None
-        if last is not None and (committed, ends, starts, unfinished) == (
-            last.committed,
-            last.ends,
-            last.starts,
-            last.unfinished,
-        ):
+        offsets = committed, ends, starts, unfinished
+        if last and offsets == (last.committed, last.ends, last.starts, last.unfinished):
             self._append(last._replace(at_ms=at_ms))  # The samples share their offsets.
             return
         now = OffsetSample(at_ms, committed, ends, starts, unfinished=unfinished)
         lag = sum(now.lag_of(tp) or 0 for tp in committed)
         read = written = 0
-        if last is not None:
-            before, ends_before = last.committed, last.ends
-            if any(at < before.get(tp, 0) for tp, at in committed.items()):
-                self.samples.clear()  # The offsets were reset, which is not reading.
-            else:
-                read = last.read + now.read_since(last, committed)
-                written = last.written + sum(
-                    max(0, at - ends_before.get(tp, at)) for tp, at in ends.items()
-                )
+        if last and any(at < last.committed.get(tp, 0) for tp, at in committed.items()):
+            self.samples.clear()  # The offsets were reset, which is not reading.
+        elif last:
+            read = last.read + now.read_since(last, committed)
+            appended = sum(max(0, at - last.ends.get(tp, at)) for tp, at in ends.items())
+            written = last.written + appended
         self._append(now._replace(lag=lag, read=read, written=written))
 
     def _append(self, sample: OffsetSample) -> None:
         at_ms, lag = sample.at_ms, sample.lag
         self.samples.append(sample)
-        while (
-            len(self.samples) > SAMPLES_MIN and at_ms - self.samples[0].at_ms > WINDOW_MS
-        ):  # fmt: skip
+        while len(self.samples) > SAMPLES_MIN and self.sampled_ms > WINDOW_MS:
             self.samples.popleft()
         cell = at_ms // CELL_MS
         if self._cells and self._cells[-1][0] == cell:
@@ -164,11 +152,14 @@ class LagHistory:
     # --- lag ------------------------------------------------------------------------------
 
     @property
+    def committed(self) -> Mapping[TopicPartition, int]:
+        """The committed offsets of the last sample."""
+        return self.samples[-1].committed if self.samples else {}
+
+    @property
     def lag(self) -> int | None:
         """The total lag of the group, or None while it has not committed an offset."""
-        if not self.samples or not self.samples[-1].committed:
-            return None
-        return self.samples[-1].lag
+        return self.samples[-1].lag if self.committed else None
 
     @property
     def lag_style(self) -> str:
@@ -199,10 +190,11 @@ class LagHistory:
 
     @property
     def has_enough_samples(self) -> bool:
-        return bool(self.samples) and self._sampled_ms >= MEASURED_MS
+        return bool(self.samples) and self.sampled_ms >= MEASURED_MS
 
     @property
-    def _sampled_ms(self) -> int:
+    def sampled_ms(self) -> int:
+        """The time from the first sample to the last."""
         return self.samples[-1].at_ms - self.samples[0].at_ms
 
     @property
@@ -213,7 +205,7 @@ class LagHistory:
     def written_per_s(self) -> float | None:
         if not self.has_enough_samples:
             return None
-        return 1000 * (self.samples[-1].written - self.samples[0].written) / self._sampled_ms
+        return 1000 * (self.samples[-1].written - self.samples[0].written) / self.sampled_ms
 
     def read_rate(self, *partitions: TopicPartition) -> float | None:
         """Return the rate at which the group reads these partitions together, in records a second.
@@ -223,9 +215,8 @@ class LagHistory:
         ]
         steps = (now.read_since(before, partitions) for before, now in itertools.pairwise(samples))
         totals = itertools.accumulate(steps, initial=0)
-        return _records_per_s(
-            [(sample.at_ms, read) for sample, read in zip(samples, totals, strict=False)]
-        )
+        points = [(sample.at_ms, read) for sample, read in zip(samples, totals, strict=False)]
+        return _records_per_s(points)
 
     def is_stuck(self, tp: TopicPartition) -> bool:
         """Whether nobody reads this partition although it has unread records."""
@@ -252,11 +243,9 @@ class LagHistory:
 
     @property
     def is_growing(self) -> bool:
-        return (
-            self.has_enough_samples
-            and self.growth_per_s > self._growth_tolerance_per_s
-            and not self.keeps_up
-        )
+        if not self.has_enough_samples:
+            return False
+        return self.growth_per_s > self._growth_tolerance_per_s and not self.keeps_up
 
     @property
     def _growth_tolerance_per_s(self) -> float:

@@ -71,15 +71,9 @@ class StartedMembers:
         """Return the running members of this group, the newest last."""
         return [member for member in self._running_members() if member.group == group]
 
-    def find(self, member: GroupMember) -> StartedMember | None:
-        return next(
-            (
-                started
-                for started in self._running_members()
-                if started.client_id == member.client_id
-            ),
-            None,
-        )
+    def matching(self, member: GroupMember) -> list[StartedMember]:
+        """Return the running members with the client id of `member`. There is at most one."""
+        return [own for own in self._running_members() if own.client_id == member.client_id]
 
     def end(self) -> None:
         for member in self._members:

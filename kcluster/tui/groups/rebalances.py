@@ -16,8 +16,7 @@ from kcluster.observe.rebalances import (
 )
 from kcluster.observe.redeliveries import redelivery_lines
 from kcluster.tui.page_sources import JournalSummary
-from kcluster.tui.partitions.why import wrap_lines
-from kcluster.tui.widgets.lines import Line, clean, labelled_lines
+from kcluster.tui.widgets.lines import Line, clean, labelled_lines, paragraph, wrap_lines
 from kcluster.wire.bus.events import ClusterEvent
 
 ENTRIES_MAX = 100
@@ -32,9 +31,8 @@ def group_journal(group: str) -> JournalSummary[GroupHistory]:
     events, and caches it until a relevant event arrives."""
 
     def is_relevant(event: ClusterEvent) -> bool:
-        return (event.type == "election" and event.topic == OFFSETS_TOPIC) or is_about_group(
-            event, group
-        )
+        moves_coordinator = event.type == "election" and event.topic == OFFSETS_TOPIC
+        return moves_coordinator or is_about_group(event, group)
 
     return JournalSummary(
         lambda events: explain_group(events, group, format_local_time), is_relevant
@@ -48,25 +46,20 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
     lines = [TextLine(*line) for line in redelivery_lines(history.returned)]
     lines += [line for entry in reversed(newest) for line in entry_lines(entry)]
     rows = [row for line in lines for row in _wrap_with_time(line, width)]
-    note = ""
     if earlier := len(history.entries) - len(newest):
         command = rewrite_commands(f"kcluster why {shell_quote(f'group:{history.group}')}")
         note = f"{pluralize(earlier, 'earlier change')}: {command}"
     elif not history.is_whole:
         note = f"the stored events begin at {format_local_time(history.journal_begins_ms)}"
-    if note:
-        rows += [((f" {text}", "dim"),) for text in wrap_lines(clean(note), width - 1)]
-    return rows
+    else:
+        return rows
+    return rows + paragraph(clean(note), width, "dim")
 
 
 def event_rows(events: Sequence[ClusterEvent], width: int) -> list[Line]:
     """Return the lines that show events with their times, the newest first."""
-    newest = reversed(events[-ENTRIES_MAX:])
-    return [
-        row
-        for event in newest
-        for row in _wrap_with_time(TextLine(event.at_ms, "head", event.text), width)
-    ]
+    lines = [TextLine(event.at_ms, "head", event.text) for event in events[-ENTRIES_MAX:]]
+    return [row for line in reversed(lines) for row in _wrap_with_time(line, width)]
 
 
 def _wrap_with_time(line: TextLine, width: int) -> list[Line]:

@@ -73,14 +73,12 @@ def lag_graph(course: LagHistory, width: int, symbols: Symbols, height: int = 1)
     style = "warn" if course.is_growing else "graph"
     lines: list[Line] = []
     for above in reversed(range(height)):
-        # The share of this line that each bar fills. The lowest line always shows something.
-        shares = [None if lag is None else lag / highest * height - above for lag in cells]
-        bars = "".join(
-            " "
-            if share is None or (above and share <= 0)
-            else bar_character(symbols.blocks, min(1, share))
-            for share in shares
-        )
+        bars = ""
+        for lag in cells:
+            # The share of this line that the bar fills. The lowest line always shows something.
+            share = (lag or 0) / highest * height - above
+            is_blank = lag is None or (above and share <= 0)
+            bars += " " if is_blank else bar_character(symbols.blocks, share)
         lines.append(((bars, style),))
     return lines
 
@@ -117,10 +115,8 @@ def summary_lines(
         facts[0] += f" in {pluralize(processes, 'process')}"
     if assignor and width >= ASSIGNOR_FROM:
         facts.append(f"assignor: {assignor}")
-    rows: list[Line] = [
-        Row().add(left(" state", LABEL), "label").add(word, style)
-        .add("   " + "   ".join(facts)).line()
-    ]  # fmt: skip
+    state = Row().add(left(" state", LABEL), "label").add(word, style)
+    rows = [state.add("   " + "   ".join(facts)).line()]
     minutes = graph_width(width - LABEL - 7 - 14)
     for place, bars in enumerate(lag_graph(course, minutes, symbols, tall)):
         row = Row().add(left("" if place else " lag", LABEL), "label")
@@ -249,7 +245,7 @@ def draw_row(
     if row.tp is None:
         return _member_line(row, group, wide)
     tp, course = row.tp, group.course
-    committed = course.samples[-1].committed.get(tp) if course.samples else None
+    committed = course.committed.get(tp)
     end, lag = watch.high_watermark(tp), course.lag_of(tp)
     indent = "" if with_member or group.is_shared else "  "
     text = Row().add(left(indent + shorten_partition(*tp, wide - len(indent) - 1), wide))

@@ -87,11 +87,7 @@ class GroupFeed:
         if is_whole or time.monotonic() >= self._list_at:
             listed = self._listed = admin.groups()
             self._list_at = time.monotonic() + LIST_S_MAX
-        wanted = [
-            listing
-            for listing in self._listed
-            if listing.group in shown or listing.group not in known
-        ]
+        wanted = [item for item in self._listed if item.group in shown or item.group not in known]
         asked = self._listed if is_whole else wanted
         committed = admin.do(ops.committed_offsets_by_group(asked))
         shared = [listing for listing in asked if listing.type == results.SHARE]
@@ -100,9 +96,7 @@ class GroupFeed:
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
         described = admin.do(ops.describe_listed(wanted))
-        in_flight = self._fetch_in_flight(
-            [listing.group for listing in shared if listing.group in shown]
-        )
+        in_flight = self._fetch_in_flight([item.group for item in shared if item.group in shown])
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
             self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
@@ -115,9 +109,8 @@ class GroupFeed:
             return {}
         from kcluster.observe.shares import request_in_flight  # noqa: PLC0415 - few have share groups
 
-        by_group = request_in_flight(
-            *self.connections.processes(), names[0] if len(names) == 1 else None
-        )
+        only_group = names[0] if len(names) == 1 else None
+        by_group = request_in_flight(*self.connections.processes(), only_group)
         return {name: by_group.get(name, {}) for name in names}
 
 
@@ -172,9 +165,7 @@ class WatchedGroup:
     @property
     def partitions(self) -> list[TopicPartition]:
         """The partitions with a committed offset or a member, sorted."""
-        committed = self.course.samples[-1].committed if self.course.samples else {}
-        owned = {tp for member in self.members for tp in member.partitions}
-        return sorted(committed.keys() | owned)
+        return sorted({*self.course.committed, *self.owners()})
 
     def owners(self) -> dict[TopicPartition, GroupMember]:
         return {tp: member for member in self.members for tp in member.partitions}
@@ -198,20 +189,14 @@ class GroupWatch:
         self.now_ms = found.at_ms
         self.looks += 1
         self._worst_first = None
-        self.partitions = {
-            TopicPartition(status.topic, status.partition): status
-            for status in (snapshot.partitions if snapshot is not None else ())
-        }
+        self.partitions = {status.tp: status for status in snapshot.partitions} if snapshot else {}
         if found.listed is not None:
             self.is_known = True
-            before = self.groups
-            self.groups = {
-                listing.group: before.get(listing.group) or WatchedGroup(listing)
-                for listing in found.listed
-            }
+            before, self.groups = self.groups, {}
             for listing in found.listed:
-                self.groups[listing.group].listing = listing
-                self.groups[listing.group].state = listing.state
+                listed = before.get(listing.group) or WatchedGroup(listing)
+                listed.listing, listed.state = listing, listing.state
+                self.groups[listing.group] = listed
         for group in found.described:
             if (watched := self.groups.get(group.group)) is not None:
                 watched.set_description(group)

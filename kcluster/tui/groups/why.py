@@ -20,37 +20,28 @@ members when a group is new (`group.initial.rebalance.delay.ms`)."""
 def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
     """Return why the group is behind: the first known cause that applies, with the most certain
     causes checked first. Return "" while the rates are being measured."""
-    stopped = _explain_stuck_records if group.is_shared else _explain_stuck_members
-    causes = (
-        _explain_no_leader,
-        _explain_not_ready,
-        _explain_rebalance,
-        _explain_no_members,
-        _explain_open_transaction,
-        stopped,
-        _explain_unassigned,
+    return clean(
+        _explain_no_leader(group, watch)
+        or _explain_not_ready(group)
+        or _explain_rebalance(group, watch)
+        or _explain_no_members(group)
+        or _explain_open_transaction(group, watch)
+        or (_explain_stuck_records(group) if group.is_shared else _explain_stuck_members(group))
+        or _explain_unassigned(group)
+        or _explain_rates(group)
     )
-    for cause in causes:
-        if (reason := cause(group, watch)) is not None:
-            return clean(reason)
-    return _explain_rates(group)
-
-
-def _offline_partitions(group: WatchedGroup, watch: GroupWatch) -> list[TopicPartition]:
-    return [
-        tp for tp in group.partitions if tp in watch.partitions and watch.partitions[tp].is_offline
-    ]
 
 
 def _explain_no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
-    offline = _offline_partitions(group, watch)
+    statuses = watch.partitions
+    offline = [tp for tp in group.partitions if tp in statuses and statuses[tp].is_offline]
     if not offline:
         return None
     verb = "has" if len(offline) == 1 else "have"
     return f"{format_partitions(offline)} {verb} no leader, so nobody can read there"
 
 
-def _explain_not_ready(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_not_ready(group: WatchedGroup) -> str | None:
     """Explain that the topology of a streams group cannot be set up (KIP-1071), or return None."""
     if group.described is None or not group.described.why_not_ready:
         return "it is not ready" if group.state == NOT_READY else None
@@ -64,29 +55,24 @@ def _explain_rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
     lasts_ms = watch.now_ms - since_ms
     if lasts_ms < LONG_REBALANCE_MS:
         return "it rebalances: its partitions are being assigned anew"
-    whose = [
-        member for member in group.members if member.epoch is not None and not member.is_reconciled
-    ]
-    if whose:
-        cause = f"{member_label(whose[0])} has not given up or taken over its partitions yet"
-    else:
-        cause = "a member has not joined again yet"
+    cause = "a member has not joined again yet"
+    for member in group.members:
+        if member.epoch is not None and not member.is_reconciled:
+            cause = f"{member_label(member)} has not given up or taken over its partitions yet"
+            break
     return f"it has been rebalancing for {lasts_ms // 1000} s: {cause}"
 
 
-def _explain_no_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_no_members(group: WatchedGroup) -> str | None:
     if group.described is None or group.members:
         return None
-    if group.course.lag:
-        return "it has no members, so nobody reads"
-    return "it has no members now"
+    return "it has no members, so nobody reads" if group.course.lag else "it has no members now"
 
 
 def _explain_open_transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Name a partition in which the group has read up to the first open transaction, or return
     None."""
-    committed = group.course.samples[-1].committed if group.course.samples else {}
-    for tp, at in committed.items():
+    for tp, at in group.course.committed.items():
         status = watch.partitions.get(tp)
         if status is None or status.held_back is None or at != status.last_stable_offset:
             continue
@@ -96,7 +82,7 @@ def _explain_open_transaction(group: WatchedGroup, watch: GroupWatch) -> str | N
     return None
 
 
-def _explain_stuck_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_stuck_members(group: WatchedGroup) -> str | None:
     """Name the members that commit nothing although there are records to read, or return None."""
     course = group.course
     stopped, moving = [], False
@@ -108,41 +94,33 @@ def _explain_stuck_members(group: WatchedGroup, watch: GroupWatch) -> str | None
             moving = True
     if not stopped:
         return None
-    seconds = (course.samples[-1].at_ms - course.samples[0].at_ms) // 1000
+    seconds = course.sampled_ms // 1000
     if not moving:
         return f"its members have committed nothing for {seconds} s"
     member, stuck = stopped[0]
     more = f" and {len(stopped) - 1} more" if len(stopped) > 1 else ""
     verb = "have" if more else "has"
-    return (
-        f"{member_label(member)}{more} {verb} stopped reading: {format_partitions(stuck)}"
-        f" did not move for {seconds} s,"
-        " while others did"
-    )
+    evidence = f"{format_partitions(stuck)} did not move for {seconds} s, while others did"
+    return f"{member_label(member)}{more} {verb} stopped reading: {evidence}"
 
 
-def _explain_stuck_records(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_stuck_records(group: WatchedGroup) -> str | None:
     """Describe the records that keep the start offsets of a share group from moving, or return
     None."""
     from kcluster.observe.shares import describe_full_partition, describe_most_redelivered  # noqa: PLC0415 - few have any
 
     states, course = group.in_flight.values(), group.course
-    owners = group.owners()
-    stuck = [tp for tp in sorted(owners) if course.samples and course.is_stuck(tp)]
-    if text := "; ".join(
-        filter(None, (describe_most_redelivered(states), describe_full_partition(states)))
-    ):
-        return text
+    reasons = describe_most_redelivered(states), describe_full_partition(states)
+    if any(reasons):
+        return "; ".join(filter(None, reasons))
+    stuck = [tp for tp in sorted(group.owners()) if course.samples and course.is_stuck(tp)]
     if not stuck:
         return None
-    seconds = (course.samples[-1].at_ms - course.samples[0].at_ms) // 1000
-    return (
-        f"the first unfinished record of {format_partitions(stuck)} was"
-        f" not accepted for {seconds} s"
-    )
+    partitions, seconds = format_partitions(stuck), course.sampled_ms // 1000
+    return f"the first unfinished record of {partitions} was not accepted for {seconds} s"
 
 
-def _explain_unassigned(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_unassigned(group: WatchedGroup) -> str | None:
     """Name the partitions with lag that no member reads, for example after a change of the
     subscription, or return None."""
     if group.listing.type not in KNOWN_TYPES:
@@ -151,12 +129,9 @@ def _explain_unassigned(group: WatchedGroup, watch: GroupWatch) -> str | None:
     free = [tp for tp in group.partitions if tp not in owners and group.course.lag_of(tp)]
     if not free:
         return None
-    lag = sum(group.course.lag_of(tp) or 0 for tp in free)
+    lag = figures.short_count(sum(group.course.lag_of(tp) or 0 for tp in free))
     verb = "has" if len(free) == 1 else "have"
-    return (
-        f"{format_partitions(free)} {verb} no member, which is"
-        f" {figures.short_count(lag)} of its lag"
-    )
+    return f"{format_partitions(free)} {verb} no member, which is {lag} of its lag"
 
 
 def _explain_rates(group: WatchedGroup) -> str:
@@ -188,12 +163,9 @@ def _explain_rates(group: WatchedGroup) -> str:
 def explain_deleted(group: WatchedGroup) -> str:
     """Say how many records retention or `topic trim` deleted before the group read them. Return ""
     if there are none."""
-    counts = group.course.deleted
-    return (
-        f"{deleted_unread_text(sum(counts.values()))}: {format_partitions(sorted(counts))}"
-        if counts
-        else ""
-    )
+    if not (counts := group.course.deleted):
+        return ""
+    return f"{deleted_unread_text(sum(counts.values()))}: {format_partitions(sorted(counts))}"
 
 
 def is_idle(member: GroupMember) -> bool:
@@ -209,15 +181,12 @@ def explain_idle(group: WatchedGroup) -> str:
     if not without or group.rebalances_since_ms is not None or group.state == NOT_READY:
         return ""
     assigned = sum(len(member.partitions) for member in members)
-    verb = "has" if without == 1 else "have"
+    members_have = f"{without} of {len(members)} members {'has' if without == 1 else 'have'}"
     if members[0].tasks is not None:
-        return f"{without} of {len(members)} members {verb} no task"
+        return f"{members_have} no task"
     if assigned == len(members) - without:
-        return (
-            f"{pluralize(assigned, 'partition')}, so {without} of"
-            f" {len(members)} members {verb} none"
-        )
-    return f"{without} of {len(members)} members {verb} no partition"
+        return f"{pluralize(assigned, 'partition')}, so {members_have} none"
+    return f"{members_have} no partition"
 
 
 # --- words --------------------------------------------------------------------------------

@@ -58,11 +58,9 @@ def status_line(view: View, width: int) -> ClickableRow[int]:
     for id, name, status in statuses:
         symbol, state, style = _observed_state(id, status, snapshot, view.symbols)
         is_selected = view.selected == id
-        row.add_cell(
-            id,
-            ((view.symbols.cursor if is_selected else " ", "focus"),
-             (f"{name} ", "title" if is_selected else ""), (f"{symbol} {state}", style)),
-        )  # fmt: skip
+        cursor = (view.symbols.cursor if is_selected else " ", "focus")
+        label = (f"{name} ", "title" if is_selected else "")
+        row.add_cell(id, (cursor, label, (f"{symbol} {state}", style)))
         row.add("  ")
     return row
 
@@ -83,12 +81,8 @@ def draw_cards(view: View, width: int) -> list[Line]:
     brokers = snapshot.brokers
     card_width = width // len(brokers)
     widths = [card_width] * (len(brokers) - 1) + [width - card_width * (len(brokers) - 1)]
-    return join_columns(
-        [
-            _draw_card(view, snapshot, broker, wide)
-            for broker, wide in zip(brokers, widths, strict=True)
-        ]
-    )
+    cards = zip(brokers, widths, strict=True)
+    return join_columns([_draw_card(view, snapshot, broker, wide) for broker, wide in cards])
 
 
 def _draw_card(
@@ -100,43 +94,37 @@ def _draw_card(
     is_selected = view.selected == broker.id
     symbol, state, style = state_label(broker, snapshot.at_ms, symbols)
     if broker.pid:
-        first = (
-            f"pid {broker.pid}  :{broker.port}  cpu {cpu_percent(traffic)}"
-            f"  rss {figures.size(broker.rss)}"
-        )
+        cpu, rss = cpu_percent(traffic), figures.size(broker.rss)
+        first = f"pid {broker.pid}  :{broker.port}  cpu {cpu}  rss {rss}"
         if len(first) > inner:
-            first = f":{broker.port} cpu {cpu_percent(traffic)} rss {figures.size(broker.rss)}"
+            first = f":{broker.port} cpu {cpu} rss {rss}"
         words: Line = ((first, ""),)
     else:
         end = clean(broker.last_end) or state
         hints = "  r start  l log"
         words = ((end, style), (hints if len(end + hints) <= inner else "  r start", "dim"))
     graph = max(4, inner - 17)
+    leads = f"leads {broker.leads} of {broker.replicas}{' replicas' * (inner >= 36)}"
     rows = [
         words,
         _traffic_line("in ", list(traffic.bytes_in), traffic, graph, symbols),
         _traffic_line("out", list(traffic.bytes_out), traffic, graph, symbols),
         _disk_line(broker, graph, symbols),
-        (
-            (f"leads {broker.leads} of {broker.replicas}{' replicas' * (inner >= 36)}", ""),
-            ("  max lag ", ""),
-            (figures.short_count(broker.max_lag), "warn" if broker.max_lag else ""),
-        ),
+        ((leads, ""), ("  max lag ", ""), _max_lag_span(broker)),
         ((_log_size_and_clients_text(broker, inner), "dim"),),
     ]
+    title, indented = f"{broker.id} {symbol} {state}", [((" ", ""), *row) for row in rows]
     lines = draw_box(
-        f"{broker.id} {symbol} {state}",
-        [((" ", ""), *row) for row in rows],
-        width,
-        CARD_HEIGHT,
-        symbols,
-        is_active=is_selected,
-        title_style=style,
+        title, indented, width, CARD_HEIGHT, symbols, is_active=is_selected, title_style=style
     )
     if is_selected:
         (corner, edge), *rest = lines[0]
         lines[0] = ((symbols.cursor, "focus"), (corner[1:], edge), *rest)
     return lines
+
+
+def _max_lag_span(broker: BrokerStatus) -> Span:
+    return figures.short_count(broker.max_lag), "warn" if broker.max_lag else ""
 
 
 def _log_size_and_clients_text(broker: BrokerStatus, width: int) -> str:
@@ -155,11 +143,8 @@ def _traffic_line(
     name: str, samples: list[float], traffic: TrafficHistory, width: int, symbols: Symbols
 ) -> Line:
     text = figures.byte_rate(samples[-1] if samples else None)
-    return (
-        (f"{name} ", "label"),
-        *sparkline(samples, traffic, width, symbols),
-        (f"  {text:>10}", ""),
-    )
+    graph = sparkline(samples, traffic, width, symbols)
+    return ((f"{name} ", "label"), *graph, (f"  {text:>10}", ""))
 
 
 def sparkline(samples: list[float], traffic: TrafficHistory, width: int, symbols: Symbols) -> Line:
@@ -245,22 +230,18 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
 
     states = [_observed_state(b.id, b, snapshot, symbols) for b in brokers]
     addresses = (clean(format_address(b.host, b.port)) if b.host else figures.NONE for b in brokers)
+    rates = (figures.records_rate(view.traffic[b.id].records_per_s) for b in brokers)
+    disks = [(_format_percent(b.disk_share), _disk_style(b.disk_share)) for b in brokers]
     columns = [
         _Column("STATE", [(f"{mark} {text}", style) for mark, text, style in states], False),
         plain_column("ADDRESS", (shorten(text, width // 3) for text in addresses), is_number=False),
         plain_column("RACK", (clean(b.rack or figures.NONE) for b in brokers), is_number=False),
-        plain_column(
-            "REC/S", (figures.records_rate(view.traffic[b.id].records_per_s) for b in brokers)
-        ),
-        _Column(
-            "DISK", [(_format_percent(b.disk_share), _disk_style(b.disk_share)) for b in brokers]
-        ),
+        plain_column("REC/S", rates),
+        _Column("DISK", disks),
         plain_column("LOGS", (figures.size(b.size) for b in brokers)),
         plain_column("LEADS", (str(b.leads) for b in brokers)),
         plain_column("REPLICAS", (str(b.replicas) for b in brokers)),
-        _Column(
-            "LAG", [(figures.short_count(b.max_lag), "warn" if b.max_lag else "") for b in brokers]
-        ),
+        _Column("LAG", [_max_lag_span(b) for b in brokers]),
     ]
     columns = [col for col in columns if any(text != figures.NONE for text, _ in col.cells)]
     digits = max([2, *(len(str(b.id)) for b in brokers)])
@@ -288,9 +269,8 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
             own.add(col.align_text(text, wide), style)
     hidden = len(brokers) - len(shown)
     lines = [head.line(base="dim"), *(row.line() for row in rows.values())]
-    return draw_box(
-        "brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0)
-    )
+    hint = f"n N: {hidden} more" if hidden > 0 else ""
+    return draw_box("brokers", lines, width, height, symbols, hint=hint)
 
 
 def _visible_brokers(view: View, room: int) -> Sequence[BrokerStatus]:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.tui.view import View
+from kcluster.tui.view import COMMAND, View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
     Line,
@@ -35,8 +34,6 @@ FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned", "DeadLettersWritte
 """The names of further events that are merged into one line when they are close in time, although
 their type is not in FOLDED."""
 
-COMMAND = "command"
-"""The type of events about what this TUI did itself."""
 
 SUBJECT, SUBJECT_NARROW = 21, 14
 """The width of the column for what an event is about. The first fits `__consumer_offsets-11`."""
@@ -46,15 +43,6 @@ STYLES = {
     "segment": "dim", "retention": "dim", "compaction": "dim", "role": "dim", "log": "dim",
     "reassign": "label", "group": "label", "topic": "label", "warning": "bad", COMMAND: "focus",
 }  # fmt: skip
-
-
-def command_event(
-    seq: int, text: str, broker: int = NO_BROKER, at_ms: int | None = None
-) -> ClusterEvent:
-    """Create the event for an action of this TUI. `text` is the equivalent command line."""
-    now_ns = time.time_ns()
-    at_ms = now_ns // 1_000_000 if at_ms is None else at_ms
-    return ClusterEvent(seq, at_ms, now_ns, -1, 0, COMMAND, "Command", text, broker=broker)
 
 
 def collapse_events(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[ClusterEvent, int]]:
@@ -78,11 +66,8 @@ def collapse_events(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[C
 
 
 def event_panel(view: View, width: int, height: int, *, is_active: bool) -> list[Line]:
-    inner = width - 2
-    lines = [
-        event_line(view, event, inner, more)
-        for event, more in collapse_events(view.events(), height - 2)
-    ]
+    collapsed = collapse_events(view.events(), height - 2)
+    lines = [event_line(view, event, width - 2, more) for event, more in collapsed]
     if not lines:
         lines = [((" nothing yet", "dim"),)]
     hint = f"v shows: {view.level}   e all events" if width >= 100 else f"v: {view.level}"

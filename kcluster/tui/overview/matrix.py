@@ -49,22 +49,22 @@ def draw_matrix(
     first, room, at = _scroll_window(partitions, rows, height)
     with_legend, has_segments = height >= WITH_LEGEND, snapshot.external is None
     cursor = rows[at] if rows and is_active else None
+    visible = rows[first : first + room]
     if has_segments:
         brokers, first_broker, name, cell = _column_layout(view, rows, inner)
         lines = [_header_line(view, brokers, name, cell)]
-        visible = rows[first : first + room]
         largest_bytes = max(map(log_bytes, visible), default=0)
-        for row in visible:
-            axis = axis_of(row, largest_bytes, _bar_width(cell))
-            lines.append(
-                _partition_line(view, row, brokers, name, cell, axis, is_cursor=row is cursor)
-            )
+        for partition in visible:
+            axis = axis_of(partition, largest_bytes, _bar_width(cell))
+            row = _first_columns(view.symbols, partition, name, is_cursor=partition is cursor)
+            replicas = {replica.broker: replica for replica in partition.replicas}
+            for id in brokers:
+                _add_replica_cell(row, replicas.get(id), axis, cell, view.symbols)
+            lines.append(row.line())
         part = f", brokers {first_broker + 1}-{first_broker + len(brokers)}"
         part *= len(brokers) < len(snapshot.brokers)
     else:
-        lines = _external_rows(
-            view, rows[first : first + room], cursor, _longest_name_width(rows), inner
-        )
+        lines = _external_rows(view, visible, cursor, _longest_name_width(rows), inner)
         part = ""
     if not rows:
         nothing = "no partition matches the filter" if partitions.filter else "no topics yet"
@@ -148,18 +148,6 @@ def _header_line(view: View, brokers: list[int], name: int, cell: int) -> Line:
             row.add(" ").add(left(f"B{id}", cell - 6), style).add(right("lag", 5), "dim")
         else:
             row.add(left(f" {id}", cell), style)
-    return row.line()
-
-
-def _partition_line(
-    view: View, partition: PartitionStatus, brokers: list[int], name: int, cell: int,
-    axis: SegmentAxis,
-    *, is_cursor: bool,
-) -> Line:  # fmt: skip
-    row = _first_columns(view.symbols, partition, name, is_cursor=is_cursor)
-    replicas = {replica.broker: replica for replica in partition.replicas}
-    for id in brokers:
-        _add_replica_cell(row, replicas.get(id), axis, cell, view.symbols)
     return row.line()
 
 

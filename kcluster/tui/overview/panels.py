@@ -103,9 +103,8 @@ def _total_rate(rates: Iterable[float | None]) -> float | None:
 def _faults_text(faults: Sequence[ActiveFault], width: int) -> str:
     """The number of active faults, and as many of them as fit."""
     text = f"{len(faults)} faults" if len(faults) > 1 else "fault"
-    which = _join_to_fit(
-        [f"{fault.kind} {fault.target}" for fault in faults], width - len(text) - 2
-    )
+    names = [f"{fault.kind} {fault.target}" for fault in faults]
+    which = _join_to_fit(names, width - len(text) - 2)
     return f"{text}: {which}" if width_of(which) + len(text) + 2 <= width else text
 
 
@@ -146,9 +145,8 @@ def _coordinator_status(view: View, snapshot: ClusterSnapshot) -> tuple[Row, lis
     is_selected = view.selected == COORDINATOR
     row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
     row.add(f"{view.coordinator_key} coordinator ", "title" if is_selected else "")
-    details = [
-        f"metadata offset {status.metadata_offset if status.metadata_offset is not None else '?'}"
-    ]
+    offset = "?" if status.metadata_offset is None else status.metadata_offset
+    details = [f"metadata offset {offset}"]
     if status.pid:
         cpu = cpu_percent(view.traffic.get(COORDINATOR))
         details[:0] = [f"pid {status.pid}", f"cpu {cpu}", f"rss {figures.size(status.rss)}"]
@@ -158,8 +156,7 @@ def _coordinator_status(view: View, snapshot: ClusterSnapshot) -> tuple[Row, lis
 def missing_info_texts(view: View) -> list[str]:
     """Return which information an external cluster did not provide, with one string for each
     reason."""
-    external = view.snapshot.external if view.snapshot is not None else None
-    parts = external.unknown_by_reason() if external is not None else {}
+    parts = view.external_status.unknown_by_reason() if view.external_status else {}
     return [clean(f"{names}: {reason}") for reason, names in parts.items()]
 
 
@@ -266,7 +263,9 @@ def _load_spans(view: View, state: LoadState) -> list[Span]:
             ]
     spans: list[Span] = []
     if state.phase == "ending":
-        spans.append((f" {_load_ending_text(view)}   ", "warn"))
+        is_waiting = any(partition.is_under_replicated for partition in view.partitions)
+        activity = "waiting for full ISRs" if is_waiting else "reading every replica"
+        spans.append((f" {activity}   ", "warn"))
     if latest is None:
         return spans or [(f" {state.phase}", "warn")]
     if state.phase != "ending":
@@ -285,10 +284,3 @@ def _load_spans(view: View, state: LoadState) -> list[Span]:
     elif state.phase != "ending":
         spans.append(("g stops it and shows what was lost", "dim"))
     return spans
-
-
-def _load_ending_text(view: View) -> str:
-    """Say what a load that has stopped writing is doing before it reports."""
-    if any(partition.is_under_replicated for partition in view.partitions):
-        return "waiting for full ISRs"
-    return "reading every replica"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kcluster.observe.snapshot import PartitionStatus
+from kcluster.observe.snapshot import Key, PartitionStatus
 from kcluster.tui.overview.segment_bar import log_bytes
 from kcluster.tui.overview.traffic_history import STEP_MS
 from kcluster.tui.view import View, next_in_cycle
@@ -12,8 +12,6 @@ from kcluster.tui.view import View, next_in_cycle
 NOISE = 100
 """A replica in the ISR is always behind by a few records. Up to this number they do not change the
 order of the rows."""
-
-Key = tuple[str, int]
 
 
 class PartitionRows:
@@ -61,15 +59,13 @@ class PartitionRows:
 
     def cursor_index(self) -> int:
         """Return the index of the cursor in `sorted_rows`, or 0 if its partition is not there."""
-        places = (
-            at for at, p in enumerate(self.sorted_rows()) if (p.topic, p.partition) == self.cursor
-        )
+        keys = ((p.topic, p.partition) for p in self.sorted_rows())
+        places = (at for at, key in enumerate(keys) if key == self.cursor)
         return 0 if self.cursor is None else next(places, 0)
 
     def move(self, by: int) -> None:
         if rows := self.sorted_rows():
-            row = rows[max(0, min(len(rows) - 1, self.cursor_index() + by))]
-            self.cursor = row.topic, row.partition
+            self.cursor = rows[max(0, min(len(rows) - 1, self.cursor_index() + by))].tp
 
     def cycle_sort_order(self) -> None:
         self.order = next_in_cycle(list(_ORDERS), self.order)
@@ -77,14 +73,8 @@ class PartitionRows:
 
 def worst_lag(partition: PartitionStatus) -> int:
     """The largest lag of a replica. Up to NOISE records do not count for a replica in sync."""
-    return max(
-        (
-            replica.lag
-            for replica in partition.replicas
-            if replica.lag and (replica.role != "in-sync" or replica.lag >= NOISE)
-        ),
-        default=0,
-    )
+    lags = (r.lag for r in partition.replicas if r.lag and (r.role != "in-sync" or r.lag >= NOISE))
+    return max(lags, default=0)
 
 
 _ORDERS: dict[str, Callable[[PartitionStatus], tuple[object, ...]]] = {

@@ -12,10 +12,9 @@ from kcluster.tui.keys import FILTER, KeyBinding
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import PageHost
 from kcluster.tui.pages.events import Events
-from kcluster.tui.partitions.why import wrap_lines
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, clean, draw_box
+from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, wrap_lines
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import ActiveFault
 
@@ -46,19 +45,14 @@ class Faults(ListPage[ActiveFault | Outage]):
         return row.number if isinstance(row, ActiveFault) else ("outage", row.begun.seq)
 
     def text_of(self, row: ActiveFault | Outage) -> str:
-        return (
-            f"fault {row.number} {row.text}"
-            if isinstance(row, ActiveFault)
-            else describe_outage(row)
-        )
+        return describe_outage(row) if isinstance(row, Outage) else f"fault {row.number} {row.text}"
 
     def row_line(self, row: ActiveFault | Outage, width: int) -> Line:
         if isinstance(row, Outage):
             return outage_line(self.view, row, width)
         line = Row().add(f"{figures.clock(row.since_ms, with_ms=False)} ", "dim")
-        line.add(
-            f"{self.view.symbols.warns} fault {row.number} is active: {clean(row.text)}", "warn"
-        )
+        text = f"fault {row.number} is active: {clean(row.text)}"
+        line.add(f"{self.view.symbols.warns} {text}", "warn")
         if row.ends_ms is not None and self.view.snapshot is not None:
             left_ms = max(0, row.ends_ms - self.view.snapshot.at_ms)
             line.add(f", ends in {figures.format_age(left_ms)}")
@@ -68,9 +62,8 @@ class Faults(ListPage[ActiveFault | Outage]):
         row = self.selected_row()
         if not isinstance(row, Outage) or height < DETAILS_FROM:
             return []
-        return _facts_box(
-            self.view, clean(describe_trigger(row)), outage_effects(row), width, height
-        )
+        title = clean(describe_trigger(row))
+        return _facts_box(self.view, title, outage_effects(row), width, height)
 
     # --- keys -----------------------------------------------------------------------------
 

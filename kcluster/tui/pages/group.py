@@ -33,8 +33,7 @@ GROUP_KEYS = (
     KeyBinding("a", "add", "a", "add member", "start a member that reads in the background", True,
         "local"),
     KeyBinding("x", "end", "x", "stop member", "stop or kill a member that this TUI has started",
-        True,
-        "local"),
+        True, "local"),
     KeyBinding("d", "delete", "d", "delete", "delete the group", True),
 )  # fmt: skip
 """The keys of both pages about groups."""
@@ -72,9 +71,8 @@ class RebalanceRows:
         history = self._history
         if history is None:
             events = self._view.recent_events if self._view.is_external else ()
-            return event_rows(
-                [event for event in events if is_about_group(event, self.group)], width
-            )
+            of_group = [event for event in events if is_about_group(event, self.group)]
+            return event_rows(of_group, width)
         if self._made is None or self._made[0] is not history or self._made[1] != width:
             self._made = history, width, history_rows(history, width)
         return self._made[2]
@@ -188,12 +186,8 @@ class GroupDetailPage(GroupPage[GroupRow]):
         return "records in flight, and members" if self._is_shared else "members and partitions"
 
     def rows(self) -> Sequence[GroupRow]:
-        group = self.group
-        if group is None:
-            return ()
-        return (
-            group_rows.rows_by_lag(group) if self._is_by_lag else group_rows.rows_by_member(group)
-        )
+        make_rows = group_rows.rows_by_lag if self._is_by_lag else group_rows.rows_by_member
+        return () if self.group is None else make_rows(self.group)
 
     def key_of(self, row: GroupRow) -> Hashable:
         if row.records is not None or row.more:
@@ -226,18 +220,16 @@ class GroupDetailPage(GroupPage[GroupRow]):
         return self._lines
 
     def _draw_uncached(self, width: int, height: int) -> list[Line]:
-        group = self.group
+        group, symbols = self.group, self.view.symbols
         if group is None:
             lines: list[Line] = [((" this group does not exist any more", "warn"),)]
         else:
             self._longest = group_rows.longest_name_width(group)
             tall = TALL if height >= TALL_FROM else 1
-            lines = group_rows.summary_lines(
-                group, self.watch, width - 2, self.view.symbols, tall=tall
-            )
+            lines = group_rows.summary_lines(group, self.watch, width - 2, symbols, tall=tall)
         self._summary = len(lines) + 2
         title = f"group {clean(self._name)}"
-        top = draw_box(title, lines, width, self._summary, self.view.symbols, hint="esc back")
+        top = draw_box(title, lines, width, self._summary, symbols, hint="esc back")
         return top + super().draw(width, height - self._summary)
 
     def footer_lines(self, width: int, height: int) -> list[Line]:

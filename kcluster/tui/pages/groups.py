@@ -78,10 +78,8 @@ class Groups(GroupPage[WatchedGroup]):
         if self.watch.is_known and self.view.is_external:
             self.nothing = "no groups that this user may see"
         elif self.watch.is_known:
-            self.nothing = (
-                "no groups yet; to create one:"
-                f" {rewrite_commands('kcluster consume TOPIC -g GROUP')}"
-            )
+            command = rewrite_commands("kcluster consume TOPIC -g GROUP")
+            self.nothing = f"no groups yet; to create one: {command}"
         else:
             self.nothing = "asking the brokers"
         self._longest = max((width_of(clean(name)) for name in self.watch.groups), default=0)
@@ -137,17 +135,13 @@ class Groups(GroupPage[WatchedGroup]):
         tall = 1 if room < TALL_FROM else TALL
         lines = group_rows.summary_lines(group, self.watch, width - 2, symbols, tall=tall)
         longest = group_rows.longest_name_width(group)
-        lines += [
-            (),
-            ((" ", ""), *group_rows.header_line(width - 4, longest, is_shared=group.is_shared)),
-        ]
-        rows, more = group_rows.rows_that_fit(
-            group_rows.rows_by_member(group), room - 2 - len(lines)
-        )
-        lines += [
-            ((" ", ""), *group_rows.draw_row(row, group, self.watch, width - 4, longest, symbols))
-            for row in rows
-        ]
+        header = group_rows.header_line(width - 4, longest, is_shared=group.is_shared)
+        lines += [(), ((" ", ""), *header)]
+        all_rows = group_rows.rows_by_member(group)
+        rows, more = group_rows.rows_that_fit(all_rows, room - 2 - len(lines))
+        for row in rows:
+            line = group_rows.draw_row(row, group, self.watch, width - 4, longest, symbols)
+            lines.append(((" ", ""), *line))
         if more:
             lines.append(((f" and {more} more; enter shows them", "dim"),))
         return draw_box(title, lines, width, room, symbols)

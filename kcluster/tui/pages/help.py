@@ -7,9 +7,8 @@ from collections.abc import Sequence
 from kcluster.tui import keys
 from kcluster.tui.overview.panels import missing_info_texts
 from kcluster.tui.page import Page, PageHost
-from kcluster.tui.partitions.why import wrap_lines
 from kcluster.tui.scroll_page import ScrollPage
-from kcluster.tui.widgets.lines import Line, labelled_lines
+from kcluster.tui.widgets.lines import Line, labelled_lines, wrap_lines
 
 TERMS = (
     ("L F f", "leader, follower in the ISR, follower that is not in the ISR", None),

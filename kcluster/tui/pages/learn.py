@@ -34,7 +34,7 @@ from kcluster.tui.lesson_text import (
     text_block,
 )
 from kcluster.tui.list_page import ListPage
-from kcluster.tui.overview.event_panel import command_event, event_panel
+from kcluster.tui.overview.event_panel import event_panel
 from kcluster.tui.page import PageHost
 from kcluster.tui.view import UserAction
 from kcluster.tui.widgets.dialog import confirm_menu
@@ -83,10 +83,8 @@ class Learn(ListPage[CheckedLesson]):
     def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self._file = progress.progress_path()
-        self.course = LessonCourse(
-            read_lessons(self.directory or builtin_lessons_dir()),
-            progress.load_progress(self._file),
-        )
+        lessons = read_lessons(self.directory or builtin_lessons_dir())
+        self.course = LessonCourse(lessons, progress.load_progress(self._file))
         self.cursor = self.course.next_lesson()
         self._commands: CommandRunner | None = None
         self._earlier: list[CommandRunner] = []
@@ -131,11 +129,8 @@ class Learn(ListPage[CheckedLesson]):
         brief = row.lesson.guess.question
         if row.name in self.course.progress.done:
             brief = row.lesson.learn
-        text = [
-            *text_block(row.lesson.see, width - 2),
-            EMPTY,
-            *text_block(brief, width - 2, "title"),
-        ]
+        summary = text_block(row.lesson.see, width - 2)
+        text = [*summary, EMPTY, *text_block(brief, width - 2, "title")]
         if room > len(text) + 2:
             title = clean(row.lesson.title)
             return draw_box(title, text, width, len(text) + 2, self.view.symbols)
@@ -144,10 +139,9 @@ class Learn(ListPage[CheckedLesson]):
 
     def _title_suffix(self, count: int) -> str:
         done = sum(lesson.name in self.course.progress.done for lesson in self.course.lessons)
-        is_all = count == len(self.course.lessons) <= self.room
-        return (
-            f"{done} of {count} done" if is_all else f"{super()._title_suffix(count)}, {done} done"
-        )
+        if count == len(self.course.lessons) <= self.room:
+            return f"{done} of {count} done"
+        return f"{super()._title_suffix(count)}, {done} done"
 
     def rows(self) -> Sequence[CheckedLesson]:
         return self.course.lessons
@@ -237,12 +231,9 @@ class Learn(ListPage[CheckedLesson]):
         if lesson is None or not lesson.noticed or lesson.is_complete:
             do()
             return
-        fact = (
-            f"{len(lesson.noticed)} of {lesson.end - 1} steps done; next time it begins at step 1"
-        )
-        self.host.show_dialog(
-            confirm_menu(f"end the lesson {lesson.lesson.title}?", [fact], "yes, end it", do)
-        )
+        question, done = f"end the lesson {lesson.lesson.title}?", len(lesson.noticed)
+        fact = f"{done} of {lesson.end - 1} steps done; next time it begins at step 1"
+        self.host.show_dialog(confirm_menu(question, [fact], "yes, end it", do))
 
     def on_next(self) -> None:
         self._forward_key_presses()
@@ -296,7 +287,7 @@ class Learn(ListPage[CheckedLesson]):
         self._started, running = shown, commands.running
         self._printed = [entry for entry in self._printed if entry[1].command in running]
         for line in shown:
-            self.view.add_event(command_event(self.view.next_seq(), line))
+            self.view.add_command_event(line)
 
     # --- the open lesson ------------------------------------------------------------------
 
@@ -365,10 +356,8 @@ class Learn(ListPage[CheckedLesson]):
         each move to another step, so that an earlier key press cannot complete a later step."""
         new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
         now_ns = time.monotonic_ns()
-        self._show_completed_steps([
-            self.course.on_event(LearnerAction(press.action, press.page, press.about), now_ns)
-            for press in reversed(new)
-        ])  # fmt: skip
+        actions = [LearnerAction(press.action, press.page, press.about) for press in reversed(new)]
+        self._show_completed_steps([self.course.on_event(action, now_ns) for action in actions])
         self._done = new[0] if new else self._done
 
     def _describe_groups(self) -> list[Group]:
@@ -450,10 +439,9 @@ class Learn(ListPage[CheckedLesson]):
         if not rows or len(rows) + 2 > room:
             return []
         panel = draw_box("the cluster", rows, width, len(rows) + 2, self.view.symbols)
-        spare = room - len(panel) - OUTPUT_LINES
-        return panel + (
-            event_panel(self.view, width, spare, is_active=False) if spare >= EVENTS_MIN else []
-        )
+        if (spare := room - len(panel) - OUTPUT_LINES) >= EVENTS_MIN:
+            panel += event_panel(self.view, width, spare, is_active=False)
+        return panel
 
     def _with_output(self, lines: list[Line], place: int, width: int, height: int) -> list[Line]:
         """Add the last lines that commands have printed, up to `height` lines in all. Those of the

@@ -34,7 +34,8 @@ class LogPage(ScrollPage):
         super().__init__(host)
         self._lines: list[str] = []
         self._rows: list[Line] = []
-        self._rows_of: tuple[int, int] = (0, 0)
+        self._width = 0
+        """The width for which `_rows` were wrapped; 0 if they are out of date."""
 
     def title(self) -> str:
         return f"log of {process_name(self.view.selected)}"
@@ -49,16 +50,12 @@ class LogPage(ScrollPage):
 
     def apply_fetched(self, found: list[str]) -> None:
         if found != self._lines:
-            self._lines, self._rows_of = found, (0, 0)
+            self._lines, self._width = found, 0
 
     def content_lines(self, width: int) -> list[Line]:
-        if self._rows_of != (len(self._lines), width):
-            self._rows_of = (len(self._lines), width)
-            self._rows = [
-                row
-                for text in self._lines
-                for row in _wrap_log_line(clean(text.expandtabs(4)), width)
-            ]
+        if self._width != width:
+            self._width = width
+            self._rows = [row for text in self._lines for row in _wrap_log_line(text, width)]
         return self._rows
 
 
@@ -91,6 +88,7 @@ def format_log_line(line: str) -> str:
 def _wrap_log_line(text: str, width: int) -> list[Line]:
     """Wrap one line of a log file into rows. The wall clock time in ms at its
     beginning is shown as a time of day."""
+    text = clean(text.expandtabs(4))
     at_ms, blank, rest = text.partition(" ")
     if not blank or len(at_ms) != 13 or not at_ms.isdecimal():
         at_ms, rest = "", text

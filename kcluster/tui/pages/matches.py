@@ -8,15 +8,15 @@ from collections.abc import Callable, Sequence
 
 from kcluster.basics.model import pluralize
 from kcluster.tui import keys
-from kcluster.tui.keys import KeyBinding
+from kcluster.tui.keys import COPY, FORMAT, KeyBinding
 from kcluster.tui.page import PageHost
-from kcluster.tui.records.list import COPY, DENIED, FORMAT, RecordList
+from kcluster.tui.records.list import DENIED, RecordList
 from kcluster.tui.records.matches import RecordMatches
 from kcluster.tui.records.reading import EXCERPT_BYTES, FetchedRange, RecordRow
 from kcluster.tui.records.text import BYTES, TEXT
 from kcluster.tui.records.window import CLOSE, LATEST_MS, ROWS_MAX, PlannedRead
 from kcluster.tui.widgets.dialog import Prompt
-from kcluster.tui.widgets.lines import Line, Row, clean, width_of
+from kcluster.tui.widgets.lines import Line, Row, clean, suffix_that_fits, width_of
 from kcluster.wire.records.search import RecordSearch
 
 SEARCH = keys.FILTER._replace(brief="search", text="search all records for some words")
@@ -98,15 +98,18 @@ class SearchResultsPage(RecordList):
         return clean(f"search for {' '.join(self._words)} in {where}")
 
     def _title_suffix(self, count: int) -> str:
-        is_complete = (
-            self._matches.searched_back_to_ms() is None and not self._unreported_partitions()
+        self.nothing = (
+            "no record has these words" if self._has_reached_start() else "no match so far"
         )
-        self.nothing = "no record has these words" if is_complete else "no match so far"
         if self._decoder and self._decoder.is_incomplete:
             self.nothing = "no match in the records that could be decoded; / searches again"
         if passed := self._matches.passed:
             return f"matches {passed + 1:,}-{passed + count:,}, home: newest"
         return pluralize(count, "match")
+
+    def _has_reached_start(self) -> bool:
+        """Whether the search has gone back to the log start offset in all partitions."""
+        return self._matches.searched_back_to_ms() is None and not self._unreported_partitions()
 
     def _unreported_partitions(self) -> list[int]:
         """Return the partitions whose leaders have not reported their offsets since the search
@@ -117,12 +120,9 @@ class SearchResultsPage(RecordList):
         """Draw the progress and the status of the search."""
         done, total = self._matches.offset_counts()
         searched = f"all {pluralize(total, 'offset')}"
-        if (
-            (back_ms := self._matches.searched_back_to_ms()) is not None
-            or done < total
-            or self._unreported_partitions()
-        ):
+        if done < total or not self._has_reached_start():
             searched = f"{100 * done // max(1, total)}% of {pluralize(total, 'offset')}"
+        back_ms = self._matches.searched_back_to_ms()
         if back_ms is not None and 0 <= back_ms < LATEST_MS:
             searched += f", back to {self._time_text(back_ms, 0)}"
         row, (state, style) = Row().add(f" searched {searched}; "), self._search_status()
@@ -167,10 +167,7 @@ class SearchResultsPage(RecordList):
         if is_stored or (is_visible and len(row.excerpt[0]) < EXCERPT_BYTES):
             return super()._value_text(row, room)
         kept = max(1, room // 4, room - 1 - width_of(rest))
-        before = before[-kept:]
-        while width_of(before) > kept:
-            before = before[1:]
-        return f"…{before}{rest}"
+        return f"…{suffix_that_fits(before, kept)}{rest}"
 
     def row_line(self, row: RecordRow, width: int) -> Line:
         """The row, with the words marked in its key, headers and value."""

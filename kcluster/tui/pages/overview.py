@@ -190,9 +190,8 @@ class Overview(Page):
         self.partitions.cycle_sort_order()
 
     def on_panel(self) -> None:
-        self.panel = next_in_cycle(
-            ["partitions", *["outage"] * self._room.outage, "events"], self.panel
-        )
+        outage = ["outage"] if self._room.outage else []
+        self.panel = next_in_cycle(["partitions", *outage, "events"], self.panel)
 
     def click(self, x: int, y: int) -> None:
         """Select a broker or a partition. A click on the chosen partition goes into it."""
@@ -206,10 +205,9 @@ class Overview(Page):
             self.panel = "partitions"
             row = row_at(self.partitions, room.partitions, y - matrix_top)
             if row is not None:
-                key = (row.topic, row.partition)
-                if self.partitions.cursor == key:
+                if self.partitions.cursor == row.tp:
                     self.enter()
-                self.partitions.cursor = key
+                self.partitions.cursor = row.tp
         elif y < matrix_top + room.partitions + room.outage:
             self.host.open(OutageEvents(self.host, self.view.outages.found[-1]))
         elif y < matrix_top + room.partitions + room.outage + room.events:

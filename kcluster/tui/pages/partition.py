@@ -19,10 +19,10 @@ from kcluster.tui.overview.event_panel import STYLES
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
 from kcluster.tui.partitions.picture import ROLES, partition_picture, unsettled_record_count
-from kcluster.tui.partitions.why import change_rows, leader_text, wrap_lines
+from kcluster.tui.partitions.why import change_rows, leader_text
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled_lines
+from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled_lines, paragraph, wrap_lines
 
 STEADY_MS: Final = 10_000
 """The diagram of the logs keeps the widest scale that it has needed within this time, so that the
@@ -67,8 +67,7 @@ class PartitionPage(ScrollPage):
     def watched_partitions(self) -> list[tuple[str, int]]:
         """Return all partitions of the topic, because the user can move on to the others from the
         page of records."""
-        of_topic = (p for p in self.view.partitions if p.topic == self._tp.topic)
-        return [self._tp, *((p.topic, p.partition) for p in of_topic)]
+        return [self._tp, *(p.tp for p in self.view.partitions if p.topic == self._tp.topic)]
 
     def fetch(self) -> PartitionData:
         snapshot, partition = self.view.snapshot, self.partition()
@@ -103,10 +102,7 @@ class PartitionPage(ScrollPage):
         ]
         partition = msgspec.structs.replace(partition, replicas=replicas)
         style = "bad" if partition.is_offline else "title"
-        lines: list[Line] = [
-            ((f" {text}", style),)
-            for text in wrap_lines(leader_text(partition, found.history), width - 1)
-        ]
+        lines = paragraph(leader_text(partition, found.history), width, style)
         lines += self._open_transaction_lines(partition, width)
         lines += self._log_diagram(partition, width)
         lines += [EMPTY, _changes_heading(partition), *self._change_rows(width)]
@@ -138,9 +134,8 @@ class PartitionPage(ScrollPage):
     def _log_diagram(self, partition: PartitionStatus, width: int) -> list[Line]:
         assert self.view.snapshot is not None
         symbols, logs = self.view.symbols, self._found.logs
-        records = self._steady_scale(
-            unsettled_record_count(partition, width, symbols, logs), self.view.snapshot.at_ms
-        )
+        unsettled = unsettled_record_count(partition, width, symbols, logs)
+        records = self._steady_scale(unsettled, self.view.snapshot.at_ms)
         states = {broker.id: broker.state for broker in self.view.snapshot.brokers}
         return partition_picture(
             partition, width, self._height - BESIDE_PICTURE, symbols, logs, states=states,
@@ -164,11 +159,8 @@ class PartitionPage(ScrollPage):
         if held is None or self.view.snapshot is None:
             return []
         text = held_back_text(held, name, self.view.snapshot.at_ms)
-        texts = [
-            *wrap_lines(clean(text), width - 1),
-            clean(f"try: {rewrite_commands(describe_command_hint(held, name))}"),
-        ]
-        return [((f" {text}", "warn"),) for text in texts]
+        hint = clean(f" try: {rewrite_commands(describe_command_hint(held, name))}")
+        return [*paragraph(clean(text), width, "warn"), ((hint, "warn"),)]
 
     def _segment_lines(self, replica: ReplicaStatus) -> list[Line]:
         files = self._found.files.get(replica.broker)

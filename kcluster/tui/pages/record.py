@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.command_hints import rewrite_commands
@@ -10,7 +11,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.observe.files.record_json import format_json_line
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.keys import KeyBinding
+from kcluster.tui.keys import COPY, FORMAT, KeyBinding
 from kcluster.tui.page import PageHost
 from kcluster.tui.records.reading import (
     MARKER,
@@ -22,6 +23,7 @@ from kcluster.tui.records.reading import (
 )
 from kcluster.tui.records.text import FORMAT_NAMES, FORMATS, TEXT, format_lines, key_and_value
 from kcluster.tui.scroll_page import ScrollPage
+from kcluster.tui.view import next_in_cycle
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import EMPTY, Line, clean
 
@@ -52,8 +54,8 @@ class RecordPage(ScrollPage):
     keys = (
         KeyBinding("right", "step(1)", "← →", "record", "show the previous or the next record"),
         KeyBinding("left", "step(-1)", "", "", ""),
-        KeyBinding("f", "format", "f", "format", "show contents as text, JSON or bytes"),
-        KeyBinding("y", "copy", "y", "copy", "copy the record as JSON to the clipboard"),
+        FORMAT,
+        COPY,
     )
 
     def __init__(
@@ -101,9 +103,9 @@ class RecordPage(ScrollPage):
 
     def _record_lines(self, width: int) -> Iterator[Line]:
         seen, record = self._seen, self._seen.record
-        yield _labelled_line(
-            "time", f"{_format_timestamp(record.timestamp)}   ({record.timestamp} ms)"
-        )
+        at_ms = record.timestamp
+        time = "none" if at_ms < 0 else f"{figures.format_day(at_ms)} {figures.clock(at_ms)}"
+        yield _labelled_line("time", f"{time}   ({at_ms} ms)")
         yield _labelled_line("size", f"{seen.size:,} bytes in key, value and headers")
         by = f" by producer {seen.producer_id}" if seen.producer_id >= 0 else ""
         yield _labelled_line("written", f"in leader epoch {seen.epoch}{by}")
@@ -120,21 +122,20 @@ class RecordPage(ScrollPage):
         key, value = key_and_value(seen, self._format)
         yield from _labelled_lines("key", format_lines(key, self._format, room))
         for name, text in record.headers:
-            yield from _labelled_lines(
-                "header", format_lines(text, self._format, room), f"{clean(name)} = "
-            )
+            lines = format_lines(text, self._format, room)
+            yield from _labelled_lines("header", lines, f"{clean(name)} = ")
         yield EMPTY
         shown = value[:SHOWN_BYTES] if value is not None else None
         kind = " (a tombstone: compaction deletes the records with this key)"
         rows = list(format_lines(shown, self._format, room))
-        yield from _labelled_lines("value", iter(rows if value is not None else [rows[0] + kind]))
+        yield from _labelled_lines("value", rows if value is not None else [rows[0] + kind])
         size = seen.value_size if value is record.value else len(value or b"")
         if size > SHOWN_BYTES:
             rest = figures.size(size - SHOWN_BYTES)
             yield ((f"{' ' * INDENT}… and {rest} more; y copies all", "warn"),)
 
     def on_format(self) -> None:
-        self._format = FORMATS[(FORMATS.index(self._format) + 1) % len(FORMATS)]
+        self._format = next_in_cycle(FORMATS, self._format)
         self._width = 0
         self.view.show_note(f"contents are shown as {FORMAT_NAMES[self._format]}")
 
@@ -142,17 +143,11 @@ class RecordPage(ScrollPage):
         copy_record(self.host, self._topic, self._seen)
 
 
-def _format_timestamp(at_ms: int) -> str:
-    if at_ms < 0:
-        return "none"
-    return f"{figures.format_day(at_ms)} {figures.clock(at_ms)}"
-
-
 def _labelled_line(name: str, text: str, style: str = "") -> Line:
     return ((f" {name:<{INDENT - 1}}", "label"), (text, style))
 
 
-def _labelled_lines(name: str, texts: Iterator[str], before: str = "") -> Iterator[Line]:
+def _labelled_lines(name: str, texts: Iterable[str], before: str = "") -> Iterator[Line]:
     for place, text in enumerate(texts):
         yield _labelled_line("" if place else name, ("" if place else before) + text)
 
@@ -203,17 +198,14 @@ def fetch_full_record(
 def copy_record(host: PageHost, topic: str, seen: RecordRow) -> None:
     """Put a record into the clipboard, as `kcluster consume -o jsonl` prints it."""
     if seen.is_cut:
-        fetch_full_record(
-            host, topic, seen, make_decoder(host), lambda whole: copy_record(host, topic, whole)
-        )
+        fetch_full_record(host, topic, seen, make_decoder(host), partial(copy_record, host, topic))
         return
     tp = TopicPartition(topic, seen.partition)
     text = format_json_line(ConsumerRecord(tp, seen.record), seen.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
         command = f"kcluster consume {topic} -p {tp.partition} --from {seen.offset} -n 1 -o jsonl"
-        host.view.show_note(
-            rewrite_commands(f"too large for the clipboard; try: {command}"), "warn"
-        )
+        note = rewrite_commands(f"too large for the clipboard; try: {command}")
+        host.view.show_note(note, "warn")
         return
     host.copy_to_clipboard(text)
     note = f"copied {tp}, offset {seen.offset}, as JSON"

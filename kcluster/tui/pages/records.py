@@ -3,26 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.positions import parse_position
 from kcluster.client_core.consumer_types import From, Place
 from kcluster.errors import UsageError
-from kcluster.tui.keys import KeyBinding
-from kcluster.tui.page import PageHost
+from kcluster.tui.keys import COPY, FORMAT, KeyBinding
+from kcluster.tui.page import FAR, PageHost
 from kcluster.tui.pages.matches import SEARCH, SearchResultsPage, search_prompt
-from kcluster.tui.pages.record import RecordPage
-from kcluster.tui.records.list import COPY, DENIED, FORMAT, READ_MS, RecordList
+from kcluster.tui.pages.record import READ_MS, RecordPage
+from kcluster.tui.records.list import DENIED, RecordList
 from kcluster.tui.records.reading import FetchedRange, RecordRow
 from kcluster.tui.records.window import PlannedRead, RecordWindow
 from kcluster.tui.topics import actions
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.dialog import Prompt
 from kcluster.tui.widgets.lines import clean
-
-FAR: Final = 10**9
-"""The number of rows by which the keys Home and End move."""
 
 
 class RecordsPage(RecordList):
@@ -36,8 +32,7 @@ class RecordsPage(RecordList):
         KeyBinding("w", "write", "w", "write", "write a record to the topic", breaks=True),
         COPY,
         KeyBinding("tab", "segments", "tab", "segments",
-            "show the segments of the record's partition",
-            only="local"),
+            "show the segments of the record's partition", only="local"),
         KeyBinding("tab", "segments", "tab", "logs", "show the logs of the record's partition",
             only="external"),
     )  # fmt: skip
@@ -109,12 +104,9 @@ class RecordsPage(RecordList):
             passed = window.left_out
             return "live" + (f", {figures.short_count(passed)} left out" if passed else "")
         place = self._cursor_index(window.rows)
-        older = window.older_count(logs) + place
-        newer = window.newer_count(logs) + len(window.rows) - 1 - place
-        return (
-            f"{figures.short_count(older)} before, {figures.short_count(max(0, newer))}"
-            " after, end: newest"
-        )
+        older = figures.short_count(window.older_count(logs) + place)
+        newer = figures.short_count(max(0, window.newer_count(logs) + len(window.rows) - 1 - place))
+        return f"{older} before, {newer} after, end: newest"
 
     def rows(self) -> Sequence[RecordRow]:
         return self._window.rows
@@ -134,9 +126,8 @@ class RecordsPage(RecordList):
 
     def enter(self) -> None:
         if (seen := self.selected_row()) is not None:
-            self.host.open(
-                RecordPage(self.host, self._topic, seen, self._format, self._step_cursor)
-            )
+            page = RecordPage(self.host, self._topic, seen, self._format, self._step_cursor)
+            self.host.open(page)
 
     def _step_cursor(self, by: int) -> RecordRow | None:
         """Move the cursor, and return the record that it is on."""
@@ -153,9 +144,8 @@ class RecordsPage(RecordList):
             self.host.open(RecordsPage(self.host, self._topic, seen.partition, seen.offset))
 
         def search(text: str) -> None:
-            self.host.open(
-                SearchResultsPage(self.host, self._topic, self._partition, text, show_match)
-            )
+            page = SearchResultsPage(self.host, self._topic, self._partition, text, show_match)
+            self.host.open(page)
 
         self.host.show_dialog(search_prompt("", search))
 
@@ -166,10 +156,8 @@ class RecordsPage(RecordList):
             except UsageError as problem:
                 self.view.show_note(f"{problem.what}: {problem.why}", "warn")
 
-        self.host.show_dialog(
-            Prompt("go to", "an offset, start, end, -100, @12:30, @-5m or @2026-01-31T12:00",
-                   done=on_submit)
-        )  # fmt: skip
+        hint = "an offset, start, end, -100, @12:30, @-5m or @2026-01-31T12:00"
+        self.host.show_dialog(Prompt("go to", hint, done=on_submit))
 
     def _jump_to(self, to: From) -> None:
         logs = self._logs
@@ -179,12 +167,11 @@ class RecordsPage(RecordList):
             def fetch_offsets() -> dict[int, int]:
                 with self.view.admin(READ_MS) as admin:
                     found = admin.offsets(wanted, to.value)
-                return {tp.partition: at.offset for tp, at in found.items()}
+                offsets = {tp.partition: at.offset for tp, at in found.items()}
+                # An offset of -1 means that all records are older.
+                return {index: at if at >= 0 else logs[index].end for index, at in offsets.items()}
 
-            # An offset of -1 means that all records are older.
-            self.host.run_in_thread(fetch_offsets, lambda found: self._begin_at(
-                {index: at if at >= 0 else logs[index].end for index, at in found.items()}
-            ))  # fmt: skip
+            self.host.run_in_thread(fetch_offsets, self._begin_at)
             return
         offsets = {}
         for index, log in logs.items():

@@ -70,8 +70,7 @@ class Topics(ListPage[TopicFigures]):
             breaks=True),
         KeyBinding("d", "delete", "d", "delete", "delete the topic", breaks=True),
         KeyBinding("x", "clean_up", "x", "clean up",
-            "apply the retention and compaction of the topic now",
-            breaks=True, only="local"),
+            "apply the retention and compaction of the topic now", breaks=True, only="local"),
         KeyBinding("i", "schemas", "i", "schemas", "show the latest schemas of the topic"),
         keys.FILTER,
         keys.ORDER._replace(brief=""),
@@ -116,9 +115,8 @@ class Topics(ListPage[TopicFigures]):
                 self._columns = [column for column in COLUMNS if self._has_column_values(column)]
 
     def _has_column_values(self, column: Column) -> bool:
-        return not column.figure or any(
-            getattr(topic, column.figure) is not None for topic in self._found
-        )
+        values = (getattr(topic, column.figure) for topic in self._found)
+        return not column.figure or any(value is not None for value in values)
 
     def watched_partitions(self) -> list[tuple[str, int]]:
         return [(p.topic, p.partition) for topic in self.visible_rows() for p in topic.partitions]
@@ -147,12 +145,10 @@ class Topics(ListPage[TopicFigures]):
             next((p.topic for p in snapshot.partitions if name not in own.get(p.topic, ())), "")
             for name in RETENTION
         } - {""}
-        configs = [
-            config for topic in topics for config in self._connections.admin().configs(topic)
-        ]
         return {
             config.name: config.value
-            for config in configs
+            for topic in topics
+            for config in self._connections.admin().configs(topic)
             if config.value and config.source != "topic"
         }
 
@@ -160,7 +156,7 @@ class Topics(ListPage[TopicFigures]):
     def _are_settings_refused(self) -> bool:
         """Whether an external cluster did not report the settings, so that a topic may have some
         that the snapshot lacks."""
-        external = self.view.snapshot.external if self.view.snapshot is not None else None
+        external = self.view.external_status
         return external is not None and "settings" in external.unknown
 
     def apply_fetched(self, found: Mapping[str, str]) -> None:
@@ -325,11 +321,8 @@ def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:
     digits = len(str(shown[-1].partition))
     for status in shown:
         log = leader_of(status)
-        text = (
-            f"{status.partition:>{digits}}: leader"
-            f" {status.leader if not status.is_offline else 'none'}"
-        )
-        text += f"  ISR {','.join(map(str, status.isr))}"
+        leader, isr = "none" if status.is_offline else status.leader, ",".join(map(str, status.isr))
+        text = f"{status.partition:>{digits}}: leader {leader}  ISR {isr}"
         if log is not None:
             start = "" if log.log_start is None else log.log_start
             text += f"  offsets {start}..{log.high_watermark}"

@@ -7,9 +7,8 @@ from collections.abc import Callable, Sequence
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview import panels
 from kcluster.tui.page import PageHost
-from kcluster.tui.partitions.why import wrap_lines
 from kcluster.tui.scroll_page import ScrollPage
-from kcluster.tui.widgets.lines import EMPTY, Line, clean
+from kcluster.tui.widgets.lines import EMPTY, Line, clean, paragraph
 
 FINDINGS_MAX = 20
 """How many findings are shown: those with the most records. The report has all of them."""
@@ -41,15 +40,11 @@ class LoadResultPage(ScrollPage):
                 "q leaves the TUI at once. The result is then printed in the terminal.",
             ]
         else:
-            findings = load.report.findings if load.report is not None else []
-            texts = [
-                f"{finding.text}: {': '.join(finding.causes)}"
-                for finding in findings[:FINDINGS_MAX]
-            ]
+            findings = load.report.findings[:FINDINGS_MAX] if load.report is not None else []
+            texts = [f"{finding.text}: {': '.join(finding.causes)}" for finding in findings]
             if load.report is not None and load.report.faults_struck == 0:
                 texts.insert(0, NO_FAULT)
             texts.append("q leaves the TUI and prints the whole report; esc stays here.")
         for text in texts:
-            rows += [((f" {line}", ""),) for line in wrap_lines(clean(text), width - 2)]
-            rows.append(EMPTY)
+            rows += [*paragraph(clean(text), width - 1), EMPTY]
         return rows

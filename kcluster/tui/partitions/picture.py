@@ -72,9 +72,8 @@ class CellKind(Enum):
 
 STYLES: Final = {
     CellKind.NOTHING: "", CellKind.RECORDS: "bar", CellKind.SEGMENT_END: "bar",
-    CellKind.COMPACTED: "bar",
-    CellKind.HELD_BACK: "warn", CellKind.UNCOMMITTED: "graph", CellKind.DELETED: "dim",
-    CellKind.DIFFERENT: "bad",
+    CellKind.COMPACTED: "bar", CellKind.HELD_BACK: "warn", CellKind.UNCOMMITTED: "graph",
+    CellKind.DELETED: "dim", CellKind.DIFFERENT: "bad",
 }  # fmt: skip
 
 SEGMENT_ENDS: Final = {CellKind.RECORDS: CellKind.SEGMENT_END, CellKind.COMPACTED: CellKind.NOTHING}
@@ -108,14 +107,14 @@ class PictureSymbols:
 
 UNICODE_FILLS: Final = PictureSymbols(
     {CellKind.NOTHING: " ", CellKind.RECORDS: "█", CellKind.SEGMENT_END: "▉",
-        CellKind.HELD_BACK: "▒",
-     CellKind.UNCOMMITTED: "░", CellKind.DELETED: "·", CellKind.DIFFERENT: "✗"},
+     CellKind.HELD_BACK: "▒", CellKind.UNCOMMITTED: "░", CellKind.DELETED: "·",
+     CellKind.DIFFERENT: "✗"},
     "▁▂▃▄▅▆▇", "─", "┘", "╷", "←",
 )  # fmt: skip
 ASCII_FILLS: Final = PictureSymbols(
     {CellKind.NOTHING: " ", CellKind.RECORDS: "#", CellKind.SEGMENT_END: "|",
-        CellKind.HELD_BACK: "t",
-     CellKind.UNCOMMITTED: "u", CellKind.DELETED: "~", CellKind.DIFFERENT: "X"},
+     CellKind.HELD_BACK: "t", CellKind.UNCOMMITTED: "u", CellKind.DELETED: "~",
+     CellKind.DIFFERENT: "X"},
     "_.:-=+*", "-", "^", "'", "<",
 )  # fmt: skip
 
@@ -169,14 +168,12 @@ class _LogDrawing:
         self._replicas = replicas = align_with_leader(partition)
         ends = [r.log_end for r in replicas if r.log_end is not None]
         self._end = max(ends, default=0)
-        self._leader_end = next(
-            (r.log_end for r in replicas if r.role == "leader" and r.log_end is not None), self._end
-        )
+        leader = next((r for r in replicas if r.role == "leader"), None)
+        self._leader_end = self._end if leader is None or leader.log_end is None else leader.log_end
         self._start = min((r.log_start for r in replicas if r.log_start is not None), default=0)
         self._high_watermark = max((r.high_watermark or 0 for r in replicas), default=0)
-        for replica in replicas:
-            if replica.role == "leader" and replica.high_watermark is not None:
-                self._high_watermark = replica.high_watermark
+        if leader is not None and leader.high_watermark is not None:
+            self._high_watermark = leader.high_watermark
         self._stable = self._high_watermark
         if partition.last_stable_offset is not None:
             self._stable = min(self._stable, partition.last_stable_offset)
@@ -184,9 +181,8 @@ class _LogDrawing:
         """Collects what was drawn, for the legend."""
         self._width = max(BAR_MIN, width - LABEL - NUMBER - SHORT_NUMBER - 3)
         self._whole = whole_axis(self._start, self._end, self._width, DELETED_SHARE)
-        self._newest = newest_axis(
-            self._end, self._width, max(newest, self.unsettled_record_count())
-        )
+        records = max(newest, self.unsettled_record_count())
+        self._newest = newest_axis(self._end, self._width, records)
 
     def unsettled_record_count(self) -> int:
         visible = max(self._width, (self._end - self._start) // VISIBLE_SHARE)
@@ -229,11 +225,9 @@ class _LogDrawing:
                 lines += self._truncation_lines(removed, axis)
         if self._start:
             lines.append(self._mark_line("log start", self._start, axis, ("", f"{self._start:,}")))
-        lines += [
-            self._mark_line(name, offset, axis, ("", f"{offset:,}"))
-            for name, offset in self._read_limits()
-            if offset < self._newest.first
-        ]
+        for name, offset in self._read_limits():
+            if offset < self._newest.first:
+                lines.append(self._mark_line(name, offset, axis, ("", f"{offset:,}")))
         return lines
 
     def newest_records(self) -> list[Line]:
@@ -241,9 +235,8 @@ class _LogDrawing:
         lines = [self._axis_line("NEWEST RECORDS", axis, ("LOG END", "LAG"))]
         for replica in self._replicas:
             end = f"{replica.log_end:,}" if replica.log_end is not None else figures.NONE
-            lines.append(
-                self._replica_line(replica, axis, (end, figures.short_count(self._lag(replica))))
-            )
+            lag = figures.short_count(self._lag(replica))
+            lines.append(self._replica_line(replica, axis, (end, lag)))
             removed = self._history.cuts.get(replica.broker)
             if removed is not None and removed.first >= axis.first:
                 lines += self._truncation_lines(removed, axis)
@@ -374,10 +367,8 @@ class _LogDrawing:
                 continue
             self._shown.add(kind)
             cells = [self._cell_symbol(replica, kind)] * (end - column)
-            if axis.record_cells > 1:
-                cells[axis.record_cells - 1 :: axis.record_cells] = " " * (
-                    len(cells) // axis.record_cells
-                )
+            if (step := axis.record_cells) > 1:
+                cells[step - 1 :: step] = " " * (len(cells) // step)
             elif kind in SEGMENT_ENDS:
                 for last in ends.intersection(range(column, end)):
                     cells[last - column] = self._fills.cells[SEGMENT_ENDS[kind]]

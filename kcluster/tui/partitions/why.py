@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import textwrap
-
 from kcluster.basics.command_hints import rewrite_commands
 from kcluster.basics.model import NO_LEADER, pluralize
 from kcluster.observe.causes import SOURCES, PartitionChange, PartitionHistory
 from kcluster.observe.local_time import format_local_time
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.widgets.lines import Line, clean
-
-WIDTH_MIN = 30
+from kcluster.tui.widgets.lines import Line, clean, paragraph, wrap_lines
 
 CHANGES_MAX = 200
 """The page has at most this many changes, the newest ones."""
@@ -28,11 +24,10 @@ def leader_text(partition: PartitionStatus, history: PartitionHistory | None) ->
     leader = partition.leader
     text = "no broker leads" if leader == NO_LEADER else f"broker {leader} leads"
     changes = history.changes if history is not None else []
-    last = next(
-        (change for change in reversed(changes) if change.kind in ("leader", "created")), None
-    )
-    if last is None:
+    elections = [change for change in changes if change.kind in ("leader", "created")]
+    if not elections:
         return text
+    last = elections[-1]
     if last.kind == "leader":
         if last.leader != leader:
             return text
@@ -73,7 +68,7 @@ def change_rows(history: PartitionHistory | None, width: int) -> list[Line]:
     if not history.is_whole:
         begins = format_local_time(history.journal_begins_ms)
         text = f"the stored events of partitions begin at {begins}; earlier changes are not known"
-        rows += [((f" {line}", "dim"),) for line in wrap_lines(text, width - 1)]
+        rows += paragraph(text, width, "dim")
         rows += [row for end in reversed(history.earlier_ends) for row in _wrap_change(end, width)]
     return rows
 
@@ -90,7 +85,3 @@ def _wrap_change(change: PartitionChange, width: int) -> list[Line]:
         rows.append(((at, "dim"), (head, STYLES.get(change.kind, "")), (tail, "")))
         at = " " * len(at)
     return rows
-
-
-def wrap_lines(text: str, width: int) -> list[str]:
-    return textwrap.wrap(text, max(WIDTH_MIN, width), break_on_hyphens=False) or [""]

@@ -7,14 +7,13 @@ import threading
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from kcluster.client.admin import Admin
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
 from kcluster.errors import ErrorCode
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.keys import KeyBinding
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import PageHost
-from kcluster.tui.pages.record import copy_record, make_decoder
+from kcluster.tui.page_sources import PageConnections
+from kcluster.tui.pages.record import READ_MS, copy_record, make_decoder
 from kcluster.tui.records.reading import (
     ABORTED,
     MARKER,
@@ -32,6 +31,7 @@ from kcluster.tui.records.text import (
     key_and_value,
 )
 from kcluster.tui.records.window import LogExtent, PlannedRead, log_extents
+from kcluster.tui.view import next_in_cycle
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, left, width_of
 from kcluster.wire.records.search import RecordSearch
@@ -39,7 +39,6 @@ from kcluster.wire.records.search import RecordSearch
 WAIT_S: Final = 1.0
 """The maximum time for which one call of `fetch` waits until a read is scheduled."""
 
-READ_MS: Final = 10_000
 
 KEY_MIN, KEY_MAX, HEADERS_MAX = 4, 80, 80
 """The columns of keys and headers are as wide as their contents, within these bounds."""
@@ -56,8 +55,9 @@ DAY_MS: Final = 86_400_000
 
 DENIED: Final = "the user lacks the permission READ on this topic"
 
-FORMAT = KeyBinding("f", "format", "f", "format", "show contents as text, JSON or bytes")
-COPY = KeyBinding("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
+
+class _ThreadConnections(PageConnections, threading.local):
+    """Gives each thread its own connections, because a new one may begin before the old ends."""
 
 
 class RecordList(ListPage[RecordRow]):
@@ -95,8 +95,7 @@ class RecordList(ListPage[RecordRow]):
         page has met some."""
         self._bell = threading.Event()
         """Wakes the thread."""
-        self._of_thread = threading.local()
-        """Each thread has an Admin of its own, because a new one may begin before the old ends."""
+        self._connections = _ThreadConnections(self.view)
 
     # --- what a page defines --------------------------------------------------------------
 
@@ -155,22 +154,15 @@ class RecordList(ListPage[RecordRow]):
             reading = read_ranges(
                 self._topic, read.ranges, search=self._search, decode=self._decode
             )
-            parts = self._thread_admin().do(reading, READ_MS)
+            parts = self._connections.admin().do(reading, READ_MS)
             errors = {part.error for part in parts}
             if ErrorCode.TOPIC_AUTHORIZATION_FAILED in errors:
                 self._is_denied = True
             elif ErrorCode.BROKER_NOT_AVAILABLE in errors and self.view.is_external:
-                self._thread_admin().cluster()  # A broker that was down has an address again.
+                self._connections.admin().cluster()  # A broker that was down has an address again.
             return read, parts
         finally:
             self._is_reading = False
-
-    def _thread_admin(self) -> Admin:
-        local = self._of_thread
-        if not hasattr(local, "admin"):
-            local.admin = self.view.admin()
-        admin: Admin = local.admin
-        return admin
 
     def apply_fetched(self, found: tuple[PlannedRead, list[FetchedRange]] | None) -> None:
         if found is None:
@@ -201,9 +193,7 @@ class RecordList(ListPage[RecordRow]):
                 self._headers_width = min(HEADERS_MAX, wide)
 
     def end_fetch(self) -> None:
-        if hasattr(self._of_thread, "admin"):
-            self._of_thread.admin.close()
-            del self._of_thread.admin
+        self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------
 
@@ -273,7 +263,7 @@ class RecordList(ListPage[RecordRow]):
         return self.view.partition(self._topic, self._partition if seen is None else seen.partition)
 
     def on_format(self) -> None:
-        self._format = FORMATS[(FORMATS.index(self._format) + 1) % len(FORMATS)]
+        self._format = next_in_cycle(FORMATS, self._format)
         self.view.show_note(f"contents are shown as {FORMAT_NAMES[self._format]}")
 
     def on_copy(self) -> None:

@@ -116,9 +116,8 @@ class RecordMatches:
     def next_read(self, *, follows: bool) -> PlannedRead | None:
         """Return what to read next, or None. With `follows`, reads of new records alternate with
         reads of older ones."""
-        older = [
-            (index, scan) for index, scan in self.unfinished_scans().items() if not scan.is_waiting
-        ]
+        unfinished = self.unfinished_scans()
+        older = [(index, scan) for index, scan in unfinished.items() if not scan.is_waiting]
         newer = [
             (index, scan)
             for index, scan in self.partitions.items()

@@ -15,7 +15,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.batch_reader import Fetched, FetchPosition, PartitionFetch, fetch
 from kcluster.errors import ErrorCode
-from kcluster.wire.records.batches import BatchHeader, Header, Record, read_sized_parts
+from kcluster.wire.records.batches import BatchHeader, Record, read_sized_parts
 from kcluster.wire.records.markers import decode_marker
 from kcluster.wire.records.search import RecordSearch
 
@@ -180,10 +180,14 @@ def _add_records(
         for records, _ in () if search and header.is_control else read(batch.data):
             wanted = [r for r in records if part.next <= r.offset < part.range.until]
             for record in wanted[-limit - 1 :] if part.range.keeps_last else wanted[: limit + 1]:
-                seen = _make_row(
-                    part.range.partition, header, record, state, search, decode, is_whole=is_whole
-                )
-                part.rows.append(seen)
+                row = _make_row(part.range.partition, header, record, state)
+                if decode is not None and state != MARKER:
+                    decode(row)
+                if search:
+                    _add_excerpt(row, search)
+                if not is_whole:
+                    _truncate_if_large(row)
+                part.rows.append(row)
             if len(part.rows) > limit and part.range.keeps_last:
                 part.first = part.rows[-limit - 1].offset + 1
                 del part.rows[:-limit]
@@ -196,44 +200,34 @@ def _add_records(
         part.error = fetched.unreadable
 
 
-def _make_row(
-    partition: int,
-    header: BatchHeader,
-    record: Record,
-    state: str,
-    search: RecordSearch | None,
-    decode: Decode | None,
-    *,
-    is_whole: bool,
-) -> RecordRow:
+def _make_row(partition: int, header: BatchHeader, record: Record, state: str) -> RecordRow:
     key, value, headers = record.key or b"", record.value or b"", record.headers
     size = len(key) + len(value)
     if headers:
         size += sum(len(name) + len(content or b"") for name, content in headers)
-    seen = RecordRow(
+    return RecordRow(
         partition, record, size, len(value), header.leader_epoch, header.producer_id, state
     )
-    if decode is not None and state != MARKER:
-        decode(seen)
-    shown = seen.decoded.get("value", value)
-    if search and shown and (at := search.position_in(shown)) >= 0:
-        seen.excerpt = shown[max(0, at - EXCERPT_BYTES) : at], shown[at : at + EXCERPT_BYTES]
-    if max([size, *map(len, seen.decoded.values())]) > KEPT_BYTES and not is_whole:
-        seen.is_cut = True
-        seen.decoded = {part: text[:KEPT_BYTES] for part, text in seen.decoded.items()}
-        seen.record = Record(
-            None if record.value is None else value[:KEPT_BYTES],
-            None if record.key is None else key[:KEPT_BYTES],
-            [_truncate_header(pair) for pair in headers[:KEPT_HEADERS]],
-            record.timestamp,
-            record.offset,
-        )
-    return seen
 
 
-def _truncate_header(header: Header) -> Header:
-    name, content = header
-    return name[:KEPT_BYTES], None if content is None else content[:KEPT_BYTES]
+def _add_excerpt(row: RecordRow, search: RecordSearch) -> None:
+    shown = row.decoded.get("value", row.record.value)
+    if shown and (at := search.position_in(shown)) >= 0:
+        row.excerpt = shown[max(0, at - EXCERPT_BYTES) : at], shown[at : at + EXCERPT_BYTES]
+
+
+def _truncate_if_large(row: RecordRow) -> None:
+    if max([row.size, *map(len, row.decoded.values())]) <= KEPT_BYTES:
+        return
+    record, row.is_cut = row.record, True
+    row.decoded = {part: text[:KEPT_BYTES] for part, text in row.decoded.items()}
+    headers = [(name[:KEPT_BYTES], _truncate(data)) for name, data in record.headers[:KEPT_HEADERS]]
+    value, key = _truncate(record.value), _truncate(record.key)
+    row.record = Record(value, key, headers, record.timestamp, record.offset)
+
+
+def _truncate(content: bytes | None) -> bytes | None:
+    return None if content is None else content[:KEPT_BYTES]
 
 
 def marker_text(seen: RecordRow) -> str:

@@ -154,9 +154,8 @@ class RecordWindow:
     def _older_range(self, index: int, log: LogExtent, partitions: int) -> FetchRange:
         until, count = self._firsts[index], _records_per_read(log, partitions)
         offset = max(log.start, until - count * self._stride)
-        return FetchRange(
-            index, log.leader, offset, until, log.stable, 2 * count, offset == log.start
-        )
+        is_oldest = offset == log.start
+        return FetchRange(index, log.leader, offset, until, log.stable, 2 * count, is_oldest)
 
     def _sync_with_logs(self, logs: Mapping[int, LogExtent]) -> None:
         """Adjust the window to the logs: partitions are added, old records are deleted, and an
@@ -207,9 +206,8 @@ class RecordWindow:
         back to them. Rows before the latest start time of the parts are left out, because another
         partition has not been read that far back."""
         timed = [(part, _monotonic_timestamps(part.rows)) for part in parts]
-        since = max(
-            (times[0] for part, times in timed if times and not part.range.is_oldest), default=-1
-        )
+        starts = [times[0] for part, times in timed if times and not part.range.is_oldest]
+        since = max(starts, default=-1)
         taken: list[tuple[int, RecordRow]] = []
         for part, times in timed:
             kept = [(at, row) for at, row in zip(times, part.rows, strict=True) if at >= since]
@@ -232,10 +230,8 @@ class RecordWindow:
             kept = list(zip(times, part.rows, strict=True))
             if not self.is_live:
                 kept = [(at, row) for at, row in kept if at <= until]
-            is_all = len(kept) == len(part.rows)
-            self._positions[part.range.partition] = (
-                part.next if is_all else part.rows[len(kept)].offset
-            )
+            rest = part.rows[len(kept) :]
+            self._positions[part.range.partition] = rest[0].offset if rest else part.next
             taken += kept
         return _sort_by_time(taken)
 

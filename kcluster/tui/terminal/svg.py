@@ -132,7 +132,5 @@ def save_svg(picture: str, directory: Path, name: str) -> Path:
         except FileExistsError:
             continue
         return path
-    raise UsageError(
-        f"{directory} has {FILES_MAX:,} pictures of {name} already", "none is overwritten",
-        f"rm {name}*.svg",
-    )  # fmt: skip
+    what = f"{directory} has {FILES_MAX:,} pictures of {name} already"
+    raise UsageError(what, "none is overwritten", f"rm {name}*.svg")

@@ -10,6 +10,7 @@ import json
 import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from kcluster.basics.model import TopicPartition, pluralize
@@ -118,9 +119,8 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
             host.view, "topic alter", arguments, f"changing {topic.name}",
             f"{topic.name} was changed", alter_topic,
         )  # fmt: skip
-        if topic.records != 0 and _may_delete_more_records(
-            {**defaults, **topic.settings}, {**defaults, **new}
-        ):
+        before, after = {**defaults, **topic.settings}, {**defaults, **new}
+        if topic.records != 0 and _may_delete_more_records(before, after):
             fact = "old records may be deleted with these settings"
             do_if_confirmed(host, action, f"change {topic.name}?", [fact], "yes, change it")
         else:
@@ -190,18 +190,14 @@ def ask_to_trim(host: PageHost, topic: TopicFigures) -> None:
             raise ValueError(f"{topic.name} has the partitions {known[0]} to {known[-1]}")
         if not index and len(known) > 1 and kept.place is Place.OFFSET:
             raise ValueError("an offset needs a partition: each has its own offsets")
-        wanted = [
-            TopicPartition(topic.name, number) for number in ([int(index)] if index else known)
-        ]
+        wanted = [p.tp for p in topic.partitions if not index or p.partition == int(index)]
 
         def fetch_offsets() -> dict[TopicPartition, int]:
             with host.view.admin(TIMEOUT_MS) as admin:
                 return trimming.offsets_at(admin, wanted, kept)
 
         name = f"{topic.name}-{index}" if index else topic.name
-        host.run_in_thread(
-            fetch_offsets, lambda found: _confirm_trim(host, topic, name, before, found)
-        )
+        host.run_in_thread(fetch_offsets, partial(_confirm_trim, host, topic, name, before))
 
     one = len(topic.partitions) == 1
     host.show_dialog(Form(f"trim {topic.name}: delete its oldest records", [
@@ -220,7 +216,7 @@ def _confirm_trim(
 
     count = 0
     for status in topic.partitions:
-        log, end = leader_of(status), kept.get(TopicPartition(topic.name, status.partition), 0)
+        log, end = leader_of(status), kept.get(status.tp, 0)
         count += max(0, end - (log.log_start or 0)) if log is not None else 0
     if not count:
         host.view.show_note(f"{name} has no records before {before}")
@@ -244,12 +240,10 @@ def ask_to_write(
 
     def on_submit(texts: list[str]) -> None:
         own_key, value, headers, index = texts
-        if index.strip() and not index.strip().isdecimal():
-            raise ValueError(f"{index.strip()!r} is not the number of a partition")
-        _write_record(
-            host, topic, own_key or None, value or None, _parse_headers(headers),
-            int(index) if index.strip() else None,
-        )  # fmt: skip
+        if (index := index.strip()) and not index.isdecimal():
+            raise ValueError(f"{index!r} is not the number of a partition")
+        chosen = int(index) if index else None
+        _write_record(host, topic, own_key or None, value or None, _parse_headers(headers), chosen)
 
     host.show_dialog(Form(f"write a record to {topic}", [
         FormField("key", _suggested_key(key), hint="empty: no key"),
@@ -302,9 +296,8 @@ def _write_record(
 
     arguments, after = [topic], ""
     arguments += _repeat_option("-k", [] if key is None else [key])
-    arguments += _repeat_option(
-        "-H", [f"{name}={(content or b'').decode()}" for name, content in headers]
-    )
+    for name, content in headers:
+        arguments += ["-H", f"{name}={(content or b'').decode()}"]
     arguments += _repeat_option("-p", [str(partition)] * (partition is not None))
     if value is None:
         arguments += ["-i", "jsonl"]
@@ -313,14 +306,9 @@ def _write_record(
         after = " < FILE"
     else:
         arguments.insert(1, value)
+    doing = f"writing to {topic}"
     action = client_action(
-        host.view,
-        "produce",
-        arguments,
-        f"writing to {topic}",
-        "written",
-        produce_record,
-        after=after,
+        host.view, "produce", arguments, doing, "written", produce_record, after=after
     )
     if value is not None or key is None:
         host.perform_action(action)

@@ -61,10 +61,8 @@ def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) ->
     for partition in snapshot.partitions:
         topic = topics.get(partition.topic)
         if topic is None:
-            name = partition.topic
-            topic = topics[name] = TopicFigures(
-                name, settings=snapshot.topic_settings.get(name, {})
-            )
+            name, settings = partition.topic, snapshot.topic_settings.get(partition.topic, {})
+            topic = topics[name] = TopicFigures(name, settings=settings)
             if passed_s:
                 topic.records_per_s = topic.bytes_per_s = 0.0
             elif rates := measured.get(name):

@@ -158,10 +158,8 @@ class TuiWebServer:
         return websocket
 
     async def _close_tabs(self, application: web.Application) -> None:
-        ends = [
-            _close_with_reason(websocket, "kcluster top --web was stopped.")
-            for websocket in self._sockets
-        ]
+        why = "kcluster top --web was stopped."
+        ends = [_close_with_reason(websocket, why) for websocket in self._sockets]
         with contextlib.suppress(TimeoutError):  # a browser does not read
             await asyncio.wait_for(asyncio.gather(*ends), 1)
 

@@ -96,10 +96,8 @@ class Menu(Dialog):
             is_chosen = place == self.at
             mark = symbols.cursor if is_chosen else " "
             style = "cursor" if is_chosen else ""
-            rows.append(
-                ((f" {mark} ", "focus"), (f"{choice.key:<5}", "key"),
-                 (clean(choice.text) + "  ", style))
-            )  # fmt: skip
+            text = f"{clean(choice.text)}  "
+            rows.append(((f" {mark} ", "focus"), (f"{choice.key:<5}", "key"), (text, style)))
         if self.again is not None:
             rows.append(((f"   {self.digits:<5}", "key"), ("select another broker", "")))
         rows.append((("   esc  ", "key"), ("back", "")))
@@ -111,10 +109,8 @@ class Menu(Dialog):
 def confirm_menu(question: str, facts: Sequence[str], yes: str, do: Callable[[], object]) -> Menu:
     """Return a yes/no menu for an action that loses data. The first choice is to go back, so Enter
     alone changes nothing."""
-    return Menu(
-        question, [MenuChoice("n", "no, go back", lambda: None), MenuChoice("y", yes, do)],
-        facts=list(facts),
-    )  # fmt: skip
+    choices = [MenuChoice("n", "no, go back", lambda: None), MenuChoice("y", yes, do)]
+    return Menu(question, choices, facts=list(facts))
 
 
 # --- text ---------------------------------------------------------------------------------

@@ -8,6 +8,7 @@ because control characters would break the layout.
 from __future__ import annotations
 
 import functools
+import textwrap
 from collections.abc import Iterable, Sequence
 from typing import Self
 
@@ -19,6 +20,8 @@ Span = tuple[str, str]
 Line = tuple[Span, ...]
 
 EMPTY: Line = ()
+
+WRAP_WIDTH_MIN = 30
 
 
 def width_of(text: str) -> int:
@@ -48,6 +51,14 @@ def shorten_partition(topic: str, partition: int, width: int, more: str = "…")
     """The name of a partition in at most `width` cells. Only its topic is shortened."""
     number = f"-{partition}"
     return shorten(clean(topic), width - len(number), more) + number
+
+
+def suffix_that_fits(text: str, width: int) -> str:
+    """Return as many characters from the end as fit into `width` cells, which is at least 1."""
+    text = text[-width:]
+    while width_of(text) > width:
+        text = text[1:]
+    return text
 
 
 def _shorten_middle(text: str, width: int) -> str:
@@ -126,6 +137,15 @@ def plain_text(line: Line) -> str:
 def fit_line(line: Line, width: int) -> Line:
     """Truncate or pad the line to exactly `width` cells."""
     return Row().extend(line).line(width)
+
+
+def wrap_lines(text: str, width: int) -> list[str]:
+    return textwrap.wrap(text, max(WRAP_WIDTH_MIN, width), break_on_hyphens=False) or [""]
+
+
+def paragraph(text: str, width: int, style: str = "") -> list[Line]:
+    """Wrap the text into lines of `width` cells, each of which begins with a blank."""
+    return [((f" {line}", style),) for line in wrap_lines(text, width - 1)]
 
 
 def labelled_lines(label: Span, texts: Iterable[str], style: str = "") -> list[Line]:

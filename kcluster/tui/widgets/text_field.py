@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.tui.widgets.lines import Line, clean, width_of
+from kcluster.tui.widgets.lines import Line, clean, suffix_that_fits, width_of
 
 TEXT_MAX = 1 << 20
 """The maximum number of characters in a field. Longer pasted text is cut off."""
@@ -54,7 +54,7 @@ class TextField:
         shown = clean(self.text)
         if not is_active:
             return ((_prefix_that_fits(shown, width), ""),)
-        before = _suffix_that_fits(shown[: self._at], max(1, width * 2 // 3))
+        before = suffix_that_fits(shown[: self._at], max(1, width * 2 // 3))
         under = shown[self._at : self._at + 1] or " "
         after = _prefix_that_fits(shown[self._at + 1 :], max(0, width - width_of(before + under)))
         return ((before, ""), (under, "reverse"), (after, ""))
@@ -65,11 +65,4 @@ def _prefix_that_fits(text: str, width: int) -> str:
     text = text[:width]
     while width_of(text) > width:
         text = text[:-1]
-    return text
-
-
-def _suffix_that_fits(text: str, width: int) -> str:
-    text = text[-width:]
-    while width_of(text) > width:
-        text = text[1:]
     return text
