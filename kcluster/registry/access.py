@@ -89,11 +89,10 @@ class RegistryAccessControl:
         if scheme == "bearer" and hmac.compare_digest(value.encode(), self._owner):
             return
         security = self._cluster.security
-        user = (
-            self._user_from_credentials(scheme, value)
-            if security.mechanisms
-            else self._user_from_certificate(connection)
-        )
+        if security.mechanisms:
+            user = self._user_from_credentials(scheme, value)
+        else:
+            user = self._user_from_certificate(connection)
         if security.has_acls:
             operation = Operation.WRITE if is_write else Operation.READ
             self._authorize(AclSubject(user, connection.getpeername()[0]), operation)
@@ -130,12 +129,10 @@ class RegistryAccessControl:
             raise _authentication_error("The user or the password is wrong.")
         if scheme == "bearer" and OAUTHBEARER in offered:
             if not _TOKEN.fullmatch(value):
-                raise _authentication_error(
-                    "The token is empty, or has characters that no token has."
-                )
-            if (
-                why := self._authentication_failure(Credentials(OAUTHBEARER, token=value))
-            ) is not None:
+                message = "The token is empty, or has characters that no token has."
+                raise _authentication_error(message)
+            why = self._authentication_failure(Credentials(OAUTHBEARER, token=value))
+            if why is not None:
                 raise _authentication_error(f"The token is refused: {why}")
             return user_of_token(value, self._settings.text("sasl.oauthbearer.sub.claim.name"))
         ways = ["a user and a password (Basic)"] if with_password else []
@@ -178,18 +175,14 @@ class RegistryAccessControl:
     # --- what the caller may do -----------------------------------------------------------
 
     def _authorize(self, client: AclSubject, operation: Operation) -> None:
-        authorizer = Authorizer(
-            self._settings.text("super.users"),
-            self._settings.bool("allow.everyone.if.no.acl.found"),
-        )
+        allows_without_acl = self._settings.bool("allow.everyone.if.no.acl.found")
+        authorizer = Authorizer(self._settings.text("super.users"), allows_without_acl)
         if authorizer.is_super_user(client.user):
             return
         acls = self._ask_any_broker(self._fetch_acls)
         if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
-            raise RegistryError(
-                Code.NOT_PERMITTED,
-                f"User {client.user} needs the permission {operation.name} on the topic {TOPIC}.",
-            )
+            permission = f"the permission {operation.name} on the topic {TOPIC}"
+            raise RegistryError(Code.NOT_PERMITTED, f"User {client.user} needs {permission}.")
 
     def _fetch_acls(self, broker: ProcessInfo) -> Acls:
         """Fetch from a broker the ACLs that apply to the topic `_schemas`, whether that exists or

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType
+from kcluster.registry.parsed import describe_version
 from kcluster.registry.records import RawRecord, SchemaVersion, SubjectConfig, encode_record
 from kcluster.registry.subjects import LATEST, LEVELS, MODES, Subjects
 
@@ -68,9 +69,8 @@ def parse_candidate(
         sorted_text = json.encode(json.decode(given.schema), order="sorted").decode()
     except DecodeError:
         sorted_text = text
-    identity = subjects.parsed.text_in_form(
-        replace(given, schema=text) if normalize else given, _IDENTITY
-    )
+    compared = replace(given, schema=text) if normalize else given
+    identity = subjects.parsed.text_in_form(compared, _IDENTITY)
     return CandidateSchema(given, schema, text, normalize, sorted_text, identity)
 
 
@@ -82,15 +82,12 @@ def _has_same_references(new: CandidateSchema, stored: SchemaVersion) -> bool:
 def has_same_text(subjects: Subjects, new: CandidateSchema, stored: SchemaVersion) -> bool:
     """Return whether a stored version has the same type, references and text as the new schema. The
     text may be formatted as another registry stores it."""
+    if stored.type != new.given.type or not _has_same_references(new, stored):
+        return False
+    if stored.schema in (new.text, new.sorted_text):
+        return True
     form = _NORMALIZED if new.is_normalized else _CANONICAL
-    return (
-        stored.type == new.given.type
-        and _has_same_references(new, stored)
-        and (
-            stored.schema in (new.text, new.sorted_text)
-            or subjects.parsed.has_text(stored, form, new.text)
-        )
-    )
+    return subjects.parsed.has_text(stored, form, new.text)
 
 
 def _is_equivalent(subjects: Subjects, new: CandidateSchema, stored: SchemaVersion) -> bool:
@@ -115,12 +112,10 @@ def find_matching_version(
     for stored in newest_first:
         if stored.schema in (new.text, new.sorted_text) and has_same_text(subjects, new, stored):
             return stored
-    newest_first = subjects.parsed.possible_matches(
-        replace(new.given, schema=new.text), newest_first
-    )
-    equivalent = [stored for stored in newest_first if _is_equivalent(subjects, new, stored)]
+    possible = subjects.parsed.possible_matches(replace(new.given, schema=new.text), newest_first)
+    equivalent = [stored for stored in possible if _is_equivalent(subjects, new, stored)]
     # Only normalizing can give the same text to schemas that are not equivalent.
-    for stored in newest_first if new.is_normalized else equivalent:
+    for stored in possible if new.is_normalized else equivalent:
         if has_same_text(subjects, new, stored):
             return stored
     return equivalent[0] if equivalent and not by_text else None
@@ -182,17 +177,15 @@ def register_schema(
     if subjects.mode(subject) == "IMPORT":
         # Confluent's registry neither validates nor normalizes in this mode
         # (`AbstractSchemaRegistry.maybeValidateAndNormalizeSchema`).
-        added = _version_to_import(
-            subjects, new, number if given.version == NOT_GIVEN else given.version
-        )
+        number = number if given.version == NOT_GIVEN else given.version
+        added = _version_to_import(subjects, new, number)
     else:
         _ensure_valid_next_version(subjects, new, live, number)
         added = replace(new.given, version=number, schema=new.text)
         if not new.is_normalized:
             subjects.parsed.cache_schema(added, new.schema)
-        if same := find_matching_version(
-            subjects, new, versions, by_text=True
-        ) or _find_in_any_subject(subjects, new):
+        in_subject = find_matching_version(subjects, new, versions, by_text=True)
+        if same := in_subject or _find_in_any_subject(subjects, new):
             # An id has one text under all subjects.
             added = replace(same, subject=subject, version=number, deleted=False)
         else:
@@ -227,12 +220,9 @@ def _ensure_valid_next_version(
     if given.version not in (NOT_GIVEN, number):
         raise InvalidSchema(f"it has the version {given.version}, but the next one is {number}")
     for ref in given.references or ():
-        target = subjects.version_at((ref.subject, ref.version))
+        target = subjects.version_at(ref.place)
         if target is None or target.deleted:
-            raise InvalidSchema(
-                f"it refers to version {ref.version} of the subject '{ref.subject}', which is"
-                " deleted"
-            )
+            raise InvalidSchema(f"it refers to {describe_version(ref.place)}, which is deleted")
     if reasons := incompatibilities(subjects, new, live):
         level = subjects.config(given.subject).compatibility_level
         raise RegistryError(
@@ -243,20 +233,16 @@ def _ensure_valid_next_version(
 
 
 def _version_to_import(subjects: Subjects, new: CandidateSchema, number: int) -> SchemaVersion:
-    given = new.given
+    given, subject = new.given, new.given.subject
     if given.id == NOT_GIVEN:
-        raise _forbidden_error(
-            f"Subject {given.subject} is in import mode, so a schema needs an id."
-        )
-    taken = subjects.version_at((given.subject, number))
+        raise _forbidden_error(f"Subject {subject} is in import mode, so a schema needs an id.")
+    taken = subjects.version_at((subject, number))
     if taken is not None and taken.id != given.id:
-        raise _forbidden_error(
-            f"Version {number} of {given.subject} exists, and has the id {taken.id}."
-        )
+        raise _forbidden_error(f"Version {number} of {subject} exists, and has the id {taken.id}.")
     if same := subjects.version_with_id(given.id):
         if not has_same_text(subjects, new, same):
             raise _forbidden_error(f"Overwrite new schema with id {given.id} is not permitted.")
-        return replace(same, subject=given.subject, version=number, deleted=False)
+        return replace(same, subject=subject, version=number, deleted=False)
     # The text stays as the other registry has it, and so does its GUID.
     is_descriptor = given.type == SchemaType.PROTOBUF and not {";", "{"} & set(given.schema)
     text = new.schema.text if is_descriptor else given.schema
@@ -372,9 +358,8 @@ def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool)
         raise RegistryError(Code.INVALID_MODE, message)
     begins_import = mode == "IMPORT" and subjects.mode(subject) != mode and not force
     if begins_import and (subjects.names() if subject is None else subjects.versions(subject)):
-        raise _forbidden_error(
-            "Cannot import since found existing subjects. Set force=true to allow it."
-        )
+        message = "Cannot import since found existing subjects. Set force=true to allow it."
+        raise _forbidden_error(message)
     return [encode_record(r.Mode(subject=subject, mode=mode))]
 
 

@@ -169,13 +169,11 @@ class RegistryClient:
         self._user = (options.user, options.password) if options.signs_in else (user, password)
         parts = urlsplit(self.url)
         self._path = parts.path
-        self._new_connection: Callable[[], http.client.HTTPConnection] = (
-            functools.partial(
-                http.client.HTTPSConnection, parts.netloc, context=access.tls_context(options)
-            )
-            if parts.scheme == "https"
-            else functools.partial(http.client.HTTPConnection, parts.netloc)
-        )
+        connection_type: Callable[[str], http.client.HTTPConnection] = http.client.HTTPConnection
+        if parts.scheme == "https":
+            context = access.tls_context(options)
+            connection_type = functools.partial(http.client.HTTPSConnection, context=context)
+        self._new_connection = functools.partial(connection_type, parts.netloc)
         self._connections = [self._new_connection()]
         """Requests that overlap have a connection each, so that no thread waits for another."""
         self._idle = list(self._connections)
@@ -213,14 +211,14 @@ class RegistryClient:
         except RegistryRefused:
             listed = []
         # Some registries lack this route, and others limit the length of its response.
-        newest = {each.subject: each for each in sorted(listed, key=lambda each: each.version or 0)}
+        listed.sort(key=lambda entry: entry.version or 0)
+        newest = {entry.subject: entry for entry in listed}
         return [newest.get(subject) or self.version(subject) for subject in subjects]
 
     def schema_by_id(self, id: int | str) -> SchemaEntry:
         """Fetch the schema with this id, or with this GUID if `id` is a string."""
-        return self.request_as(
-            SchemaEntry, "GET", f"/schemas/{'ids' if isinstance(id, int) else 'guids'}/{id}"
-        )
+        route = "ids" if isinstance(id, int) else "guids"
+        return self.request_as(SchemaEntry, "GET", f"/schemas/{route}/{id}")
 
     def compatibility_level(self, subject: str | None = None) -> str:
         """The level of compatibility of a subject: its own, or else that of the registry."""
@@ -229,9 +227,8 @@ class RegistryClient:
         return (config or self.request_as(_ConfigResponse, "GET", "/config")).level
 
     def has_own_level(self, subject: str) -> bool:
-        return "compatibilityLevel" in (
-            self.request_or_none(dict[str, object], "GET", subject_path(subject, "config")) or ()
-        )
+        config = self.request_or_none(dict[str, object], "GET", subject_path(subject, "config"))
+        return "compatibilityLevel" in (config or ())
 
     def set_level(self, subject: str | None, level: str | None) -> None:
         """Set the compatibility level of a subject, or of the whole registry if `subject` is None.
@@ -264,14 +261,11 @@ class RegistryClient:
                 raise
             # The message has all reasons in one line, in a form that differs between registries.
             with contextlib.suppress(RequestFailed):
-                reasons = self.request_as(
-                    _CompatibilityResponse, "POST", f"/compatibility{path}?verbose=true", entry
-                )
+                route = f"/compatibility{path}?verbose=true"
+                reasons = self.request_as(_CompatibilityResponse, "POST", route, entry)
                 if reasons.messages:
-                    first = (
-                        f"it is incompatible with {subject} at the level"
-                        f" {self.compatibility_level(subject)}"
-                    )
+                    level = self.compatibility_level(subject)
+                    first = f"it is incompatible with {subject} at the level {level}"
                     refusal.why = "\n".join(map(printable, [first, *reasons.messages]))[:REASON_MAX]
             raise
         # Registries before Confluent's 8.0 only respond with the id.
@@ -294,9 +288,8 @@ class RegistryClient:
                 if key in chain:
                     raise InvalidSchema(f"the references of {ref.subject} form a circle")
                 if key not in schemas:
-                    schemas[key] = parse_recursively(
-                        self.version(*key, deleted=True), (*chain, key)
-                    )
+                    referenced = self.version(*key, deleted=True)
+                    schemas[key] = parse_recursively(referenced, (*chain, key))
                 references[ref.name] = schemas[key]
             return parse(entry.type, entry.schema, references, is_stored=True)
 
@@ -326,9 +319,7 @@ class RegistryClient:
             return msgspec.json.decode(response or b"null", type=kind)
         except (ValueError, RecursionError) as error:
             why = printable(f"its response to {method} {path} cannot be read: {error}")
-            raise RegistryUnreachable(
-                f"{self.url} does not respond like a schema registry", why
-            ) from None
+        raise RegistryUnreachable(f"{self.url} does not respond like a schema registry", why)
 
     def fetch_all_pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
         """Fetch a list page by page, since a registry may cut off a response, as Confluent's does
@@ -440,11 +431,9 @@ class RegistryClient:
         elif isinstance(error, ConnectionResetError | http.client.HTTPException):
             is_plain = self.url.startswith("http:")
             why = "it has not responded in HTTP" + "; it may need https://" * is_plain
-        what = f"cannot reach the schema registry at {self.url}"
-        failure = NoResponse(what, why, hint)
-        failure.is_temporary = not isinstance(
-            error, _ResponseTooLarge | ssl.SSLCertVerificationError
-        )
+        failure = NoResponse(f"cannot reach the schema registry at {self.url}", why, hint)
+        is_permanent = isinstance(error, _ResponseTooLarge | ssl.SSLCertVerificationError)
+        failure.is_temporary = not is_permanent
         return failure
 
     def _error_from_response(

@@ -22,7 +22,7 @@ from kcluster.registry.formats.schema import (
     import_format_module,
     parse,
 )
-from kcluster.registry.records import Place, SchemaVersion, StoredReference
+from kcluster.registry.records import Place, SchemaVersion
 
 REFERENCES_MAX: Final = 1000
 REFERENCED_BYTES_MAX: Final = 8 << 20
@@ -95,10 +95,8 @@ class ParsedSchemas:
         if new.type != SchemaType.PROTOBUF:
             return same_type
         with self._unlocked():
-            wanted, unknown = (
-                self._outline_digest(new.schema),
-                _digest(""),
-            )  # a descriptor has no outline
+            wanted = self._outline_digest(new.schema)
+            unknown = _digest("")  # a descriptor has no outline
             return [v for v in same_type if self._outline_digest(v.schema) in (wanted, unknown)]
 
     def _outline_digest(self, text: str) -> bytes:
@@ -134,9 +132,7 @@ class ParsedSchemas:
             key = _cache_key(version, keys)
             if schema := self._schemas.get(key):
                 return schema
-            direct = {
-                ref.name: parsed[_subject_and_version(ref)] for ref in version.references or ()
-            }
+            direct = {ref.name: parsed[ref.place] for ref in version.references or ()}
             with self._parsers[key[0] % PARSERS_MAX]:
                 schema = self._schemas.get(key) or parse(
                     SchemaType(version.type), version.schema, direct, is_stored=True
@@ -148,14 +144,13 @@ class ParsedSchemas:
         for target in needed:
             total += len(target.schema) + ENTRY_BYTES
             # The sum counts shared references twice; `total` is another upper bound.
-            below = sum(sizes[_subject_and_version(ref)] for ref in target.references or ())
+            below = sum(sizes[ref.place] for ref in target.references or ())
             sizes[target.place] = min(total, len(target.schema) + ENTRY_BYTES + below)
             try:
                 parsed[target.place] = parse_one(target, sizes[target.place])
             except InvalidSchema as error:
-                raise InvalidSchema(
-                    f"it refers to {_describe_version(target.place)}: {error}"
-                ) from None
+                name = describe_version(target.place)
+                raise InvalidSchema(f"it refers to {name}: {error}") from None
         return parse_one(root, total + len(root.schema) + ENTRY_BYTES)
 
     def cache_schema(self, version: SchemaVersion, schema: Schema) -> None:
@@ -174,17 +169,14 @@ class ParsedSchemas:
 
         def depth_below(version: SchemaVersion) -> int:
             depth = 0
-            for place in map(_subject_and_version, version.references or ()):
+            for place in (ref.place for ref in version.references or ()):
+                name = describe_version(place)
                 if place in path:
-                    raise InvalidSchema(
-                        f"its references form a circle through {_describe_version(place)}"
-                    )
+                    raise InvalidSchema(f"its references form a circle through {name}")
                 if place not in depths and len(path) < DEPTH_MAX:
                     target = self._version_at(place)
                     if target is None:
-                        raise InvalidSchema(
-                            f"it refers to {_describe_version(place)}, which does not exist"
-                        )
+                        raise InvalidSchema(f"it refers to {name}, which does not exist")
                     path.append(place)
                     depths[place] = depth_below(target)
                     path.pop()
@@ -214,15 +206,11 @@ def _cache_keys(versions: list[SchemaVersion]) -> dict[Place, bytes]:
 def _cache_key(version: SchemaVersion, keys: dict[Place, bytes]) -> bytes:
     """Return a hash of the type, the text and the references of a version. `keys` has the keys of
     its references."""
-    references = [(ref.name, keys[_subject_and_version(ref)]) for ref in version.references or ()]
+    references = [(ref.name, keys[ref.place]) for ref in version.references or ()]
     return _digest(f"{version.type!r} {references} {version.schema}")
 
 
-def _subject_and_version(reference: StoredReference) -> Place:
-    return reference.subject, reference.version
-
-
-def _describe_version(place: Place) -> str:
+def describe_version(place: Place) -> str:
     subject, number = place
     return f"version {number} of the subject '{subject}'"
 

@@ -49,6 +49,10 @@ class StoredReference(msgspec.Struct, frozen=True, gc=False):
     subject: str
     version: Number
 
+    @property
+    def place(self) -> Place:
+        return self.subject, self.version
+
 
 class SchemaVersion(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, rename="camel"):
     """One version of a subject: the value of a SCHEMA record."""
@@ -110,9 +114,8 @@ class HighestId(msgspec.Struct, frozen=True, rename="camel"):
 
 def encode_key(keytype: str, subject: str | None, version: int | None = None) -> bytes:
     magic = 1 if keytype == "SCHEMA" else 0
-    return msgspec.json.encode(
-        RecordKey(keytype=keytype, subject=subject, version=version, magic=magic)
-    )
+    key = RecordKey(keytype=keytype, subject=subject, version=version, magic=magic)
+    return msgspec.json.encode(key)
 
 
 def encode_record(

@@ -36,6 +36,8 @@ _NOT_FOLLOWED: Final = (
 )  # fmt: skip
 """The parameters in `rest/resources` of Confluent's registry that have no effect here."""
 
+_REFUSED_SETTINGS: Final = ("alias", "compatibilityGroup", "defaultMetadata", "overrideMetadata")
+
 T = TypeVar("T")
 
 
@@ -171,9 +173,7 @@ class RestRequest:
         for name, value in self._decode_body(dict).items():
             if value and name in ("defaultRuleSet", "overrideRuleSet"):
                 raise unsupported_error(RULES)
-            if value and name in (
-                "alias", "compatibilityGroup", "defaultMetadata", "overrideMetadata",
-            ):  # fmt: skip
+            if value and name in _REFUSED_SETTINGS:
                 raise unsupported_error(f"the setting {name}")
         level = body.compatibility
         return SubjectConfig(self.scope, level and level.upper(), body.normalize)
@@ -184,11 +184,8 @@ class RestRequest:
     def _validated_subject(self) -> str:
         subject = self.subject
         if not 0 < len(subject) <= SUBJECT_CHARACTERS_MAX or re.search("[\0-\x1f\x7f]", subject):
-            raise RegistryError(
-                Code.INVALID_SUBJECT,
-                f"A subject has 1 to {SUBJECT_CHARACTERS_MAX:,} characters, and no control"
-                " characters.",
-            )
+            rule = f"1 to {SUBJECT_CHARACTERS_MAX:,} characters, and no control characters"
+            raise RegistryError(Code.INVALID_SUBJECT, f"A subject has {rule}.")
         return subject
 
     def _decode_body(self, kind: type[T]) -> T:

@@ -169,17 +169,15 @@ def _get_schema_by_guid(subjects: Subjects, request: RestRequest) -> object:
 
 @_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/versions")
 def _list_versions_of_id(subjects: Subjects, request: RestRequest) -> object:
-    users = subjects.versions_using_id(
-        _find_version_by_id(subjects, request).id, deleted=request.has_flag("deleted")
-    )
+    schema_id = _find_version_by_id(subjects, request).id
+    users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
     return request.page([{"subject": v.subject, "version": v.version} for v in users])
 
 
 @_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/subjects")
 def _list_subjects_of_id(subjects: Subjects, request: RestRequest) -> object:
-    users = subjects.versions_using_id(
-        _find_version_by_id(subjects, request).id, deleted=request.has_flag("deleted")
-    )
+    schema_id = _find_version_by_id(subjects, request).id
+    users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
     return request.page(sorted({v.subject for v in users}))
 
 
@@ -187,12 +185,8 @@ def _list_subjects_of_id(subjects: Subjects, request: RestRequest) -> object:
 def _list_schemas(subjects: Subjects, request: RestRequest) -> object:
     deleted, prefix = request.has_flag("deleted"), request.subject_prefix
     first = -1 if request.has_flag("latestOnly") else 0
-    versions = [
-        v
-        for name in subjects.names(deleted=deleted)
-        if name.startswith(prefix)
-        for v in subjects.versions(name, deleted=deleted)[first:]
-    ]
+    names = [name for name in subjects.names(deleted=deleted) if name.startswith(prefix)]
+    versions = [v for name in names for v in subjects.versions(name, deleted=deleted)[first:]]
     return [_version_fields(subjects, request, v) for v in request.page(versions)]
 
 
@@ -200,9 +194,8 @@ def _list_schemas(subjects: Subjects, request: RestRequest) -> object:
 
 
 def _parse_request_schema(subjects: Subjects, request: RestRequest) -> changes.CandidateSchema:
-    return changes.parse_candidate(
-        subjects, request.schema(), normalize=request.has_flag("normalize")
-    )
+    normalize = request.has_flag("normalize")
+    return changes.parse_candidate(subjects, request.schema(), normalize=normalize)
 
 
 def _find_requested_version(subjects: Subjects, request: RestRequest) -> SchemaVersion:
@@ -221,9 +214,8 @@ def _list_subjects(subjects: Subjects, request: RestRequest) -> object:
 @_route("GET", TopicAccess.CURRENT, "/subjects/{subject}/versions")
 def _list_versions(subjects: Subjects, request: RestRequest) -> object:
     only_deleted = request.has_flag("deletedOnly")
-    versions = subjects.require_versions(
-        request.subject, deleted=only_deleted or request.has_flag("deleted")
-    )
+    deleted = only_deleted or request.has_flag("deleted")
+    versions = subjects.require_versions(request.subject, deleted=deleted)
     return request.page([v.version for v in versions if v.deleted or not only_deleted])
 
 
@@ -247,12 +239,11 @@ def _list_referrers(subjects: Subjects, request: RestRequest) -> object:
 def _look_up_schema(subjects: Subjects, request: RestRequest) -> object:
     versions = subjects.require_versions(request.subject, deleted=request.has_flag("deleted"))
     version = changes.find_verbatim(request.schema(), versions)
-    version = version or changes.find_matching_version(
-        subjects, new := _parse_request_schema(subjects, request), versions
-    )
     if version is None:
-        new.ensure_strictly_valid()
-        raise RegistryError(Code.NO_SCHEMA, "Schema not found")
+        new = _parse_request_schema(subjects, request)
+        if (version := changes.find_matching_version(subjects, new, versions)) is None:
+            new.ensure_strictly_valid()
+            raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     return _version_fields(subjects, request, version)
 
 
@@ -291,9 +282,8 @@ def _check_compatibility(subjects: Subjects, request: RestRequest) -> object:
         if not earlier and number != LATEST:
             raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
     try:
-        reasons = changes.incompatibilities(
-            subjects, _parse_request_schema(subjects, request), earlier
-        )
+        new = _parse_request_schema(subjects, request)
+        reasons = changes.incompatibilities(subjects, new, earlier)
     except InvalidSchema as error:
         if not request.has_flag("verbose"):
             raise
@@ -327,9 +317,8 @@ def _set_config(subjects: Subjects, request: RestRequest) -> object:
 
 @_route("DELETE", TopicAccess.WRITE, *_CONFIG)
 def _delete_config(subjects: Subjects, request: RestRequest) -> object:
-    return RouteResult(
-        changes.delete_config(subjects, request.scope), subjects.config(request.scope)
-    )
+    scope = request.scope
+    return RouteResult(changes.delete_config(subjects, scope), subjects.config(scope))
 
 
 @_route("GET", TopicAccess.CURRENT, *_MODE)

@@ -114,12 +114,10 @@ class SchemaFiles:
         self._registry = client
         self._files: dict[Path, _SchemaFile] = {}
         """The files by their absolute paths. Each comes after the files to which it refers."""
-        places = {
-            path: _SchemaDirectory(path, kind, is_recursive=True) for path in paths if path.is_dir()
-        }
-        beside = {
-            path.parent: _SchemaDirectory(path.parent, kind) for path in paths if path not in places
-        }
+        directories = filter(Path.is_dir, paths)
+        places = {path: _SchemaDirectory(path, kind, is_recursive=True) for path in directories}
+        parents = (path.parent for path in paths if path not in places)
+        beside = {parent: _SchemaDirectory(parent, kind) for parent in parents}
         self._places = [*places.values(), *beside.values()]
         data: list[Path] = []
         for path in paths:
@@ -128,9 +126,8 @@ class SchemaFiles:
                     why = f"the names of such files end with {', '.join(ENDINGS)}"
                     raise InvalidInput(f"{path} has no files with schemas", why)
                 for child in place.files:
-                    if kind in (None, SchemaType.JSON) and _is_data_file(
-                        child, _is_topic_subject(child.stem)
-                    ):
+                    expects_schema = _is_topic_subject(child.stem)
+                    if kind in (None, SchemaType.JSON) and _is_data_file(child, expects_schema):
                         data.append(child)
                     else:
                         self._load_file(child, place, ())
@@ -205,9 +202,8 @@ class SchemaFiles:
         return imported if is_other else [file, *imported]
 
     def _latest_version_of(self, subject: str) -> SchemaEntry | None:
-        return self._client.request_or_none(
-            SchemaEntry, "GET", f"{subject_path(subject)}/versions/latest"
-        )
+        path = f"{subject_path(subject)}/versions/latest"
+        return self._client.request_or_none(SchemaEntry, "GET", path)
 
     def schemas(self) -> dict[str, Schema]:
         """The parsed schema of each subject."""
@@ -322,11 +318,11 @@ class SchemaFiles:
         for name in needed:
             other = self._find_referenced_file(name, file, place)
             try:
-                target = (
-                    self._load_file(*other, (*chain, real))
-                    if other
-                    else self._find_referenced_subject(name, file)
-                )
+                target: _SchemaFile | SchemaEntry
+                if other:
+                    target = self._load_file(*other, (*chain, real))
+                else:
+                    target = self._find_referenced_subject(name, file)
             except UsageError as error:
                 if isinstance(error, RequestFailed) or name not in optional:
                     raise
@@ -365,10 +361,9 @@ class SchemaFiles:
         """The latest version of the subject that a reference means."""
         if self._registry is None:
             raise NotFound(f"{file.path} refers to {name}, which no file defines")
-        if file.type is SchemaType.AVRO:
-            subjects = [name]
-        else:
-            subjects = [name, name.rpartition(".")[0], PurePosixPath(name).stem]
+        subjects = [name]
+        if file.type is not SchemaType.AVRO:
+            subjects += [name.rpartition(".")[0], PurePosixPath(name).stem]
         for subject in filter(None, dict.fromkeys(subjects)):
             entry = self._latest_version_of(subject)
             if entry is not None and entry.type is file.type and subject != file.subject:
@@ -436,9 +431,8 @@ class _SchemaDirectory:
 
     def find_reference(self, name: str, file: _SchemaFile) -> Path | None:
         """The file that a reference of `file` means."""
-        if (
-            named := self._files_by_type_name.get((file.type, name))
-        ) or file.type is SchemaType.AVRO:
+        named = self._files_by_type_name.get((file.type, name))
+        if named or file.type is SchemaType.AVRO:
             return named
         here, relative = file.path.parent, unquote(name).lstrip("/")
         paths = [here / relative, self.root / relative]
@@ -479,8 +473,7 @@ def _defined_names(kind: SchemaType, text: str) -> list[str]:
     """The full name of an Avro type, or of each type in a list, or the `$id` of a JSON Schema."""
     with contextlib.suppress(InvalidSchema, ValueError, RecursionError):
         if kind is SchemaType.AVRO:
-            root = AvroParser(text, {}).root
-            types = root.inner if root.kind == "union" else [root]
+            types = AvroParser(text, {}).root.branches
             return [node.name for node in types if node.name and node.kind]
         match json.loads(text, strict=False):
             case {"$id": str(id)} | {"$schema": _, "id": str(id)}:  # Draft 4 has `id`.
@@ -508,10 +501,8 @@ def _read_file_start(path: Path) -> bytes:
 
 def _read_schema_text(path: Path) -> str:
     content = _read_file_start(path)
-    if (
-        len(content) > 4 * TEXT_BYTES_MAX
-        or len(text := decode_file(content, str(path))) > TEXT_BYTES_MAX
-    ):
+    is_truncated = len(content) > 4 * TEXT_BYTES_MAX
+    if is_truncated or len(text := decode_file(content, str(path))) > TEXT_BYTES_MAX:
         raise UsageError(f"{path} is too large", f"a schema can have {TEXT_BYTES_MAX:,} bytes")
     if not text.strip():
         raise UsageError(f"{path} is empty")

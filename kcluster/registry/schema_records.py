@@ -38,18 +38,15 @@ class RecordFormatter:
         return values.SearchDecoder(self._values)
 
     def text(self, consumed: ConsumerRecord) -> bytes:
-        return (
-            self._decode_to_json(consumed, is_key=False) or consumed.record.value or b""
-        ) + b"\n"
+        value = self._decode_to_json(consumed, "value") or consumed.record.value or b""
+        return value + b"\n"
 
     def json_line(self, consumed: ConsumerRecord) -> bytes:
-        texts = {
-            part: self._decode_to_json(consumed, is_key=part == "key") for part in ("key", "value")
-        }
+        texts = {part: self._decode_to_json(consumed, part) for part in ("key", "value")}
         return format_json_line(consumed, {part: text for part, text in texts.items() if text})
 
-    def _decode_to_json(self, consumed: ConsumerRecord, *, is_key: bool) -> bytes | None:
-        record = consumed.record
+    def _decode_to_json(self, consumed: ConsumerRecord, part: str) -> bytes | None:
+        record, is_key = consumed.record, part == "key"
         content = record.key if is_key else record.value
         try:
             decoded = self._values.decode(content, record.headers, is_key=is_key)
@@ -57,8 +54,8 @@ class RecordFormatter:
             if not self._has_noted:
                 self._has_noted = True
                 self._note(
-                    f"the {'key' if is_key else 'value'} at offset {record.offset} of {consumed.tp}"
-                    f" is printed as it is stored, and so are others like it: {problem}"
+                    f"the {part} at offset {record.offset} of {consumed.tp} is printed as it is"
+                    f" stored, and so are others like it: {problem}"
                 )
             return None
         return None if decoded is None else decoded.json()
@@ -98,17 +95,11 @@ def record_encoder(
         if not name and (name, message) != (None, None):
             option = "--key-schema" if part == "key" else "--schema"
             raise InvalidInput(f"{option} needs a subject or a file")
-    encoders = [
-        _make_encoder(
-            client,
-            _resolve_schema_name(client, name, f"{topic}-{part}", note),
-            part,
-            name,
-            message or "",
-        )
-        for part, (name, message) in schemas.items()
-        if name
-    ]
+    encoders = []
+    for part, (name, message) in schemas.items():
+        if name:
+            entry = _resolve_schema_name(client, name, f"{topic}-{part}", note)
+            encoders.append(_make_encoder(client, entry, part, name, message or ""))
 
     def encode_record(record: InputRecord) -> InputRecord:
         for encoder in encoders:

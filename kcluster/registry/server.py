@@ -117,9 +117,8 @@ class RegistryServer:
                     return
                 encrypted = self.tls().wrap_socket(connection, server_side=True)
                 connection = stack.enter_context(encrypted)
-            _RequestHandler(
-                connection, self, lacks_tls=self.tls is not None and not is_tls
-            ).handle()
+            lacks_tls = self.tls is not None and not is_tls
+            _RequestHandler(connection, self, lacks_tls=lacks_tls).handle()
 
 
 class _LimitedSocketReader(io.RawIOBase):
@@ -201,9 +200,8 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
                 self._send_error_response(error)
             except Exception:
                 _log.exception("the registry failed to respond to %r", self.requestline)
-                self._send_error_response(
-                    RegistryError(500, "The registry has a bug. Its log has the details.")
-                )
+                message = "The registry has a bug. Its log has the details."
+                self._send_error_response(RegistryError(500, message))
             else:
                 self._send_http_response(HTTPStatus.OK, response)
 

@@ -137,9 +137,8 @@ class SchemaStore:
     def _append(self, at: TopicPosition, entries: Sequence[RawRecord], deadline: Deadline) -> bool:
         """Append the records to `_schemas`, and check them by reading them back. Return False if
         another writer's batch came first; the caller must then decide again."""
-        offset = self._run_operation(
-            self._topic.append(at, entries, time.time_ns() // 1_000_000), deadline
-        )
+        wall_ms = time.time_ns() // 1_000_000
+        offset = self._run_operation(self._topic.append(at, entries, wall_ms), deadline)
         if offset is None:
             return False
         self._catch_up(deadline)

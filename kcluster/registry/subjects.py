@@ -110,9 +110,9 @@ class Subjects:
         elif ours in self._spellings and not value:
             self._spellings[ours].discard(spelling)
 
-    def tombstones(self, keytype: str, subject: str | None, version: int | None = None) -> list[
-        RawRecord
-    ]:  # fmt: skip
+    def tombstones(
+        self, keytype: str, subject: str | None, version: int | None = None
+    ) -> list[RawRecord]:
         """Return the tombstones that delete a key of `_schemas`, one for each JSON encoding of it
         that the topic has. Compaction compares the bytes of keys, so with fewer tombstones the
         value would come back."""
@@ -130,7 +130,7 @@ class Subjects:
             self._by_id.setdefault(new.id, {})[new.place] = None
             self._by_guid.setdefault(new.global_id(), {})[new.place] = None
             for ref in new.references or ():
-                self._referrers.setdefault((ref.subject, ref.version), {})[new.place] = None
+                self._referrers.setdefault(ref.place, {})[new.place] = None
         self._subjects.setdefault(new.subject, {})[new.version] = new
         self.highest_id = max(self.highest_id, new.id)
 
@@ -142,7 +142,7 @@ class Subjects:
         _discard_from_index(self._by_id, old.id, place)
         _discard_from_index(self._by_guid, old.global_id(), place)
         for ref in old.references or ():
-            _discard_from_index(self._referrers, (ref.subject, ref.version), place)
+            _discard_from_index(self._referrers, ref.place, place)
 
     # --- queries
 
@@ -156,10 +156,8 @@ class Subjects:
 
     def versions(self, subject: str, *, deleted: bool = False) -> list[SchemaVersion]:
         """The versions of a subject, oldest first. `deleted` includes the soft-deleted ones."""
-        stored = self._subjects.get(subject, {})
-        return [
-            stored[number] for number in sorted(stored) if deleted or not stored[number].deleted
-        ]
+        stored = sorted(self._subjects.get(subject, {}).items())
+        return [version for _, version in stored if deleted or not version.deleted]
 
     def require_versions(self, subject: str, *, deleted: bool = False) -> list[SchemaVersion]:
         """Return the same as `versions`, but raise RegistryError if there is no version."""
@@ -201,10 +199,8 @@ class Subjects:
 
     def config(self, subject: str | None) -> SubjectConfig:
         """The settings that apply to a subject: its own, else those of the registry."""
-        own, shared = (
-            self.configs.get(subject, SubjectConfig()),
-            self.configs.get(None, SubjectConfig()),
-        )
+        own = self.configs.get(subject, SubjectConfig())
+        shared = self.configs.get(None, SubjectConfig())
         return SubjectConfig(
             compatibility_level=own.compatibility_level or shared.compatibility_level or "BACKWARD",
             normalize=shared.normalize if own.normalize is None else own.normalize,

@@ -70,19 +70,15 @@ class SchemasTopic:
 
     def read(self, at: TopicPosition) -> Operation[ReadResult]:
         """Return the next records. While the leader stays the same, this takes one request."""
-        reader = self._reader
-        fetched = yield from reader.read(
-            FetchPosition(
-                PARTITION, at.offset, at.leader_epoch, topic_id=at.topic_id or ZERO_TOPIC_ID
-            )
-        )
+        reader, topic_id = self._reader, at.topic_id or ZERO_TOPIC_ID
+        position = FetchPosition(PARTITION, at.offset, at.leader_epoch, topic_id=topic_id)
+        fetched = yield from reader.read(position)
         if reader.topic_id is None:
             return ReadResult(TopicPosition(), is_at_end=True, starts_again=at.topic_id is not None)
         if reader.topic_id != at.topic_id or fetched.error or fetched.has_diverged:
             starts = yield from ops.offsets([PARTITION], ops.EARLIEST)
-            return ReadResult(
-                TopicPosition(reader.topic_id, starts[PARTITION].offset), starts_again=True
-            )
+            start = TopicPosition(reader.topic_id, starts[PARTITION].offset)
+            return ReadResult(start, starts_again=True)
         if not fetched.batches:
             ops.raise_for_error(fetched.unreadable, about=f"the batch at offset {at.offset}")
         return _decode_batches(at, fetched, max(fetched.last_stable_offset, reader.end_offset))

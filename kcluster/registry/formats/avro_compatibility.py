@@ -33,9 +33,8 @@ def incompatibilities(reader: AvroType, writer: AvroType) -> list[str]:
     try:
         reasons = _AvroComparison().find_incompatibilities(reader, writer, 0)
     except _TooComplex:
-        return [
-            f"the schemas are too complex to compare in {STEPS_MAX:,} steps and {DEPTH_MAX} levels"
-        ]
+        limits = f"{STEPS_MAX:,} steps and {DEPTH_MAX} levels"
+        return [f"the schemas are too complex to compare in {limits}"]
     top = reader.label.rpartition(".")[2]
     return [f"{top}{path}: {reason}" for path, reason in reasons]
 
@@ -61,20 +60,13 @@ class _AvroComparison:
 
     def _compare(self, reader: AvroType, writer: AvroType, depth: int) -> _Reasons:
         if writer.kind == "union":
-            return [
-                why
-                for branch in writer.inner
-                for why in self.find_incompatibilities(reader, branch, depth)
-            ]
+            tried = [self.find_incompatibilities(reader, branch, depth) for branch in writer.inner]
+            return [reason for reasons in tried for reason in reasons]
         if reader.kind == "union":
-            tried = [
-                self.find_incompatibilities(branch, writer, depth)
-                for branch in self._matching_branches(reader, writer)
-            ]
-            if not tried:
-                return [
-                    ("", f"the reader's union {reader} has no branch for the writer's {writer}")
-                ]
+            if not (branches := self._matching_branches(reader, writer)):
+                reason = f"the reader's union {reader} has no branch for the writer's {writer}"
+                return [("", reason)]
+            tried = [self.find_incompatibilities(branch, writer, depth) for branch in branches]
             return min(tried, key=len)
         if reader.kind != writer.kind:
             if writer.kind in _ALSO_READS.get(reader.kind, ()):
@@ -92,10 +84,8 @@ class _AvroComparison:
             reasons.append(f"the reader's size is {reader.size}, and the writer's is {writer.size}")
         missing = set(writer.symbols).difference(reader.symbols)
         if missing and reader.default_symbol is None:
-            reasons.append(
-                f"the reader's {reader} has no default, and lacks the writer's "
-                f"{abbreviate_names(sorted(missing))}"
-            )
+            lost = abbreviate_names(sorted(missing))
+            reasons.append(f"the reader's {reader} has no default, and lacks the writer's {lost}")
         return [("", reason) for reason in reasons] + self._compare_fields(reader, writer, depth)
 
     def _compare_fields(self, reader: AvroType, writer: AvroType, depth: int) -> _Reasons:
@@ -104,22 +94,16 @@ class _AvroComparison:
             self._steps += len(field.aliases)
             names = [alias for alias in (name, *field.aliases) if alias in writer.fields]
             if len(set(names)) > 1:
-                inner = [
-                    (
-                        "",
-                        "the reader's field matches several of the writer:"
-                        f" {abbreviate_names(names)}",
-                    )
-                ]
+                listed = abbreviate_names(names)
+                inner = [("", f"the reader's field matches several of the writer: {listed}")]
             elif names:
                 inner = self.find_incompatibilities(field.type, writer.fields[names[0]].type, depth)
             elif field.has_default:
                 continue
             else:
                 inner = [("", "the reader's field has no default, and the writer lacks it")]
-            reasons += [
-                (f".{name}{path}", why) for path, why in inner if len(reasons) < REASONS_MAX
-            ]
+            if len(reasons) < REASONS_MAX:
+                reasons += [(f".{name}{path}", why) for path, why in inner]
         return reasons
 
     def _matching_branches(self, union: AvroType, writer: AvroType) -> list[AvroType]:

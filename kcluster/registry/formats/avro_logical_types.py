@@ -81,9 +81,8 @@ def from_text(name: str, node: AvroType, text: str) -> int | bytes:
     if moment.tzinfo and not name.startswith("timestamp-"):
         raise ValueError("this type has no time zone")
     since = moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH.replace(tzinfo=UTC)
-    return _to_scaled_integer(str(since // timedelta(seconds=1)), "", digits) + _to_scaled_integer(
-        "0", fraction[1] if fraction else "", digits
-    )
+    whole = _to_scaled_integer(str(since // timedelta(seconds=1)), "", digits)
+    return whole + _to_scaled_integer("0", fraction[1] if fraction else "", digits)
 
 
 def _encode_decimal(node: AvroType, text: str) -> bytes:

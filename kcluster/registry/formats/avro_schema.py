@@ -49,10 +49,8 @@ class AvroSchema(Schema):
             self._referenced |= {reference._root.name, *reference._referenced}
         parser = AvroParser(text, known)
         if undefined := parser.undefined_names():
-            raise InvalidSchema(
-                "neither the schema nor its references define the type"
-                f" {abbreviate_names(undefined)}"
-            )
+            names = abbreviate_names(undefined)
+            raise InvalidSchema(f"neither the schema nor its references define the type {names}")
         try:
             parser.check_names_and_defaults()
         except InvalidSchema as error:
@@ -91,14 +89,8 @@ class AvroSchema(Schema):
                 for name, f in node.fields.items()
             ]
             head = node.kind, node.name, node.doc, sorted(node.aliases), node.properties
-            return (
-                head,
-                node.symbols,
-                node.default_symbol,
-                node.size,
-                fields,
-                [*map(refer_to_type, node.inner)],
-            )
+            inner = [refer_to_type(child) for child in node.inner]
+            return head, node.symbols, node.default_symbol, node.size, fields, inner
 
         return json.dumps([describe_type(node) for node in nodes], sort_keys=True)  # `nodes` grows
 
@@ -108,8 +100,7 @@ class AvroSchema(Schema):
         return _AvroPrinter(set(), is_sorted=False).print_schema(self._root)
 
     def type_names(self) -> list[str]:
-        outermost = self._root.inner if self._root.kind == "union" else [self._root]
-        return [node.name for node in outermost if node.name]
+        return [node.name for node in self._root.branches if node.name]
 
     def read_incompatibilities(self, writer: Schema) -> list[str]:
         assert isinstance(writer, AvroSchema)
@@ -132,8 +123,7 @@ def _schema_fields(node: AvroType) -> Iterator[SchemaField]:
         else:
             yield from _schema_fields(inner)
     for name, field in node.fields.items():
-        branches = field.type.inner if field.type.kind == "union" else [field.type]
-        kinds = " ".join(sorted({branch.kind for branch in branches} - {"null"}))
+        kinds = " ".join(sorted({branch.kind for branch in field.type.branches} - {"null"}))
         inside = functools.partial(_schema_fields, field.type)
         yield SchemaField(name, inside, frozenset({name, *field.aliases}), kinds)
 
@@ -187,8 +177,7 @@ class _AvroPrinter:
             tree["doc"] = field.doc
         if field.has_default:
             tree["default"] = self._sort_keys(field.default)
-            first = field.type.inner[:1] if field.type.kind == "union" else [field.type]
-            is_real = any(node.kind in ("float", "double") for node in first)
+            is_real = any(node.kind in ("float", "double") for node in field.type.branches[:1])
             if self._is_sorted and is_real and type(field.default) is int:
                 tree["default"] = float(str(field.default))  # a huge number becomes infinite
         if field.order != "ascending":
@@ -225,16 +214,8 @@ def _relative_name(name: str, space: str) -> str:
 def _dump_like_jackson(value: object) -> str:
     """JSON as Jackson writes it: escapes have capital digits, and numbers are as in Java."""
     if isinstance(value, dict):
-        return (
-            "{"
-            + ",".join(
-                [
-                    f"{_dump_like_jackson(key)}:{_dump_like_jackson(item)}"
-                    for key, item in value.items()
-                ]
-            )
-            + "}"
-        )
+        members = [f"{_dump_like_jackson(key)}:{_dump_like_jackson(value[key])}" for key in value]
+        return "{" + ",".join(members) + "}"
     if isinstance(value, list):
         return "[" + ",".join([_dump_like_jackson(item) for item in value]) + "]"
     if isinstance(value, float) and not math.isfinite(value):

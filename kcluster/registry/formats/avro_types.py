@@ -60,6 +60,11 @@ class AvroType:
         """The name of this type as a branch of a union."""
         return self.name or self.kind
 
+    @property
+    def branches(self) -> list[AvroType]:
+        """The branches of a union. Any other type is its own only branch."""
+        return self.inner if self.kind == "union" else [self]
+
     def __str__(self) -> str:
         if self.kind == "union":
             return f"[{abbreviate_names([branch.label for branch in self.inner[:11]])}]"
@@ -140,16 +145,13 @@ class AvroParser:
         for name, place in self._names:
             if not _NAME.fullmatch(name):
                 raise InvalidSchema(
-                    f"{place}: {format_value(name)} is not a valid name; a name"
-                    " has only the letters A to "
-                    "Z, digits and underscores, and does not begin with a digit"
+                    f"{place}: {format_value(name)} is not a valid name; a name has only the "
+                    "letters A to Z, digits and underscores, and does not begin with a digit"
                 )
         for place, spec in self._defaults:
             if not self._is_valid_default(spec.type, spec.default, 0):
-                raise InvalidSchema(
-                    f"{place}: the default, {format_value(spec.default)},"
-                    f" is no value of {spec.type}"
-                )
+                default = format_value(spec.default)
+                raise InvalidSchema(f"{place}: the default, {default}, is no value of {spec.type}")
 
     def _parse_type(self, tree: object, space: str, place: str) -> AvroType:
         if isinstance(tree, str):
@@ -162,9 +164,8 @@ class AvroParser:
         if kind in NAMED:
             node = self._define_named_type(tree, kind, space, place)
         elif kind in ("array", "map"):
-            inner = _required_attribute(
-                tree, "items" if kind == "array" else "values", object, place
-            )
+            attribute = "items" if kind == "array" else "values"
+            inner = _required_attribute(tree, attribute, object, place)
             node = AvroType(kind, inner=[self._parse_type(inner, space, place)])
         elif kind in PRIMITIVES:
             node = AvroType(kind)
@@ -200,25 +201,21 @@ class AvroParser:
         self, tree: dict[str, Any], kind: str, space: str, place: str
     ) -> AvroType:
         namespace = _optional_string(tree, "namespace")
-        name = _full_name(
-            _required_attribute(tree, "name", str, place), space if namespace is None else namespace
-        )
+        written = _required_attribute(tree, "name", str, place)
+        name = _full_name(written, space if namespace is None else namespace)
         space = name.rpartition(".")[0]
         if name in PRIMITIVES or not name:
             raise InvalidSchema(f"{place}: {format_value(name)} cannot be the name of a type")
         node = self._known.get(name) or self.named.setdefault(name, AvroType("", name))
         if name in self._enclosing:
             raise InvalidSchema(f"{place}: the type {name} is defined again inside itself")
-        if node.kind:
-            node = AvroType(
-                "", name
-            )  # a repeated definition, which is only compared with the first
+        if node.kind:  # A repeated definition is only compared with the first.
+            node = AvroType("", name)
         place = f"{kind} {name}"
         node.kind, node.is_error = ("record", True) if kind == "error" else (kind, False)
         node.doc = _optional_string(tree, "doc")
-        node.aliases = list(
-            dict.fromkeys(_full_name(a, space) for a in _parse_aliases(tree, place))
-        )
+        aliases = (_full_name(alias, space) for alias in _parse_aliases(tree, place))
+        node.aliases = list(dict.fromkeys(aliases))
         self._names += [(part, place) for full in (name, *node.aliases) for part in full.split(".")]
         if kind == "enum":
             node.symbols = _required_attribute(tree, "symbols", list, place)
@@ -229,9 +226,8 @@ class AvroParser:
             self._names += [(symbol, place) for symbol in node.symbols]
             node.default_symbol = _optional_string(tree, "default")
             if node.default_symbol not in (None, *node.symbols):
-                raise InvalidSchema(
-                    f"{place}: the default {format_value(tree['default'])} is no symbol"
-                )
+                default = format_value(node.default_symbol)
+                raise InvalidSchema(f"{place}: the default {default} is no symbol")
         elif kind == "fixed":
             node.size = _required_attribute(tree, "size", object, place)
             if type(node.size) is not int or not 0 <= node.size < 2**31 - 8:
@@ -246,9 +242,8 @@ class AvroParser:
     def _parse_field(self, record: AvroType, tree: object, space: str) -> None:
         if not isinstance(tree, dict):
             raise InvalidSchema(f"{record}: a field has to be an object, not {format_value(tree)}")
-        name = _check_name_length(
-            _required_attribute(tree, "name", str, f"a field of {record.name}")
-        )
+        name = _required_attribute(tree, "name", str, f"a field of {record.name}")
+        _check_name_length(name)
         place = f"field {record.name}.{name}"
         if name in record.fields:
             raise InvalidSchema(f"{place} is defined twice")
@@ -276,23 +271,16 @@ class AvroParser:
         compared with the symbols of an enum or the size of a fixed."""
         self._steps += 1
         if self._steps > STEPS_MAX or depth > DEPTH_MAX:
-            raise InvalidSchema(
-                f"the defaults of the schema expand to more than {STEPS_MAX:,} values or "
-                f"{DEPTH_MAX} levels"
-            )
-        depth += 1
+            limits = f"{STEPS_MAX:,} values or {DEPTH_MAX} levels"
+            raise InvalidSchema(f"the defaults of the schema expand to more than {limits}")
+        inner, depth = expected.inner, depth + 1
         match expected.kind, value:
             case "union", _:
-                return any(
-                    self._is_valid_default(branch, value, depth) for branch in expected.inner
-                )
+                return any(self._is_valid_default(branch, value, depth) for branch in inner)
             case "array", list(items):
-                return all(self._is_valid_default(expected.inner[0], item, depth) for item in items)
+                return all(self._is_valid_default(inner[0], item, depth) for item in items)
             case "map", dict(items):
-                return all(
-                    self._is_valid_default(expected.inner[0], item, depth)
-                    for item in items.values()
-                )
+                return all(self._is_valid_default(inner[0], item, depth) for item in items.values())
             case "record", dict(items):
                 return all(
                     (name in items or spec.has_default)
@@ -321,20 +309,13 @@ def _definition_key(node: AvroType) -> object:
         (name, name_or_key(spec.type), spec.has_default, spec.default, spec.order, spec.properties)
         for name, spec in node.fields.items()
     ]
-    return (
-        node.kind,
-        node.properties,
-        node.symbols,
-        node.size,
-        fields,
-        list(map(name_or_key, node.inner)),
-    )
+    inner = [name_or_key(child) for child in node.inner]
+    return node.kind, node.properties, node.symbols, node.size, fields, inner
 
 
 def _full_name(name: str, space: str) -> str:
-    return _check_name_length(
-        name.removeprefix(".") if "." in name or not space else f"{space}.{name}"
-    )
+    is_complete = "." in name or not space
+    return _check_name_length(name.removeprefix(".") if is_complete else f"{space}.{name}")
 
 
 def _check_name_length(name: str) -> str:

@@ -125,20 +125,16 @@ class _AvroReader:
             return UnionBranch({self._count_name_steps(branch.label): value})
         if kind in ("record", "array", "map"):
             _check_limits(self._steps, len(self._data), depth + 1)
-            return (
-                self._read_record(node, depth + 1)
-                if kind == "record"
-                else self._read_items(node, depth + 1)
-            )
+            read = self._read_record if kind == "record" else self._read_items
+            return read(node, depth + 1)
         if kind == "boolean":
             byte = self._read_bytes(1)[0]
             if byte > 1:
                 raise _ValueMismatch(f"the byte {byte} is not a boolean")
             return byte == 1
         if kind == "enum":
-            return self._count_name_steps(
-                node.symbols[self._read_index(len(node.symbols), "symbol")]
-            )
+            index = self._read_index(len(node.symbols), "symbol")
+            return self._count_name_steps(node.symbols[index])
         if kind in _REALS:
             return self._read_float(_REALS[kind])
         raw: int | bytes
@@ -243,17 +239,12 @@ class _AvroWriter:
         _check_limits(self._steps, len(self.data), depth + (kind in ("record", "array", "map")))
         if kind == "union":
             self._write_union(node, value, depth)
-        elif (
-            (logical := logical_type(node))
-            and not self._is_default
-            and _is_logical_form(logical, type(value))
-        ):
+            return
+        logical = logical_type(node)
+        if logical and not self._is_default and _is_logical_form(logical, type(value)):
             try:
-                raw = from_text(
-                    logical,
-                    node,
-                    value if isinstance(value, str) else _format_without_exponent(value),
-                )
+                text = value if isinstance(value, str) else _format_without_exponent(value)
+                raw = from_text(logical, node, text)
             except ValueError as error:
                 reason = str(error).partition(":")[0]
                 raise _ValueMismatch(f"{format_value(value)} is no {logical}: {reason}") from None
@@ -269,9 +260,8 @@ class _AvroWriter:
                 self._write_scalar(node, value)
             except (KeyError, ValueError, OverflowError):
                 symbols = f", which has {abbreviate_names(node.symbols)}" if node.symbols else ""
-                raise _ValueMismatch(
-                    f"{format_value(value)} is no value of {node}{symbols}"
-                ) from None
+                message = f"{format_value(value)} is no value of {node}{symbols}"
+                raise _ValueMismatch(message) from None
 
     def _write_scalar(self, node: AvroType, value: Any) -> None:
         if node.kind == "boolean":
@@ -285,9 +275,8 @@ class _AvroWriter:
                 raise OverflowError
             self.data += _REALS[node.kind].pack(float(value))
         elif isinstance(value, str):
-            self._write_int_or_bytes(
-                node, value.encode("utf-8" if node.kind == "string" else "latin-1")
-            )
+            encoding = "utf-8" if node.kind == "string" else "latin-1"
+            self._write_int_or_bytes(node, value.encode(encoding))
         else:
             self._write_int_or_bytes(node, value)
 

@@ -131,10 +131,8 @@ class _JsonComparison:
             pair = self._current = self._new.pop() if self._new else again.popitem()[0]
             if pair not in self._refuted:
                 # The list also asks about the parts after a refuted one, whose reasons are needed.
-                verdicts = [
-                    len(finding) == 2 and self._is_compatible(finding)
-                    for finding in self._compare(*pair)
-                ]
+                findings = self._compare(*pair)
+                verdicts = [len(part) == 2 and self._is_compatible(part) for part in findings]
                 if not all(verdicts):
                     self._refuted.add(pair)
                     again.update(dict.fromkeys(self._askers[pair]))
@@ -191,9 +189,8 @@ class _JsonComparison:
 
     def _distinct_members(self, shape: _Shape) -> list[_Shape]:
         self._count_steps(len(shape.members))
-        return list(
-            {member.key: member for member in map(self._cached_shape, shape.members)}.values()
-        )
+        members = map(self._cached_shape, shape.members)
+        return list({member.key: member for member in members}.values())
 
     def _compare(self, reader: _Shape, writer: _Shape) -> _Findings:
         new, old = reader.node, writer.node
@@ -209,11 +206,7 @@ class _JsonComparison:
         elif kind in ("enum", "const"):
             self._count_steps(len(writer.values) // 10)
             if lost := [value for key, value in writer.values.items() if key not in reader.values]:
-                yield (
-                    new,
-                    f"/{kind}",
-                    lambda: f"the reader lacks the writer's {_format_values(*lost[:10])}",
-                )
+                yield new, f"/{kind}", partial(_describe_lost_values, lost)
         elif kind == "not":
             if not self._is_compatible(self._shape_pair(old["not"], new["not"])):
                 yield new, "/not", "the reader excludes values that the writer does not exclude"
@@ -233,20 +226,13 @@ class _JsonComparison:
     def _compare_combined(self, reader: _Shape, writer: _Shape) -> _Findings:
         new, old = self._distinct_members(reader), self._distinct_members(writer)
         node, problem = reader.node, partial(_describe_mismatch, reader, writer)
-        if writer.kind not in _COMBINED:
-            if len(new) == 1:
-                yield new[0], writer
-            elif reader.kind == "allOf" or not any(
-                self._is_compatible((one, writer)) for one in new
-            ):
-                yield node, "", problem
-            return
-        if reader.kind not in _COMBINED:
-            if len(old) == 1:
-                yield reader, old[0]
-            elif writer.kind in _UNIONS or not any(
-                self._is_compatible((reader, one)) for one in old
-            ):
+        if writer.kind not in _COMBINED or reader.kind not in _COMBINED:
+            # Only one side is combined, so each of its members is paired with the other side.
+            pairs = [(member, writer) for member in new] + [(reader, member) for member in old]
+            needs_all = reader.kind == "allOf" or writer.kind in _UNIONS
+            if len(pairs) == 1:
+                yield pairs[0]
+            elif needs_all or not any(map(self._is_compatible, pairs)):
                 yield node, "", problem
             return
         if not (
@@ -275,12 +261,8 @@ class _JsonComparison:
             return (False, member.key) if member.key in keys else (True, 0)
 
         # Most members are unchanged or keep their order, which spares the test of all pairs.
-        if all(
-            map(
-                self._is_compatible,
-                zip(sorted(new, key=sort_key), sorted(old, key=sort_key), strict=False),
-            )
-        ):
+        in_order = zip(sorted(new, key=sort_key), sorted(old, key=sort_key), strict=False)
+        if all(map(self._is_compatible, in_order)):
             return []
         readers = {
             one: [other for other in new if self._is_compatible((other, one))] for one in old
@@ -310,18 +292,14 @@ class _JsonComparison:
         self._count_steps(len(old.get("required", ())) // 10)
         required = set(new.get("required", ()))
         required -= theirs.keys() & old.get("required", ())
+        is_writer_open = _allows_any_additional(old, "Properties")
         for name in ours | theirs:
             self._count_steps(len(name) // 500)
             step = json_pointer("properties", name)
             reader, writer = ours.get(name), theirs.get(name)
-            is_unchecked = (
-                not reader and writer is None and _allows_any_additional(old, "Properties")
-            )
-            if (
-                reader is not None
-                and name in required
-                and not (is_unchecked or _has_default(reader))
-            ):
+            is_unchecked = not reader and writer is None and is_writer_open
+            is_required = name in required and not is_unchecked
+            if reader is not None and is_required and not _has_default(reader):
                 yield new, step, "the reader requires this property and has no default for it"
             if reader is not None and writer is not None:
                 yield self._shape_pair(reader, writer)
@@ -362,12 +340,10 @@ class _JsonComparison:
         """Compare a property or an item that only one of the two schemas names. `cover` is the
         schema that applies to it on the other side."""
         noun = "property" if what == "Properties" else "item"
-        if cover is not None:
-            yield (
-                self._shape_pair(cover, writer)
-                if reader is None
-                else self._shape_pair(reader, cover)
-            )
+        if cover is not None and reader is None:
+            yield self._shape_pair(cover, writer)
+        elif cover is not None:
+            yield self._shape_pair(reader, cover)
         elif reader is None:
             if not _allows_any_additional(new, what) and writer.source is not False:
                 yield new, step, f"the writer has this {noun}, and the reader does not allow it"
@@ -458,10 +434,12 @@ def _describe_mismatch(reader: _Shape, writer: _Shape) -> str:
 
 
 def _describe_stricter_limit(limit: object, before: object) -> str:
-    return (
-        f"the reader has {_format_values(limit)}, the writer"
-        f" {'none' if before is None else _format_values(before)}"
-    )
+    earlier = "none" if before is None else _format_values(before)
+    return f"the reader has {_format_values(limit)}, the writer {earlier}"
+
+
+def _describe_lost_values(lost: list[object]) -> str:
+    return f"the reader lacks the writer's {_format_values(*lost[:10])}"
 
 
 def _describe_new_dependency(name: str, added: list[str]) -> str:

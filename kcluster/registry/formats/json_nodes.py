@@ -34,9 +34,8 @@ _META_SCHEMA: Final = re.compile(r"https?://json-schema\.org/draft[-/](0[467]|20
 def _is_number(value: object) -> bool:
     """Return whether the value is a number of fewer than 400 characters. Arithmetic with longer
     ones is slow, and the largest float has 309 digits."""
-    return (
-        isinstance(value, int | Decimal) and not isinstance(value, bool) and len(str(value)) < 400
-    )
+    is_numeric = isinstance(value, int | Decimal) and not isinstance(value, bool)
+    return is_numeric and len(str(value)) < 400
 
 
 def _is_count(value: Any) -> bool:
@@ -205,10 +204,8 @@ class SchemaGraph:
                 continue
             _check_keyword_value(node, at, value, kind := _KIND_OF[word])
             patterns = {"pattern": [value], "patternProperties": value}.get(word, ())
-            if wrong := [pattern for pattern in patterns if not has_balanced_brackets(pattern)]:
-                raise InvalidSchema(
-                    f"{node.place}{at}: {write(wrong[0]):.60} has unpaired brackets"
-                )
+            if wrong := [write(text) for text in patterns if not has_balanced_brackets(text)]:
+                raise InvalidSchema(f"{node.place}{at}: {wrong[0]:.60} has unpaired brackets")
             if word == "$id":
                 _join_uri(outer.base, value)
             elif word in _REFS:

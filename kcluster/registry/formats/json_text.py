@@ -56,11 +56,8 @@ def write(value: object, *, sort: bool = False) -> str:
             raise ValueError(_TOO_DEEP)
         if isinstance(value, dict) and all(isinstance(key, str) for key in value):
             keys = sorted(value) if sort else value
-            return (
-                "{"
-                + ",".join([f"{_quoted(k)}:{serialize(value[k], depth + 1)}" for k in keys])
-                + "}"
-            )
+            members = [f"{_quoted(key)}:{serialize(value[key], depth + 1)}" for key in keys]
+            return "{" + ",".join(members) + "}"
         if isinstance(value, list | tuple):
             return "[" + ",".join([serialize(item, depth + 1) for item in value]) + "]"
         if isinstance(value, Decimal) and value.is_finite():

@@ -92,26 +92,19 @@ def incompatibilities(reader: MessageTypes, writer: MessageTypes) -> Iterator[st
         for field in read.definition.field:
             if (other := written_fields.get(field.number)) is None:
                 continue
-            (shape, name), (other_shape, other_name) = (
-                reader.compatibility_key(field),
-                writer.compatibility_key(other),
-            )
+            shape, name = reader.compatibility_key(field)
+            other_shape, other_name = writer.compatibility_key(other)
             label, other_label = label_of(field, read.file), label_of(other, written.file)
             if shape != other_shape:
-                yield (
-                    f"{_field_location(read, field)}: the reader's type"
-                    f" {reader.format_type(field)} cannot read "
-                    f"the writer's type {writer.format_type(other)}"
-                    f" ({_type_change_code(shape, other_shape)})"
-                )
+                ours, theirs = reader.format_type(field), writer.format_type(other)
+                why = f"the reader's type {ours} cannot read the writer's type {theirs}"
+                yield _field_reason(read, field, why, _type_change_code(shape, other_shape))
             elif (name, other_name) not in seen:
                 seen.add((name, other_name))
                 pairs.append((name, other_name))
             elif label and other_label and label != other_label and _is_number(shape):
-                yield (
-                    f"{_field_location(read, field)}: this number is {label} for the reader "
-                    f"and {other_label} for the writer (FIELD_NUMERIC_LABEL_CHANGED)"
-                )
+                why = f"this number is {label} for the reader and {other_label} for the writer"
+                yield _field_reason(read, field, why, "FIELD_NUMERIC_LABEL_CHANGED")
 
 
 def _presence_changes(read: _MessageType, written: _MessageType) -> Iterator[str]:
@@ -124,26 +117,17 @@ def _presence_changes(read: _MessageType, written: _MessageType) -> Iterator[str
         if field.number in ours:
             continue
         if _is_required(field):
-            yield (
-                f"{_field_location(written, field)}: the reader lacks this"
-                " required field of the writer "
-                "(REQUIRED_FIELD_REMOVED)"
-            )
+            why = "the reader lacks this required field of the writer"
+            yield _field_reason(written, field, why, "REQUIRED_FIELD_REMOVED")
         elif (oneof := theirs[field.number]) and oneof in remaining:
-            yield (
-                f"{_field_location(written, field)}: the reader lacks this"
-                " field of the writer's oneof "
-                f"{oneof} (ONEOF_FIELD_REMOVED)"
-            )
+            why = f"the reader lacks this field of the writer's oneof {oneof}"
+            yield _field_reason(written, field, why, "ONEOF_FIELD_REMOVED")
     origins: dict[str, dict[str | int, str]] = {}
     for field in read.definition.field:
         if field.number not in theirs:
             if _is_required(field):
-                yield (
-                    f"{_field_location(read, field)}: the reader requires"
-                    " this field, which the writer "
-                    "lacks (REQUIRED_FIELD_ADDED)"
-                )
+                why = "the reader requires this field, which the writer lacks"
+                yield _field_reason(read, field, why, "REQUIRED_FIELD_ADDED")
         elif oneof := ours[field.number]:
             origins.setdefault(oneof, {})[theirs[field.number] or field.number] = field.name
     for oneof, names in origins.items():
@@ -179,5 +163,6 @@ def _type_change_code(shape: str, other: str) -> str:
     return "FIELD_KIND_CHANGED"
 
 
-def _field_location(message: _MessageType, field: Field) -> str:
-    return f"{message.name}.{field.name} (field {field.number})"
+def _field_reason(message: _MessageType, field: Field, why: str, code: str) -> str:
+    """Describe an incompatible change of a field. `code` is Confluent's name for the change."""
+    return f"{message.name}.{field.name} (field {field.number}): {why} ({code})"

@@ -96,9 +96,8 @@ class ProtoSource:
         uses_meta = False
         before = ("", "", "")
         starts = (0, 0, 0)
-        for match in _TOKEN.finditer(text):
-            if not (token := match["token"]):
-                continue
+        for match in _token_matches(text):
+            token = match[0]
             if token in ("{", "<", "["):
                 depth += 1
                 if depth > DEPTH_MAX:
@@ -126,7 +125,7 @@ class ProtoSource:
 def without_custom_options(text: str, files: Container[str]) -> str:
     """The text without its custom options, which have no effect on the encoding, and without the
     imports that are not among `files`."""
-    matches = [match for match in _TOKEN.finditer(text) if match["token"]]
+    matches = list(_token_matches(text))
     tokens = [match[0] for match in matches]
 
     def find_next_token(stops: str, index: int) -> int:
@@ -168,6 +167,11 @@ def numbered_names(text: str) -> Iterator[str]:
             yield name
 
 
+def _token_matches(text: str) -> Iterator[re.Match[str]]:
+    """Find the tokens of a `.proto` text, without its comments."""
+    return (match for match in _TOKEN.finditer(text) if match["token"])
+
+
 def _unquote_import(token: str) -> str:
     try:
         return text_encoding.CUnescape(token[1:-1]).decode()
@@ -182,16 +186,13 @@ def _relax_text(text: str) -> str:
     pieces, copied, before = [], 0, ("", "")
     missing: list[str | None] = []
     """For each open block, the option that it still needs."""
-    for match in _TOKEN.finditer(text):
-        if not (token := match["token"]):
-            continue
+    for match in _token_matches(text):
+        token = match[0]
         if token == "{":
             missing.append(_LENIENT_OPTIONS.get(before[0]) if before[1].isidentifier() else None)
             if missing[-1] and before[0] == "enum":
-                pieces += [
-                    text[copied : match.end()],
-                    *(f"{x} = 0;" for x in _zero_value_names(before[1])),
-                ]
+                zeros = [f"{name} = 0;" for name in _zero_value_names(before[1])]
+                pieces += [text[copied : match.end()], *zeros]
                 copied = match.end()
         elif missing and (before[1], token) == ("option", missing[-1]):
             missing[-1] = None
@@ -206,7 +207,7 @@ def _with_local_enum_values(text: str) -> str:
     """Append the name of its enum to each enum value in a `.proto` text, because protoc refuses
     equal value names in neighbouring enums. If an option or a default uses a name, the first value
     with that name stays unchanged."""
-    matches = [match for match in _TOKEN.finditer(text) if match["token"]]
+    matches = list(_token_matches(text))
     tokens = ["", "", *(match[0] for match in matches), ""]
     used = {name for sign, name in itertools.pairwise(tokens) if sign in ("=", ":")}
     pieces, copied = [], 0
@@ -301,11 +302,9 @@ def compile_proto(
     try:
         output = _cached_protoc_output(inputs.SerializeToString(), text.encode(errors="replace"))
     except ProtoLinkError as error:
+        has_edition = next(filter(None, _TOKEN.findall(text)), "") == "edition"
         # Only the message of protoc tells which rule the file breaks.
-        if (
-            not _TOO_STRICT.search(str(error))
-            or next(filter(None, _TOKEN.findall(text)), "") == "edition"
-        ):
+        if has_edition or not _TOO_STRICT.search(str(error)):
             raise
         text = _relax_text(_with_local_enum_values(text))
         output = _cached_protoc_output(inputs.SerializeToString(), text.encode(errors="replace"))
@@ -389,9 +388,8 @@ def import_lists(file: FileDescriptorProto) -> list[MutableSequence[str]]:
 
 def messages_in(file: FileDescriptorProto) -> Iterator[tuple[str, DescriptorProto]]:
     """All message types, the outer ones first, each with its full name, such as `.shop.Order`."""
-    messages = [
-        (f"{package_prefix(file)}.{message.name}", message) for message in file.message_type
-    ]
+    package = package_prefix(file)
+    messages = [(f"{package}.{message.name}", message) for message in file.message_type]
     for name, message in messages:
         yield name, message
         messages += [(f"{name}.{nested.name}", nested) for nested in message.nested_type]

@@ -129,9 +129,8 @@ class ProtobufSchema(Schema):
         self._imported = self._resolve_imports(_import_names(source))
         try:
             self._file = compile_proto(source, self._imported)
-            self.text = self._print_proto(
-                keep_map_entries=isinstance(source, ProtoSource) and source.map_entries > 0
-            )
+            has_entries = isinstance(source, ProtoSource) and source.map_entries > 0
+            self.text = self._print_proto(keep_map_entries=has_entries)
         except DecodeError:
             raise InvalidSchema("an option of the schema is damaged or nested too deeply") from None
         if (size := len(self.text.encode())) > TEXT_BYTES_MAX:
@@ -143,11 +142,8 @@ class ProtobufSchema(Schema):
 
     @classmethod
     def reference_names(cls, text: str) -> list[str]:
-        return [
-            name
-            for name in dict.fromkeys(_import_names(_read_text_or_descriptor(text)))
-            if name not in _BUILT_IN
-        ]
+        imports = _import_names(_read_text_or_descriptor(text))
+        return [name for name in dict.fromkeys(imports) if name not in _BUILT_IN]
 
     def _resolve_imports(self, imports: list[str]) -> list[FileDescriptorProto]:
         """Return the descriptors of these imports and of all that they import in turn, each after
@@ -157,9 +153,8 @@ class ProtobufSchema(Schema):
             if (name := imports.pop()) in files:
                 continue
             # Some serializers register their own release of google/protobuf. All must use one.
-            if name in _BUILT_IN and (
-                name not in self._references or name.startswith("google/protobuf/")
-            ):
+            is_overridden = name in self._references and not name.startswith("google/protobuf/")
+            if name in _BUILT_IN and not is_overridden:
                 proto = _built_in_descriptor(name)
             elif name in self._references:
                 proto = self._references[name]
@@ -167,11 +162,9 @@ class ProtobufSchema(Schema):
                 raise ProtoLinkError(f"the import {name[:200]!r} has no reference of that name")
             files[name] = _copy_with_name(proto, name)
             imports += _import_names(proto)
-        order = graphlib.TopologicalSorter(
-            {name: _import_names(file) for name, file in files.items()}
-        )
+        graph = {name: _import_names(file) for name, file in files.items()}
         try:
-            return [files[name] for name in order.static_order()]
+            return [files[name] for name in graphlib.TopologicalSorter(graph).static_order()]
         except graphlib.CycleError as error:
             raise InvalidSchema(f"the imports form a circle: {', '.join(error.args[1])}") from None
 
@@ -191,9 +184,8 @@ class ProtobufSchema(Schema):
     def normalized(self) -> str:
         if self.flaw:
             return self.text
-        return (
-            self._print_proto(normalize=True) or self.text
-        )  # empty for a proto2 file without content
+        # The printed text is empty for a proto2 file without content.
+        return self._print_proto(normalize=True) or self.text
 
     def identity(self) -> str:
         if self.flaw:
@@ -220,10 +212,8 @@ class ProtobufSchema(Schema):
         assert isinstance(writer, ProtobufSchema)
         if broken := [s for s in (self, writer) if not s._is_compiled]:
             return [f"an invalid schema cannot be compared: {broken[0].flaw}"]
-        ours, theirs = (
-            MessageTypes(self._file, self._imported),
-            MessageTypes(writer._file, writer._imported),
-        )
+        ours = MessageTypes(self._file, self._imported)
+        theirs = MessageTypes(writer._file, writer._imported)
         return list(incompatibilities(ours, theirs))
 
     def decode(self, data: bytes) -> object:
@@ -236,13 +226,10 @@ class ProtobufSchema(Schema):
             raise InvalidValue(f"the data is no {message.DESCRIPTOR.full_name}: {error}") from None
 
     def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
-        path = (
-            self._message_indexes(message)
-            if message
-            else _read_message_indexes(like)[0]
-            if like
-            else [0]
-        )
+        if message:
+            path = self._message_indexes(message)
+        else:
+            path = _read_message_indexes(like)[0] if like else [0]
         filled = self._new_message(path)
         name = filled.DESCRIPTOR.full_name
         if not isinstance(value, dict) and not name.startswith("google.protobuf."):

@@ -139,11 +139,9 @@ class ProtoPrinter:
     ) -> list[str]:
         blocks = []
         for message in messages:
-            name, head = (
-                f"{scope}.{message.name}",
-                f"{_visibility_keyword(message)}message {message.name}",
-            )
+            name = f"{scope}.{message.name}"
             if name not in self._generated:
+                head = f"{_visibility_keyword(message)}message {message.name}"
                 blocks.append(_format_block(head, self._print_message_body(name)))
             elif (field := self._generated[name]).extendee:
                 blocks.append(self._print_extend_block(field.extendee, [field], scope))
@@ -161,9 +159,8 @@ class ProtoPrinter:
                 if not earlier:
                     break
                 fields += earlier
-            (oneofs.setdefault(oneof, []) if oneof else fields).append(
-                self._print_field(field, scope)
-            )
+            block = oneofs.setdefault(oneof, []) if oneof else fields
+            block.append(self._print_field(field, scope))
         options = {o.name: self._option_statements(o.options, scope) for o in message.oneof_decl}
         last = _INT32_MAX - 1 if message.options.message_set_wire_format else _FIELD_NUMBER_MAX
         ranges = list(message.extension_range)
@@ -206,9 +203,8 @@ class ProtoPrinter:
             return f"{label}{self._type_name(type_of(field), scope)} {field.name} {number};\n"
         generated = self._messages[field.type_name]
         if field.type == Field.TYPE_GROUP:
-            return _format_block(
-                f"{label}group {generated.name} {number}", self._print_message_body(field.type_name)
-            )
+            body = self._print_message_body(field.type_name)
+            return _format_block(f"{label}group {generated.name} {number}", body)
         key, value = (self._type_name(type_of(f), scope) for f in generated.field)
         return f"map<{key}, {value}> {field.name} {number};\n"
 
@@ -219,11 +215,9 @@ class ProtoPrinter:
         reserved = [(r.start, r.end) for r in enum.reserved_range]
         lines = self._print_reserved(reserved, enum.reserved_name, _INT32_MAX)
         lines += self._option_statements(enum.options, scope)
-        lines += [
-            f"{value.name} ="
-            f" {value.number}{_bracket_options(self._option_assignments(value.options, scope))};\n"
-            for value in values
-        ]
+        for value in values:
+            options = _bracket_options(self._option_assignments(value.options, scope))
+            lines.append(f"{value.name} = {value.number}{options};\n")
         return _format_block(f"{_visibility_keyword(enum)}enum {enum.name}", _join_sections(lines))
 
     def _print_extensions(self, fields: Iterable[Field], scope: str) -> list[str]:
@@ -241,18 +235,17 @@ class ProtoPrinter:
         scope = f"{outer}.{service.name}"
         methods = []
         for method in service.method:
-            request = "stream " * method.client_streaming + self._type_name(
-                method.input_type, scope
-            )
-            response = "stream " * method.server_streaming + self._type_name(
-                method.output_type, scope
-            )
+            request = self._rpc_type(method.input_type, method.client_streaming, scope)
+            response = self._rpc_type(method.output_type, method.server_streaming, scope)
             line = f"rpc {method.name} ({request}) returns ({response})"
             if options := self._option_statements(method.options, scope):
                 line = _format_block(line, _join_sections(options)).rstrip()
             methods.append(f"{line};\n")
         options = self._option_statements(service.options, outer)
         return _format_block(f"service {service.name}", _join_sections(options, methods))
+
+    def _rpc_type(self, full: str, is_stream: bool, scope: str) -> str:
+        return "stream " * is_stream + self._type_name(full, scope)
 
     def _print_reserved(
         self, ranges: Iterable[tuple[int, int]], names: Iterable[str], last: int
@@ -261,9 +254,8 @@ class ProtoPrinter:
             ranges, names = sorted(ranges), sorted(names)
         if self._file.syntax != "editions":
             names = map(_quote_string, names)
-        return [
-            f"reserved {item};\n" for item in (*(_format_range(*r, last) for r in ranges), *names)
-        ]
+        numbers = [_format_range(start, end, last) for start, end in ranges]
+        return [f"reserved {item};\n" for item in (*numbers, *names)]
 
     def _sort_fields(self, fields: Iterable[Field]) -> Iterable[Field]:
         if self._types_last:
@@ -281,14 +273,12 @@ class ProtoPrinter:
         from `scope` outwards, would otherwise find something else."""
         hiding: list[str] = []
         while True:
-            if full.startswith(f"{scope}.") and (
-                not scope or scope in self._messages or scope == package_prefix(self._file)
-            ):
+            may_drop = scope in self._messages or scope in ("", package_prefix(self._file))
+            if may_drop and full.startswith(f"{scope}."):
                 name = full[len(scope) + 1 :]
                 first = name.partition(".")[0]
-                if first not in _KEYWORDS and all(
-                    f"{inner}.{first}" not in self._symbols for inner in hiding
-                ):
+                is_hidden = any(f"{inner}.{first}" in self._symbols for inner in hiding)
+                if first not in _KEYWORDS and not is_hidden:
                     return name
             if not scope:
                 return full
@@ -374,9 +364,8 @@ def _quote_string(value: str | bytes) -> str:
 
 
 def _visibility_keyword(definition: pb.DescriptorProto | pb.EnumDescriptorProto) -> str:
-    return {pb.VISIBILITY_LOCAL: "local ", pb.VISIBILITY_EXPORT: "export "}.get(
-        definition.visibility, ""
-    )
+    keywords = {pb.VISIBILITY_LOCAL: "local ", pb.VISIBILITY_EXPORT: "export "}
+    return keywords.get(definition.visibility, "")
 
 
 def _format_range(first: int, last: int, highest: int) -> str:

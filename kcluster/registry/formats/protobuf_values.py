@@ -56,11 +56,8 @@ def build_pool(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
                 if names[field.json_name] > 1:  # The key `floor2` must not mean `floor_2`.
                     field.json_name = field.name
                 is_single = field.label != field.LABEL_REPEATED and not message.options.map_entry
-                if (
-                    is_single
-                    and field.type_name in without_zero
-                    and not field.HasField("oneof_index")
-                ):
+                lacks_zero = field.type_name in without_zero
+                if is_single and lacks_zero and not field.HasField("oneof_index"):
                     # In a oneof of its own, a field that is 0 differs from one that is absent.
                     field.oneof_index, field.proto3_optional = len(message.oneof_decl), True
                     message.oneof_decl.add(name=f"{ADDED}{field.name}")
@@ -119,9 +116,8 @@ class _ProtoJsonParser(json_format._Parser):  # type: ignore[name-defined,misc]
 
     def _ConvertValueMessage(self, value: Any, message: Any, path: str) -> None:
         if isinstance(value, Decimal):
-            self._ConvertAndSetScalar(
-                message, message.DESCRIPTOR.fields_by_name["number_value"], value, path
-            )
+            field = message.DESCRIPTOR.fields_by_name["number_value"]
+            self._ConvertAndSetScalar(message, field, value, path)
         else:
             super()._ConvertValueMessage(value, message, path)
 
@@ -149,16 +145,13 @@ def _coerce_to_field_type(field: FieldDescriptor, value: object) -> object:
     """Convert a JSON value for Google's parser: a number, also one in quotes, to the type of its
     field, and the name of an enum value to the name that it has in the descriptor pool. Other
     values are returned unchanged."""
-    if (enum := field.enum_type) and (
-        name := f"{value}{IN_ENUM}{enum.name}"
-    ) in enum.values_by_name:
+    enum = field.enum_type
+    if enum and (name := f"{value}{IN_ENUM}{enum.name}") in enum.values_by_name:
         return name
     if field.cpp_type in (field.CPPTYPE_FLOAT, field.CPPTYPE_DOUBLE):
         return float(value) if isinstance(value, Decimal) else value
-    if not (
-        (field.cpp_type in _INTEGERS and isinstance(value, float | Decimal | str))
-        or (field.enum_type and isinstance(value, float | Decimal))
-    ):
+    needs_integer = field.cpp_type in _INTEGERS and isinstance(value, float | Decimal | str)
+    if not (needs_integer or (enum and isinstance(value, float | Decimal))):
         return value
     with contextlib.suppress(InvalidOperation):
         number = Decimal(str(value))
