@@ -303,16 +303,9 @@ def format_retention(settings: Mapping[str, str]) -> str:
     words = ["compact"] if "compact" in policy else []
     if "delete" in policy:
         age, size = int(settings["retention.ms"]), int(settings["retention.bytes"])
-        words += [_format_retention_ms(age)] if age >= 0 else []
+        words += [figures.format_age(age, is_exact=True)] if age >= 0 else []
         words += [figures.size(size)] if size >= 0 else []
     return " ".join(words) or "forever"
-
-
-def _format_retention_ms(ms: int) -> str:
-    """Format a duration in the largest unit that gives a whole number, as in 36h, because the
-    column is narrow."""
-    units = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000))
-    return next((f"{ms // size}{unit}" for unit, size in units if ms and not ms % size), f"{ms}ms")
 
 
 def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 from kcluster.basics.clock import format_time_of_day
+from kcluster.basics.model import duration_text
 from kcluster.basics.quantities import format_size
 
 NONE = "-"
@@ -51,13 +52,13 @@ def short_rate(bytes_per_s: float | None) -> str:
     return byte_rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
 
 
-def format_age(ms: int) -> str:
-    """Format a duration in its largest unit, such as "8s", "3m", "2h" or "4d"."""
-    seconds = max(0, ms) // 1000
-    for unit, length in (("d", 86_400), ("h", 3600), ("m", 60)):
-        if seconds >= length:
-            return f"{seconds // length}{unit}"
-    return f"{seconds}s"
+def format_age(ms: int, *, is_exact: bool = False) -> str:
+    """Format a duration in its largest unit, rounded down, such as "8s", "3m" or "4d". With
+    `is_exact`, use the largest unit that gives a whole number, as in "36h"."""
+    for unit, unit_ms in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)):
+        if ms >= unit_ms and not (is_exact and ms % unit_ms):
+            return f"{ms // unit_ms}{unit}"
+    return f"{ms}ms" if is_exact else "0s"
 
 
 def format_uptime(ms: int) -> str:
@@ -81,6 +82,4 @@ def format_latency(ms: float | None) -> str:
     """Format a latency, such as "3.1 ms", "214 ms" or "1.2 s"."""
     if ms is None:
         return NONE
-    if ms < 9.95:
-        return f"{ms:.1f} ms"
-    return f"{ms:.0f} ms" if ms < 1000 else f"{ms / 1000:.1f} s"
+    return f"{ms:.1f} ms" if ms < 9.95 else duration_text(ms)
