@@ -103,7 +103,7 @@ def empty_history(
     for event in itertools.takewhile(lambda event: event.seq < first.seq, events):
         processes.apply(event)
         if event.event == "Died":
-            text, cause = f"{event.subject} ended", processes.exit_cause(event.broker)
+            text, cause = f"{event.subject} exited", processes.exit_cause(event.broker)
             ends[event.broker] = PartitionChange(event.seq, event.at_ms, "ended", text, [cause])
     earlier_ends = sorted(ends.values(), key=attrgetter("seq"))
     return PartitionHistory(*tp, False, first.at_ms, [], [], earlier_ends)

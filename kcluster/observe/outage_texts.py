@@ -58,7 +58,7 @@ def describe_trigger(outage: Outage) -> str:
         case Signalled(power_loss=True) if outage.kind == "killed":
             return f"{name} lost power{silently}"
         case Died():
-            return f"{name} ended{' silently' if begun.is_silent else ''} with {begun.how}"
+            return f"{name} exited{' silently' if begun.is_silent else ''} with {begun.how}"
         case _ if outage.kind == "silent":
             return f"{name} sent no heartbeats"
     return f"{name} {outage.kind}{silently}"

@@ -1,7 +1,8 @@
 """The last events of each process in a journal, and the causes that follow from them. No I/O.
 
-A cause is a chain with the nearest cause first: "broker 3 was fenced 3 ms after its process ended",
-"SIGKILL by kill-broker". Where the events do not contain the cause, the chain ends with UNKNOWN.
+A cause is a chain with the nearest cause first: "broker 3 was fenced 3 ms after its process
+exited", "SIGKILL by kill-broker". Where the events do not contain the cause, the chain ends with
+UNKNOWN.
 """
 
 from __future__ import annotations
@@ -97,9 +98,9 @@ class ProcessHistories:
             case Cause.PROCESS_ENDED:
                 died, ready = self.last_event(id, Died), self.last_event(COORDINATOR, Ready)
                 if died is None:
-                    return [f"broker {id} was fenced: its process had ended", UNKNOWN]
+                    return [f"broker {id} was fenced: its process had exited", UNKNOWN]
                 elapsed = format_elapsed(died, fenced)
-                first = f"broker {id} was fenced {elapsed} after its process ended"
+                first = f"broker {id} was fenced {elapsed} after its process exited"
                 if ready is not None and ready.monotonic_ns > died.monotonic_ns:
                     first += f", because the coordinator was down until {self._clock(ready.at_ms)}"
                 return [first, self.exit_cause(id)]
@@ -109,7 +110,7 @@ class ProcessHistories:
                 causes = self.silence_causes(id, COORDINATOR, fenced, silent_ms) or [UNKNOWN]
                 return [f"broker {id} was fenced: {silence}", *causes]
             case Cause.BROKER_RESTARTED:
-                return [f"broker {id} had ended and registered again", self.exit_cause(id)]
+                return [f"broker {id} had exited and registered again", self.exit_cause(id)]
         return [f"broker {id} was fenced", trace.cause or UNKNOWN]
 
     def unfencing_causes(self, id: int, at: ClusterEvent) -> list[str]:
@@ -141,7 +142,7 @@ class ProcessHistories:
         died = self.last_event(id, Died, after=self.last_event(id, Ready))
         if died is not None and convert_event(died, Died).is_silent:
             elapsed = format_elapsed(died, until)
-            return [f"its process had ended {elapsed} earlier", self.exit_cause(id)]
+            return [f"its process had exited {elapsed} earlier", self.exit_cause(id)]
         pause = self.describe_pause(id, until, within_ms)
         faults = self.faults.describe_between(id, other, until, within_ms)
         return ["; ".join(filter(None, (pause, faults)))] if pause or faults else []
@@ -190,7 +191,7 @@ class ProcessHistories:
         if registered is not None and self.last_event(id, BrokerFenced, after=registered) is None:
             after = f", {format_elapsed(registered, at)} after it registered"
             if died := self.last_event(id, Died):
-                after += f", {format_elapsed(died, at)} after its process ended"
+                after += f", {format_elapsed(died, at)} after its process exited"
         elif unfenced := self.last_event(id, BrokerUnfenced, after=left):
             after = f", {format_elapsed(unfenced, at)} after it was unfenced"
         elif left is not None:

@@ -305,7 +305,7 @@ class Timeline:
         """Describe how far the failover has come, and what it still waits for."""
         stage, victims = self.stage, self.victims.values()
         if stage == "died" and any(victim.is_silent for victim in victims):
-            return f"{stage}: the kill was silent, and the broker's session has not ended"
+            return f"{stage}: the kill was silent, and the broker's session has not expired"
         if stage == "detected":
             unled = sorted(str(tp) for victim in victims for tp, at in victim.led.items() if not at)
             return f"{stage}: no leader for {_summarize_partitions(unled)}"

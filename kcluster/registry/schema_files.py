@@ -403,7 +403,7 @@ class _SchemaDirectory:
             self.notes += [f"{link} is left out: it is a link to a directory" for link in links]
             paths = [Path(directory, name) for name in sorted(names) if name[0] != "."]
             others = (path for path in paths if path.suffix.lower() in OTHER_ENDINGS)
-            self.notes += [f"{path} is left out because of its ending" for path in others]
+            self.notes += [f"{path} is left out because of its extension" for path in others]
             files += [path for path in paths if path.suffix.lower() in ENDINGS]
             if len(files) > FILES_MAX:
                 raise UsageError(f"{self.root} has more than {FILES_MAX:,} files with schemas")

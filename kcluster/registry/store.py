@@ -168,7 +168,7 @@ class SchemaStore:
             self._position = read.position
             self._is_whole |= read.is_at_end
         for what in damage:
-            _log.warning("the registry passes over a part of %s, %s", TOPIC, what)
+            _log.warning("the registry skips a part of %s, %s", TOPIC, what)
 
     def _run_operation(self, operation: Operation[T], deadline: Deadline) -> T:
         try:

@@ -107,7 +107,7 @@ def isolate(view: View, id: int) -> Action:
     side = str(id) if id != COORDINATOR else "coordinator"
     return Action(
         _command_line(view, f"fault link {side}-all"), id, f"isolating {_process_name(id)}",
-        f"{_process_name(id)} and the other processes do not hear each other",
+        f"{_process_name(id)} and the other processes cannot reach each other",
         partial(Faults(partial(connect, view.name)).link, side, "all"),
     )  # fmt: skip
 

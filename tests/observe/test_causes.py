@@ -54,13 +54,13 @@ def test_a_killed_broker_loses_its_leadership_and_returns() -> None:
         journal,
         """
         12:00:00.100  first records of epoch 0 committed, high watermark 12
-        12:00:31.220  ISR {1,2,3} → {2,3}: broker 1 was fenced 3.0 ms after its process ended: SIGKILL by kill-broker
-        12:00:31.220  leader 1 → 2, epoch 0 → 1: broker 1 was fenced 3.0 ms after its process ended: SIGKILL by kill-broker
+        12:00:31.220  ISR {1,2,3} → {2,3}: broker 1 was fenced 3.0 ms after its process exited: SIGKILL by kill-broker
+        12:00:31.220  leader 1 → 2, epoch 0 → 1: broker 1 was fenced 3.0 ms after its process exited: SIGKILL by kill-broker
         12:00:31.228  broker 2 became leader in epoch 1, 8.0 ms after its election; log end offset 812, high watermark 810
         12:00:31.240  first records of epoch 1 committed 20 ms after the election, high watermark 815
         12:00:32.303  broker 1 truncated its log from 820 to 812: from there on it differed from the log of leader 2
         12:00:32.303  8 records are gone, offsets 812 to 819: a producer with acks=1 was told that they were written, so they are lost; one with acks=all was not, and sends them again
-        12:00:32.712  ISR {2,3} → {1,2,3}: broker 1 caught up, 412 ms after it registered, 1,495 ms after its process ended
+        12:00:32.712  ISR {2,3} → {1,2,3}: broker 1 caught up, 412 ms after it registered, 1,495 ms after its process exited
         12:00:35.000  leader 2 → 1, epoch 1 → 2, the preferred leader: moved back automatically after 2,288 ms in the ISR
         """,  # noqa: E501
     )
@@ -243,7 +243,7 @@ def test_a_broker_that_is_stopped_gives_up_its_leadership_first() -> None:
         """
         12:00:01.002  ISR {1,2,3} → {2,3}: broker 1 was shutting down: requested by stop-broker or restart, 2.0 ms earlier
         12:00:01.002  leader 1 → 2, epoch 0 → 1: broker 1 was shutting down: requested by stop-broker or restart, 2.0 ms earlier
-        12:00:02.104  ISR {2,3} → {1,2,3}: broker 1 caught up, 4.0 ms after it registered, 1,054 ms after its process ended
+        12:00:02.104  ISR {2,3} → {1,2,3}: broker 1 caught up, 4.0 ms after it registered, 1,054 ms after its process exited
         12:00:05.001  leader 2 → 3, epoch 1 → 2: broker 2 was shutting down: SIGTERM by kill-broker, 1.0 ms earlier
         """,  # noqa: E501
     )
@@ -269,7 +269,7 @@ def test_a_broker_that_ended_while_the_coordinator_was_down() -> None:
     tells(
         journal,
         """
-        12:00:02.043  leader 1 → none, epoch 0 → 1: broker 1 was fenced 1,040 ms after its process ended, because the coordinator was down until 12:00:02.040: SIGKILL by kill-broker
+        12:00:02.043  leader 1 → none, epoch 0 → 1: broker 1 was fenced 1,040 ms after its process exited, because the coordinator was down until 12:00:02.040: SIGKILL by kill-broker
         12:00:05.040  ISR {1,2,3} → {2,3}: the coordinator had restarted at 12:00:02.040, and broker 1 did not register in time: SIGKILL by kill-broker
         12:00:05.040  leader none → 2, epoch 1 → 2: the coordinator had restarted at 12:00:02.040, and waited for its brokers before it elected leaders
         """,  # noqa: E501
@@ -297,8 +297,8 @@ def test_the_last_replica_in_sync_ends_and_is_elected_when_it_returns() -> None:
     tells(
         journal,
         """
-        12:00:01.001  ISR {1} → {}: broker 1 was fenced 1.0 ms after its process ended: exit 70, the disk is gone
-        12:00:01.001  leader 1 → none, epoch 0 → 1: broker 1 was fenced 1.0 ms after its process ended: exit 70, the disk is gone
+        12:00:01.001  ISR {1} → {}: broker 1 was fenced 1.0 ms after its process exited: exit 70, the disk is gone
+        12:00:01.001  leader 1 → none, epoch 0 → 1: broker 1 was fenced 1.0 ms after its process exited: exit 70, the disk is gone
         12:00:02.101  ISR {} → {1}: broker 1 was elected from the ELR
         12:00:02.101  leader none → 1, epoch 1 → 2, elected from the ELR: there was no leader until broker 1 was unfenced: 1.0 ms after it registered
         """,  # noqa: E501
@@ -342,7 +342,7 @@ def test_two_replicas_removed_at_once_have_a_cause_each() -> None:
     tells(
         journal,
         """
-        12:00:01.004  ISR {1,2,3} → {1}: broker 2 was fenced 1.0 ms after its process ended: SIGKILL by kill-broker; broker 3 was fenced 1.0 ms after its process ended: SIGSEGV
+        12:00:01.004  ISR {1,2,3} → {1}: broker 2 was fenced 1.0 ms after its process exited: SIGKILL by kill-broker; broker 3 was fenced 1.0 ms after its process exited: SIGSEGV
         """,  # noqa: E501
     )
 
@@ -355,7 +355,7 @@ def test_events_that_arrive_late_are_sorted_by_their_time() -> None:
     )
     journal.killed(1_000, 1)
     assert str(history(journal).changes[-1]).endswith(
-        "7.0 ms after its process ended: SIGKILL by kill-broker"
+        "7.0 ms after its process exited: SIGKILL by kill-broker"
     )
 
 
@@ -378,7 +378,7 @@ def test_a_history_names_the_ends_of_processes_whose_consequences_are_gone() -> 
     journal.by(9_000, 1, t.BecameLeader("orders", 0, 2, 40, 40))
     found = history(journal)
     assert found.journal_begins_ms == NOON_MS + 9_000
-    assert [str(end) for end in found.earlier_ends] == ["broker 1 ended: SIGKILL by kill-broker"]
+    assert [str(end) for end in found.earlier_ends] == ["broker 1 exited: SIGKILL by kill-broker"]
     assert [change.kind for change in found.changes] == ["leads"]
 
 
@@ -467,7 +467,7 @@ def test_times_across_a_reboot_use_the_wall_clock() -> None:
     ]
     found = explain_partition([*journal.events, *later], ORDERS, clock)
     assert found is not None
-    assert "broker 2 was fenced 55 min after its process ended" in str(found.changes[-1])
+    assert "broker 2 was fenced 55 min after its process exited" in str(found.changes[-1])
 
 
 def test_a_reassignment_moves_a_replica_and_the_leader() -> None:
@@ -531,8 +531,8 @@ def test_a_leader_gets_a_new_epoch_when_a_reassignment_removes_a_replica() -> No
         12:00:03.000  reassignment started: replicas 1,2,3 → 1,2
         12:00:03.000  reassignment complete: replicas 1,2
         12:00:03.000  ISR {1,2,3} → {1,2}: broker 3 no longer has a replica: reassigned to replicas 1,2
-        12:00:04.010  ISR {1,2} → {2}: broker 1 was fenced 7.0 ms after its process ended: SIGKILL by kill-broker
-        12:00:04.010  leader 1 → 2, epoch 2 → 3: broker 1 was fenced 7.0 ms after its process ended: SIGKILL by kill-broker
+        12:00:04.010  ISR {1,2} → {2}: broker 1 was fenced 7.0 ms after its process exited: SIGKILL by kill-broker
+        12:00:04.010  leader 1 → 2, epoch 2 → 3: broker 1 was fenced 7.0 ms after its process exited: SIGKILL by kill-broker
         """,  # noqa: E501
     )
 
@@ -547,6 +547,6 @@ def test_a_silent_kill_is_the_cause_of_the_missing_heartbeats() -> None:
     journal.coordinator(9_503, fenced, t.Elected("orders", 0, 1, 2, 1, "isr", expired))
     assert history(journal).changes[-1].causes == [
         "broker 1 was fenced: no heartbeat for 9,000 ms",
-        "its process had ended 8,500 ms earlier",
+        "its process had exited 8,500 ms earlier",
         "SIGKILL by kill-broker, silently",
     ]

@@ -238,7 +238,7 @@ def test_a_process_that_ends_or_hangs_by_itself_has_an_outage() -> None:
     cluster.removes(5, 1, "died")
     cluster.removes(9_000, 3, "session expired", [2, 3])
     assert cluster.lines == [
-        "broker 1 ended with SIGSEGV: 1 leader moved in 5 ms, still down",
+        "broker 1 exited with SIGSEGV: 1 leader moved in 5 ms, still down",
         "broker 3 sent no heartbeats: 1 leader moved after 3.0 s, still silent",
     ]
 

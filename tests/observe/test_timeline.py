@@ -210,7 +210,7 @@ def test_silent_kills_show_the_wait_and_a_dead_broker_that_is_elected_is_no_lead
     journal.killed_silently(1_000, 1)
     journal.killed_silently(1_000, 2)
     timeline.add_events(journal.events)
-    assert "the broker's session has not ended" in timeline.describe_stage()
+    assert "the broker's session has not expired" in timeline.describe_stage()
     for at, dead, leader in ((9_000, 1, 2), (9_500, 2, -1)):
         journal.events.clear()
         fenced = t.BrokerFenced(dead, expired, 9_000)

@@ -147,7 +147,7 @@ def test_other_pages_show_the_task_and_what_was_noticed() -> None:
         assert "✓ Broker 2 hangs. After 2,575 ms, the ISR was 1, 3" in text_of(app)
         assert "L Let broker 2 go on" in text_of(app)
         await pilot.press("L", "escape")
-        assert "open: enter goes on, d ends it" in text_of(app)
+        assert "open: enter continues, d ends it" in text_of(app)
         await pilot.press("enter")
         assert "Let broker 2 go on" in text_of(app)
         await pilot.press("escape", "escape")
@@ -242,7 +242,11 @@ def test_output_stays_with_the_step_that_has_run_its_command(app: Top) -> None:
 
 @pytest.mark.parametrize(
     ("notes", "exit_code", "problem"),
-    [(["no room", "  try: rm"], 1, "no room  try: rm"), ([], -9, "with -9"), (["error: x"], 0, "")],
+    [
+        (["no room", "  try: rm"], 1, "no room  try: rm"),
+        ([], -9, "with code -9"),
+        (["error: x"], 0, ""),
+    ],
 )
 def test_the_exit_code_of_a_preparing_command_decides_whether_the_lesson_is_ready(
     app: Top, notes: list[str], exit_code: int, problem: str

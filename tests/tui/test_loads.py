@@ -50,7 +50,7 @@ def test_a_load_of_another_terminal_is_shown_with_its_rate_and_its_verdict(
     assert "LOST  lost 247" in picture(view, (120, 40))
 
 
-@pytest.mark.parametrize(("count", "text"), [(0, "no fault struck"), (2, "2 faults struck")])
+@pytest.mark.parametrize(("count", "text"), [(0, "no fault triggered"), (2, "2 faults triggered")])
 def test_a_verdict_begins_with_the_number_of_faults(count: int, text: str) -> None:
     view = examples.view_after_a_kill()
     view.load.update(PublishedVerdict("ok", 100, 0, 0, 0, 5.0, [], count))

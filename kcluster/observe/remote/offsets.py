@@ -120,7 +120,7 @@ def _store_log_ends(state: ClusterState, id: int, round: int, response: Any) -> 
 
 
 def _suspend_follower_polls(state: ClusterState) -> None:
-    state.unknown["follower lag"] = "followers do not tell their offsets"
+    state.unknown["follower lag"] = "followers do not report their offsets"
     state.followers_due_ms = state.now_ms + FOLLOWERS_AGAIN_MS
 
 

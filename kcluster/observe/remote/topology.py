@@ -182,14 +182,14 @@ def _add_change_events(
         # Redpanda's epoch is a Raft term, which also rises with elections that nobody wins.
         changes = now.leader_epoch - before.leader_epoch
         if changes > 1 and before.leader_epoch >= 0 and not state.is_redpanda:
-            text += f", after {changes} changes since the last look"
+            text += f", after {changes} changes since the last poll"
         state.add_event(
             "election", "Elected", text, *key, before=before.leader_id, leader=now.leader_id,
             leader_epoch=now.leader_epoch,
         )  # fmt: skip
     elif 0 <= before.leader_epoch < now.leader_epoch and now.replica_nodes == before.replica_nodes:
         text = f"epoch {before.leader_epoch} → {now.leader_epoch}"
-        text += f", leader {format_leader(now.leader_id)} at both looks"
+        text += f", leader {format_leader(now.leader_id)} at both polls"
         state.add_event("election", "EpochRaised", text, *key, leader_epoch=now.leader_epoch)
     if now.isr_nodes != before.isr_nodes and not state.is_redpanda:
         old, new = before.isr_nodes, now.isr_nodes

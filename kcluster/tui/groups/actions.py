@@ -93,7 +93,7 @@ def _ask_for_target(
     def on_submit(texts: list[str]) -> None:
         where, by = (text.strip() for text in texts)
         if bool(where) == bool(by):
-            raise ValueError("one of the two lines is needed")
+            raise ValueError("fill in exactly one of the two fields")
         if by:
             to(ResetTarget("--shift", by, parse_integer(by)))
         else:
@@ -274,7 +274,7 @@ def _signal_member(host: PageHost, member: StartedMember, how: signal.Signals) -
     if how is signal.SIGKILL:
         member.kill()
         host.view.show_note(
-            f"{member.client_id} was killed: the group notices it after its session"
+            f"{member.client_id} was killed: the group notices when its session expires"
         )
     else:
         member.stop()

@@ -90,7 +90,7 @@ def _draw_rate_and_poll_interval(view: View, external: ExternalStatus, width: in
     every = f"every {round(external.every_ms / 1000, 1):g}s "
     total = _total_rate(traffic.records_per_s for traffic in view.traffic.values())
     rate = "" if total is None else f"in {figures.records_rate(total)} rec/s  "
-    texts = (f"{rate}looks {every}", f"looks {every}")
+    texts = (f"{rate}polls {every}", f"polls {every}")
     return Row().add(next((text for text in texts if len(text) <= width), every))
 
 
@@ -251,9 +251,9 @@ def _load_spans(view: View, state: LoadState) -> list[Span]:
             report = state.report
             style = "good" if report.verdict == "ok" else "bad"
             count = report.faults_struck
-            struck = f" {pluralize(count, 'fault') if count else 'no fault'} struck "
+            triggered = f" {pluralize(count, 'fault') if count else 'no fault'} triggered "
             return [
-                *([] if count is None else [(struck, "" if count else "warn")]),
+                *([] if count is None else [(triggered, "" if count else "warn")]),
                 (f" {report.verdict.upper()}  lost {report.lost:,}  ", style),
                 *([(f"expired {report.expired:,}  ", "")] if report.expired else []),
                 (f"duplicated {report.duplicated:,}  ", ""),

@@ -19,7 +19,7 @@ TERMS = (
     ("disk", "used part of the file system with the broker's data", None),
     ("clients", "open TCP connections; ZeroMQ clients of the last ten seconds", "local"),
     ("REC/S", "records written in a second; of a broker, to the partitions it leads", "external"),
-    ("looks", "a change that is undone between two looks is not seen", "external"),
+    ("polls", "a change that is undone between two polls is not seen", "external"),
     ("mouse", "a click does what Enter or the letter does; Shift lets you select text", None),
 )
 """Explanations of letters and words in the TUI. The third value is as `KeyBinding.only`."""

@@ -68,7 +68,7 @@ DIGITS: Final = KeyBinding(
 )  # fmt: skip
 LESSON_KEYS: Final = (
     KeyBinding("left", "before", "←", "", "go back in the open lesson"),
-    KeyBinding("right", "next", "→", "", "go on in it; a step that is not done is skipped"),
+    KeyBinding("right", "next", "→", "", "go forward in it; a step that is not done is skipped"),
     KeyBinding("d", "drop", "d", "", "end the open lesson and its commands"),
 )
 
@@ -158,7 +158,7 @@ class Learn(ListPage[CheckedLesson]):
         line = Row().add(f"{DONE if is_done else '':<2}", "good").add(f"{number:>2}  ", "dim")
         line.add(left(clean(row.lesson.title), 29))
         if self.course.open is not None and self.course.open.read is row:
-            return line.add("open: enter goes on, d ends it", "focus").line(width)
+            return line.add("open: enter continues, d ends it", "focus").line(width)
         # What a lesson teaches would answer its question, so it is shown only afterwards.
         learn = clean(row.lesson.learn)
         is_shown = is_done and line.width + LEARN <= width
@@ -348,7 +348,7 @@ class Learn(ListPage[CheckedLesson]):
 
     def _show_preparation_error(self, failed: CommandExited) -> None:
         notes = (n.line.strip() for n in self._preparing_notes if n.command == failed.command)
-        problem = "  ".join(notes) or f"{failed.command} has ended with {failed.exit_code}"
+        problem = "  ".join(notes) or f"{failed.command} exited with code {failed.exit_code}"
         self.view.show_note(f"the lesson is not ready: {problem}", "bad")
 
     def _forward_key_presses(self) -> None:

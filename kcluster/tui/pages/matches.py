@@ -20,7 +20,7 @@ from kcluster.tui.widgets.lines import Line, Row, clean, suffix_that_fits, width
 from kcluster.wire.records.search import RecordSearch
 
 SEARCH = keys.FILTER._replace(brief="search", text="search all records for some words")
-RESUME = KeyBinding("right", "go_on", "→", "go on", "continue a search that was stopped")
+RESUME = KeyBinding("right", "go_on", "→", "resume", "continue a search that was stopped")
 
 
 def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
@@ -145,7 +145,7 @@ class SearchResultsPage(RecordList):
         if self._is_denied:
             return DENIED, "warn"
         if self._is_stopped:
-            return "stopped; → goes on", "warn"
+            return "stopped; → resumes", "warn"
         if any(not scan.is_waiting for scan in unfinished.values()):
             return "searching; esc stops", "good"
         for index, scan in unfinished.items():

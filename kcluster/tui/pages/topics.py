@@ -238,7 +238,7 @@ class Topics(ListPage[TopicFigures]):
             return []
         room = height // 3 - 2
         rows: list[Line] = []
-        own = _format_settings(topic.settings) if topic.settings else "all as the brokers have them"
+        own = _format_settings(topic.settings) if topic.settings else "the brokers' defaults"
         if topic.settings or not self._are_settings_refused:
             rows.append(((" settings  ", "label"), (clean(own), "")))
         if subjects := subjects_of(topic.name, self._subjects):

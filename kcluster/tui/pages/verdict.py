@@ -13,7 +13,7 @@ from kcluster.tui.widgets.lines import EMPTY, Line, clean, paragraph
 FINDINGS_MAX = 20
 """How many findings are shown: those with the most records. The report has all of them."""
 
-NO_FAULT = "Warning: no fault struck while the load ran, so this run says nothing about failures."
+NO_FAULT = "Warning: no fault was triggered under load, so this run says nothing about failures."
 
 
 class LoadResultPage(ScrollPage):

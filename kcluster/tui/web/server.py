@@ -144,7 +144,7 @@ class TuiWebServer:
         await websocket.prepare(request)
         if sum(not other.closed for other in self._sockets) >= TABS_MAX:
             await _close_with_reason(
-                websocket, f"{TABS_MAX} tabs show this TUI, and no more may. Close one."
+                websocket, f"{TABS_MAX} tabs show this TUI, which is the limit. Close one."
             )
             return websocket
         self._sockets.add(websocket)

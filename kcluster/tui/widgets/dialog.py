@@ -187,7 +187,7 @@ class Form(Dialog):
             rows.append(row.line())
         rows.append(())
         rows += [((f"   {text}", "bad"),) for text in textwrap.wrap(clean(self.problem), wide - 8)]
-        rows.append((("   enter", "key"), (" next line, and at the end: do it   ", "dim"),
+        rows.append((("   enter", "key"), (" next field; in the last: submit   ", "dim"),
                      ("esc", "key"), (" back", "dim")))  # fmt: skip
         return draw_box(self.title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
 

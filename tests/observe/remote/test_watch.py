@@ -163,8 +163,8 @@ def test_differences_between_looks_are_events() -> None:
         "PartitionsAdded t0: 1 partition added, 4 in total",
         "TopicDeleted t3: deleted, and created again",
         "TopicCreated t3: appeared: 1 partition, replication factor 3",
-        "EpochRaised t0-1: epoch 0 → 2, leader 2 at both looks",
-        "Elected t0-2: leader 3 → 1, epoch 3, after 3 changes since the last look",
+        "EpochRaised t0-1: epoch 0 → 2, leader 2 at both polls",
+        "Elected t0-2: leader 3 → 1, epoch 3, after 3 changes since the last poll",
         "IsrShrunk t0-2: {1,2,3} → {1,2}",
     ]
     assert [each.seq for each in update.events] == list(range(1, 10))

@@ -89,7 +89,7 @@ def test_a_form_says_what_is_wrong_and_stays_open(
 ) -> None:
     text = screen.see(LARGE, "T", *"/made", "enter", *keys)
     assert problem in text
-    assert "next line, and at the end: do it" in text
+    assert "next field; in the last: submit" in text
     assert not screen.commands
 
 
