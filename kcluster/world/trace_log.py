@@ -7,10 +7,11 @@ reached `size_max`, it is renamed to `<path>.1`, which replaces the previous one
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
+
+from kcluster.world.rotating_file import RotatingFile
 
 LOG_BYTES = 8 << 20
 
@@ -20,43 +21,16 @@ class TraceLog:
         """Open the log file for appending. It is rotated at `size_max` bytes, and one older file is
         kept."""
         self.path = Path(path)
-        self._size_max = size_max
-        self._fd = -1
-        self._size = 0
-        self._open()
+        self.path.parent.mkdir(parents=True, exist_ok=True)
+        self._file = RotatingFile(self.path, Path(f"{path}.1"), size_max)
 
     def write(self, wall_ms: int, traces: Iterable[Any]) -> None:
         """Write the `str()` of each trace. Line ends within it are escaped."""
-        if self._fd < 0:
-            return
         text = "".join(f"{wall_ms} {_escape_newlines(str(trace))}\n" for trace in traces)
-        data = text.encode("utf-8", "backslashreplace")
-        if self._size and self._size + len(data) > self._size_max:
-            self._rotate()
-        try:
-            self._size += os.write(self._fd, data)
-        except OSError:
-            # A broker must go on when its log file cannot be written, as on a full disk.
-            return
+        self._file.append(text.encode("utf-8", "backslashreplace"))
 
     def close(self) -> None:
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
-
-    def _open(self) -> None:
-        self.path.parent.mkdir(parents=True, exist_ok=True)
-        flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
-        self._fd = os.open(self.path, flags, 0o644)
-        self._size = os.fstat(self._fd).st_size
-
-    def _rotate(self) -> None:
-        try:
-            self.path.rename(self.path.with_name(self.path.name + ".1"))
-            os.close(self._fd)
-            self._open()
-        except OSError:
-            self._size = 0
+        self._file.close()
 
 
 def _escape_newlines(text: str) -> str:

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest import mock
 
 from kcluster.core.traces import BecameLeader, Warned
 from kcluster.world.trace_log import TraceLog
@@ -26,6 +27,17 @@ def test_the_file_size_is_limited_and_one_previous_file_is_kept(tmp_path: Path) 
     assert sorted(path.name for path in tmp_path.iterdir()) == ["log", "log.1"]
     assert all(path.stat().st_size <= 1000 for path in tmp_path.iterdir())
     assert log.path.read_text().splitlines()[-1].startswith("99 ")
+
+
+def test_no_line_is_lost_while_no_new_file_can_be_opened(tmp_path: Path) -> None:
+    log = TraceLog(tmp_path / "log", size_max=1)
+    log.write(1, ["a"])
+    with mock.patch("os.open", side_effect=OSError("too many open files")):
+        log.write(2, ["b"])
+    log.write(3, ["c"])
+    log.close()
+    assert (tmp_path / "log.1").read_text() == "1 a\n2 b\n"
+    assert log.path.read_text() == "3 c\n"
 
 
 def test_a_new_process_appends_to_the_file(tmp_path: Path) -> None:

@@ -24,6 +24,7 @@ from pathlib import Path
 import msgspec
 
 from kcluster.wire.bus.events import LASTING_TYPES, ClusterEvent, from_journal_line, to_journal_line
+from kcluster.world.rotating_file import RotatingFile
 
 FILES = ("events.1.jsonl", "events.jsonl")
 """The file names of the journal, the older one first."""
@@ -47,8 +48,9 @@ class Journal:
         the broker ids of the cluster begin."""
         self._first_id = first_id
         self.next_seq = 1 + max((event.seq for event in last_events(directory, 1)), default=0)
-        self._all = _RotatingFile(directory, FILES, file_bytes)
-        self._lasting = _RotatingFile(directory, LASTING_FILES, min(file_bytes, LASTING_FILE_BYTES))
+        self._all = _open_rotating(directory, FILES, file_bytes)
+        lasting_bytes = min(file_bytes, LASTING_FILE_BYTES)
+        self._lasting = _open_rotating(directory, LASTING_FILES, lasting_bytes)
 
     def append(self, events: Sequence[ClusterEvent]) -> None:
         self._all.append(b"".join(to_journal_line(event, self._first_id) for event in events))
@@ -61,37 +63,9 @@ class Journal:
         self._lasting.close()
 
 
-class _RotatingFile:
-    """A file to which lines are appended. When it is full, it replaces the older file."""
-
-    def __init__(self, directory: Path, names: tuple[str, str], file_bytes: int) -> None:
-        self._older, self._path = (directory / name for name in names)
-        self._file_bytes = file_bytes
-        self._open()
-        if self._size and os.pread(self._fd, 1, self._size - 1) != b"\n":  # a line was cut short
-            os.write(self._fd, b"\n")
-
-    def append(self, data: bytes) -> None:
-        if self._size and self._size + len(data) > self._file_bytes:
-            self._rotate()
-        with contextlib.suppress(OSError):  # A full disk must not stop the supervisor.
-            self._size += os.write(self._fd, data)
-
-    def close(self) -> None:
-        os.close(self._fd)
-
-    def _open(self) -> None:
-        flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
-        self._fd = os.open(self._path, flags, 0o644)
-        self._size = os.fstat(self._fd).st_size
-
-    def _rotate(self) -> None:
-        try:
-            self._path.replace(self._older)
-            os.close(self._fd)
-            self._open()
-        except OSError:
-            self._size = 0
+def _open_rotating(directory: Path, names: tuple[str, str], max_bytes: int) -> RotatingFile:
+    older, current = names
+    return RotatingFile(directory / current, directory / older, max_bytes)
 
 
 def last_events(directory: Path, count: int) -> list[ClusterEvent]:
