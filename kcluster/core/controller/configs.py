@@ -26,6 +26,7 @@ from kcluster.core.metadata.image import (
     CLIENT_METRICS_RESOURCE,
     GROUP_RESOURCE,
     TOPIC_RESOURCE,
+    broker_id_of_resource,
 )
 from kcluster.errors import ApiError, ErrorCode
 
@@ -53,7 +54,7 @@ def check_resource(context: DecisionContext, resource: int, name: str) -> None:
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist."
             )
     elif resource == BROKER_RESOURCE:
-        if name and not (name.isdecimal() and int(name) in image.brokers):
+        if name and broker_id_of_resource(name) not in image.brokers:
             raise ApiError(
                 ErrorCode.BROKER_ID_NOT_REGISTERED, f"Broker '{name}' is not registered."
             )

@@ -259,3 +259,9 @@ class ImageDelta(msgspec.Struct):
                 case _:
                     pass
             image.replay(record)
+
+
+def broker_id_of_resource(name: str) -> int | None:
+    """Return the broker id in the name of a config resource, or None if the name is not a number of
+    at most ten digits, as an INT32 is."""
+    return int(name) if name.isascii() and name.isdecimal() and len(name) <= 10 else None

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.config import Settings
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
+from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import alter_configs as ac
 from kcluster.wire.messages import incremental_alter_configs as iac
@@ -21,6 +21,12 @@ def p() -> Playbook:
     p.join(1, 2, 3)
     p.make_topic("t", [1, 2, 3])
     return p
+
+
+def test_an_item_is_appended_to_the_default_list_of_a_group(p: Playbook) -> None:
+    key = "streams.rack.aware.assignment.tags"
+    assert change(p, (key, APPEND, "zone"), resource=GROUP_RESOURCE, name="g").error_code == 0
+    assert p.image.config_overrides(GROUP_RESOURCE, "g") == {key: "zone"}
 
 
 def test_topic_config_is_set_and_deleted(p: Playbook) -> None:
@@ -80,6 +86,7 @@ def test_bad_change_is_refused_with_a_reason(
         (TOPIC_RESOURCE, "nix", ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
         (BROKER_RESOURCE, "9", ErrorCode.BROKER_ID_NOT_REGISTERED),
         (BROKER_RESOURCE, "one", ErrorCode.BROKER_ID_NOT_REGISTERED),
+        pytest.param(BROKER_RESOURCE, "9" * 5000, ErrorCode.BROKER_ID_NOT_REGISTERED, id="huge"),
         (8, "x", ErrorCode.INVALID_REQUEST),
     ],
 )

@@ -28,6 +28,7 @@ from kcluster.core.metadata.image import (
     CLIENT_METRICS_RESOURCE,
     GROUP_RESOURCE,
     TOPIC_RESOURCE,
+    broker_id_of_resource,
 )
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, ErrorCode
@@ -131,11 +132,12 @@ def _check_topic(broker: BrokerContext, name: str) -> None:
 
 
 def _check_broker(broker: BrokerContext, name: str) -> None:
-    if not name.isascii() or not name.isdecimal():
+    broker_id = broker_id_of_resource(name)
+    if broker_id is None:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Broker id must be an integer, but it is: {name}"
         )
-    if int(name) != broker.state.broker_id:
+    if broker_id != broker.state.broker_id:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
             f"Unexpected broker id, expected {broker.state.broker_id} or empty string, "

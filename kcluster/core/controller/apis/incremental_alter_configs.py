@@ -6,7 +6,7 @@ setting of a resource twice, the whole resource is refused.
 
 from __future__ import annotations
 
-from kcluster.config import Kind
+from kcluster.config import Definition, Kind
 from kcluster.core.controller.configs import (
     alter_resources,
     check_config,
@@ -15,7 +15,7 @@ from kcluster.core.controller.configs import (
 )
 from kcluster.core.controller.decision import invalid_request
 from kcluster.core.controller.topics import DecisionContext
-from kcluster.core.metadata.image import TOPIC_RESOURCE
+from kcluster.core.metadata.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.incremental_alter_configs import (
     AlterableConfig,
@@ -63,7 +63,7 @@ def _new_value(
             ErrorCode.INVALID_CONFIG,
             f"Can't {_VERBS[operation]} to key {config.name} because its type is not LIST.",
         )
-    items = _split_items(_current_value(context, resource, name, config.name))
+    items = _split_items(_current_value(context, resource, name, definition))
     change = _split_items(value)
     if operation == _APPEND:
         items += [item for item in change if item not in items]
@@ -72,12 +72,13 @@ def _new_value(
     return check_config(context.settings, resource, name, config.name, ",".join(items))
 
 
-def _current_value(context: DecisionContext, resource: int, name: str, key: str) -> str:
+def _current_value(context: DecisionContext, resource: int, name: str, setting: Definition) -> str:
     """Return the current value of a list setting: its override, or else the default."""
     overrides = context.image.config_overrides(resource, name)
     if resource == TOPIC_RESOURCE:
-        return context.settings.topic_text(key, overrides)
-    return overrides[key] if key in overrides else context.settings.text(key)
+        return context.settings.topic_text(setting.name, overrides)
+    broker_key = setting.synonym if resource == GROUP_RESOURCE else None
+    return overrides.get(setting.name, context.settings.text(broker_key or setting.name))
 
 
 def _split_items(text: str) -> list[str]:

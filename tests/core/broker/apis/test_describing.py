@@ -235,6 +235,7 @@ def test_a_broker_describes_itself_and_the_cluster_but_no_other_broker() -> None
     assert itself["num.partitions"].read_only
     assert [c.name for c in described(broker, 4, "").configs] == ["log.segment.bytes"]
     assert described(broker, 4, "2").error_code == ErrorCode.INVALID_REQUEST
+    assert described(broker, 4, "9" * 5000).error_code == ErrorCode.INVALID_REQUEST
     assert described(broker, 4, "one").error_code == ErrorCode.INVALID_REQUEST
 
 
