@@ -78,6 +78,11 @@ def test_faults_take_only_numbers_for_brokers(cluster: Cluster) -> None:
         cluster.fault.request("Produce", close=True, brokers=["coordinator"])
 
 
+def test_a_command_with_a_wrong_type_is_refused_without_a_timeout(cluster: Cluster) -> None:
+    with pytest.raises(UsageError, match="invalid command"):
+        cluster.fault.request("Produce", close=True, client_id=7)
+
+
 @pytest.mark.extended
 def test_the_timeout_of_a_repair_limits_the_start_of_a_broker(cluster: Cluster) -> None:
     cluster.kill(2)

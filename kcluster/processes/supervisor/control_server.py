@@ -24,6 +24,7 @@ from kcluster.world.bus import is_bound
 
 COMMAND_BYTES_MAX = 1 << 20
 
+_DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 FOLLOWERS_MAX = 64
 LEASE_MS_MAX = 60_000
 WATCH_MS_MIN = 100
@@ -92,8 +93,9 @@ class ControlServer:
             identity, *frames = self._socket.recv_multipart(zmq.NOBLOCK)
             try:
                 request = self._decoder.decode(frames[-1] if frames else b"")
-            except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-                continue  # not from a client of kcluster
+            except _DECODE_ERRORS as error:
+                self._refuse_invalid_request(identity, frames[-1] if frames else b"", error)
+                continue
             if isinstance(request.command, c.Follow):
                 self._subscribe_to_events(identity, request.number, request.command)
             elif isinstance(request.command, c.Watch):
@@ -102,6 +104,14 @@ class ControlServer:
                 task = self._loop.create_task(self._handle_request(identity, request))
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
+
+    def _refuse_invalid_request(self, identity: bytes, frame: bytes, error: Exception) -> None:
+        """Tell a client why its command cannot be decoded, so that it does not wait for a timeout.
+        A frame without a request number is not from a client of kcluster, and is ignored."""
+        with contextlib.suppress(*_DECODE_ERRORS):
+            number, _ = msgspec.msgpack.decode(frame, type=tuple[int, msgspec.Raw])
+            refusal = c.Refused("the supervisor received an invalid command", str(error)[:200])
+            self._send_response(identity, number, refusal)
 
     def _subscribe_to_events(self, identity: bytes, number: int, command: c.Follow) -> None:
         """Subscribe a client to cluster events, or renew its subscription, and send it the events
