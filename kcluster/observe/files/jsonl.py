@@ -2,10 +2,10 @@
 
     {"key": "user-7", "value": {"page": "/"}, "headers": {"source": "web"}}
 
-`produce` accepts every line that `consume` writes, and writes the same record; its `topic` and
-`offset` are ignored, and so are `decoded` and `key_decoded` unless a schema is named. Lines with
-missing or unknown fields are refused. A missing `value` is an error and not a tombstone, which
-needs `"value": null`.
+`produce` accepts every line that `consume` writes, and writes the same record; its `topic`,
+`offset` and `delivery_count` are ignored, and so are `decoded` and `key_decoded` unless a schema is
+named. Lines with missing or unknown fields are refused. A missing `value` is an error and not a
+tombstone, which needs `"value": null`.
 """
 
 from __future__ import annotations
@@ -67,6 +67,7 @@ class _JsonRecord(msgspec.Struct, forbid_unknown_fields=True):
     """This list replaces `headers` when a name occurs twice or a value is not text."""
     topic: str | None = None
     offset: int | None = None
+    delivery_count: int | None = None
     decoded: msgspec.Raw = NOT_GIVEN
     key_decoded: msgspec.Raw = NOT_GIVEN
 

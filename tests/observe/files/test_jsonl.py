@@ -34,6 +34,10 @@ def test_produce_reads_the_same_record_that_consume_wrote(
     assert parse_record(line, 1) == InputRecord(1, value, key, headers, 2, 1_700_000_000_000)
 
 
+def test_the_delivery_count_of_a_share_consumer_is_ignored() -> None:
+    assert parse_record(b'{"value": "a", "delivery_count": 2}', 1).value == b"a"
+
+
 @pytest.mark.parametrize(
     ("value", "written"),
     [
