@@ -126,8 +126,10 @@ def _dispatch(command: str, arguments: list[str], program: list[str], roots: dic
     from kcluster.cli.framework.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
-    known = command if command in COMMANDS else ""
-    root = roots[known] = roots.get(known) or loader.load_commands(known)
+    if command in COMMANDS:
+        root = roots[command] = roots.get(command) or loader.load_commands(command)
+    else:  # No command runs: the result is the help, or an error with suggestions.
+        root = loader.cached_commands()
     if not gc.isenabled():  # only for the first command of `up --attached`
         gc.freeze()
         gc.enable()
