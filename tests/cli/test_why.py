@@ -28,7 +28,7 @@ def test_a_crash_is_named_although_its_elections_are_gone(
     why._print_history(history(journal), 0)
     state, end, note, _ = capsys.readouterr().out.splitlines()
     assert state == "orders-0: the stored events do not name its leader, ISR {1,2,3}"
-    assert end.endswith("  broker 3 ended: SIGKILL by kill-broker")
+    assert end.endswith("  broker 3 exited: SIGKILL by kill-broker")
     assert note.endswith("; earlier changes are not known")
 
 

@@ -182,7 +182,7 @@ def test_a_broker_is_replaced_and_restarted(live_home: object, tmp_path: Path) -
             lambda: attached.remove_broker(2),
             lambda: attached.reassign(balance=True),
         ):
-            with pytest.raises(NotRunning, match="its supervisor has ended"):
+            with pytest.raises(NotRunning, match="its supervisor has exited"):
                 call()
     with pytest.raises(NotRunning, match=cluster.name):
         Cluster.attach(cluster.name)

@@ -11,7 +11,6 @@ from kcluster.basics.model import NO_EPOCH, TopicId, TopicPartition
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.replica import Replica
@@ -66,8 +65,3 @@ def require_replica(
         if current_leader_epoch > replica.leader_epoch:
             raise ApiError(ErrorCode.UNKNOWN_LEADER_EPOCH)
     return replica
-
-
-def current_leader(state: BrokerState, peers: Peers, topic: str, partition: int) -> tuple[int, int]:
-    """See `Peers.current_leader`."""
-    return peers.current_leader(topic, partition)

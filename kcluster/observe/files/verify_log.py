@@ -17,7 +17,7 @@ from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.partition_metadata import FILE_NAME as METADATA_FILE
 from kcluster.core.log.partition_metadata import parse_metadata
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.log.scan import checked_batches
+from kcluster.core.log.scan import checked_batches, read_file
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
 from kcluster.errors import CorruptLogError
 from kcluster.observe.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
@@ -171,7 +171,7 @@ def _check_small_files(replica: CheckedReplica, files: ReadOnlyFiles, names: lis
     for offset in base_offsets(names, SNAPSHOT):
         path = f"{directory}/{file_name(offset, SNAPSHOT)}"
         try:
-            ProducerStates.decode(files.read(path, 0, max(files.size(path), 0)))
+            ProducerStates.decode(read_file(files, path))
         except CorruptLogError as error:
             replica.report_damage(path, str(error), offset)
 
@@ -183,7 +183,7 @@ def _read_leader_epochs(
     if leader_epochs.FILE_NAME not in names:
         return None
     try:
-        return LeaderEpochs.decode(files.read(path, 0, max(files.size(path), 0)))
+        return LeaderEpochs.decode(read_file(files, path))
     except CorruptLogError as error:
         replica.report_damage(path, str(error))
         return None

@@ -20,7 +20,6 @@ from kcluster.check.observations import require
 from kcluster.check.share_deliveries import TIMER_MS, DeliveryChecker, MemberSessions
 from kcluster.check.share_states import RULES, ShareGroupSettings, ShareState
 from kcluster.client_core.exchange import broker_of_connection
-from kcluster.core.broker import leadership
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
 from kcluster.core.turn import Disconnected, Event, ProcessStalled, Received, Request
@@ -195,8 +194,7 @@ class ShareGroupObserver:
         leader for a partition of the share state topic."""
         core: Any = process.core
         return any(
-            leadership.current_leader(core.state, core.peers, SHARE_STATE_TOPIC, index)[0]
-            == NO_LEADER
+            core.peers.current_leader(SHARE_STATE_TOPIC, index)[0] == NO_LEADER
             for index in range(STATE_PARTITIONS)
         )
 

@@ -19,8 +19,7 @@ from typing import Any
 
 from kcluster.basics.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.check.history import FAIL, OK, ClientHistory, SentRecord
-from kcluster.client_core.exchange import ASK_AGAIN, broker_of_connection
-from kcluster.client_core.operations import metadata_request
+from kcluster.client_core.exchange import ASK_AGAIN, broker_of_connection, metadata_request
 from kcluster.errors import ErrorCode
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import Asked

@@ -55,7 +55,7 @@ def bar_character(heights: str, share: float) -> str:
 
 
 ASCII_BY_SYMBOL = str.maketrans(
-    {"→": ">", "…": "~", "↑": "^", "↓": "v", "✓": "v", "●": "o", "✗": "X"}
+    {"→": ">", "←": "<", "…": "~", "↑": "^", "↓": "v", "✓": "v", "●": "o", "✗": "X"}
 )
 
 

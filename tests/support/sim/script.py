@@ -36,7 +36,7 @@ from typing import Any
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.check.history import ClientHistory
-from kcluster.client_core.operations import metadata_request
+from kcluster.client_core.exchange import metadata_request
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun
 from kcluster.errors import ErrorCode

@@ -63,7 +63,7 @@ def test_a_loss_is_explained_by_the_election_of_a_shorter_log() -> None:
     assert case.texts() == [
         "orders-0, offsets 812 to 840 lost: broker 3 was elected (epoch 0 to 1) with a log that"
         " ended at offset 812; the producer used acks=1: broker 1 was fenced 7.0 ms after its"
-        " process ended: SIGKILL by kill-broker"
+        " process exited: SIGKILL by kill-broker"
     ]
 
 
@@ -168,7 +168,7 @@ def test_a_leader_that_never_began_is_passed_over() -> None:
     assert finding.causes == [
         "broker 3 was elected (epoch 0 to 2) with a log that ended at offset 800; the producer used"
         " acks=1",
-        "broker 1 was fenced 7.0 ms after its process ended",
+        "broker 1 was fenced 7.0 ms after its process exited",
         "SIGKILL by kill-broker",
     ]
 
