@@ -14,7 +14,7 @@ from kcluster.core.metadata.features import supported_features
 from kcluster.sim.mutants.catalog import (
     ALL_MUTANTS,
     INEXPRESSIBLE,
-    format_inexpressible,
+    format_impossible_bug,
     format_table_row,
 )
 from kcluster.wire.apis import APIS
@@ -68,7 +68,7 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
     head = "| mutant | what goes wrong | breaks | was |\n|---|---|---|---|\n"
     table = "".join(f"{format_table_row(mutant)}\n" for mutant in ALL_MUTANTS.values())
-    reasons = "".join(f"{format_inexpressible(bug)}\n" for bug in INEXPRESSIBLE)
+    reasons = "".join(f"{format_impossible_bug(bug)}\n" for bug in INEXPRESSIBLE)
     assert_tables_are_current(DOCS / "internals/simulator.md", head + table, reasons)
 
 

@@ -10,7 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from kcluster.client_core.old_names import NEW_NAMES
+from kcluster import client
+from kcluster.client_core.old_names import NEW_CLASS_NAMES, NEW_NAMES
+from kcluster.cluster.faults import InjectedFault
 from tests.support.reference import source
 
 RELEASED = Path(__file__).with_name("released_names.txt")
@@ -54,3 +56,12 @@ def test_no_released_name_is_lost() -> None:
 def test_a_lost_member_or_parameter_is_noticed() -> None:
     listing = "kcluster.Cluster: bootstrap gone\n    kill(broker silent\n    gently)"
     assert list(lost_names(listing)) == ["kcluster.Cluster.gone", "kcluster.Cluster.kill(gently)"]
+
+
+def test_an_old_name_is_the_same_object_as_the_new_one() -> None:
+    for old, new in NEW_CLASS_NAMES.items():
+        assert getattr(client, old) is getattr(client, new)
+        assert old in client.__all__ and old not in dir(client)
+    for admin in (client.Admin, client.AsyncAdmin):
+        assert (admin.ids, admin.led) == (admin.broker_ids, admin.partitions_with_leader)
+    assert InjectedFault.struck is InjectedFault.hit_count

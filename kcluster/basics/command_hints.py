@@ -184,7 +184,7 @@ def remember_command_line(arguments: Sequence[str]) -> None:
     """Store which cluster the command line names, so that hints name the same one.
 
     The cluster is guessed from the raw arguments, so that hints have it even if Click refuses them.
-    `remember_target` replaces it before a command runs."""
+    `remember_cluster_option` replaces it before a command runs."""
     global _connection, _registry, _is_saved  # noqa: PLW0603 - one command line for each process
     _is_saved = False
     _connection = _registry = ()
@@ -197,13 +197,13 @@ def remember_command_line(arguments: Sequence[str]) -> None:
         elif word.startswith("--registry"):
             words = arguments[index : index + 1 + ("=" not in word)]
             _registry += tuple(map(without_password, words))
-    remember_target(
+    remember_cluster_option(
         _find_option(arguments, "b", "--bootstrap") or _find_option(arguments, "c", "--cluster"),
         has_file=any(word.startswith("--client-config") for word in _connection),
     )
 
 
-def remember_target(target: tuple[str, ...], *, has_file: bool) -> None:
+def remember_cluster_option(target: tuple[str, ...], *, has_file: bool) -> None:
     """Store the option -c or -b with its value, and whether the command has a properties file."""
     global _target, _has_file
     _target, _has_file = target, has_file
@@ -327,18 +327,20 @@ def program_name() -> str:
     beside = Path(sys.executable).parent / "kcluster"
     script = Path(sys.argv[0]) if Path(sys.argv[0]).name == "kcluster" else beside
     if os.access(script, os.X_OK):
-        on_path = None if "UV" in os.environ else _on_path("kcluster")  # `uv run` changes the PATH
+        on_path = (
+            None if "UV" in os.environ else _find_on_path("kcluster")
+        )  # `uv run` changes the PATH
         if on_path is not None and any(_is_same_file(on_path, path) for path in (script, beside)):
             return "kcluster"
         return _shortest_path(script)
     python = Path(sys.executable)
-    on_path = _on_path(python.name)
+    on_path = _find_on_path(python.name)
     # The Python of a virtual environment is a link, so the directories have to be compared.
     is_on_path = on_path is not None and on_path.parent == python.parent
     return f"{python.name if is_on_path else _shortest_path(python)} -m kcluster.cli.main"
 
 
-def _on_path(name: str) -> Path | None:
+def _find_on_path(name: str) -> Path | None:
     """Return the executable that a shell finds on the PATH for this name, or None."""
     for place in os.environ.get("PATH", "").split(os.pathsep):
         file = Path(place or ".") / name

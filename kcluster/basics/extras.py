@@ -108,7 +108,7 @@ def _pipx_options(environment: Path, requirements: Sequence[str]) -> list[str]:
     return ["--global"] * is_global + ["--force"] * is_replacing
 
 
-def _uv_reinstall_command(environment: Path, further: Sequence[str]) -> list[str]:
+def _uv_reinstall_command(environment: Path, new_extras: Sequence[str]) -> list[str]:
     """Return the `uv tool install` command that made this environment, with more extras.
 
     uv removes every package that this command does not ask for, so it has all extras that are
@@ -133,7 +133,7 @@ def _uv_reinstall_command(environment: Path, further: Sequence[str]) -> list[str
     else:
         return []
     installed = [name for name in EXTRAS if not missing_requirements(name)]
-    extras = {*further, *package.get("extras", ()), *installed}
+    extras = {*new_extras, *package.get("extras", ()), *installed}
     options = ["--python", tool["python"]] if "python" in tool else []
     options += ["--editable"] if "editable" in package else []
     return ["uv", "tool", "install", *options, f"{source}[{','.join(sorted(extras))}]"]

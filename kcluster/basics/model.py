@@ -104,7 +104,7 @@ def join_with_and(names: Iterable[object]) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def join_first_names(names: Iterable[str], most: int) -> str:
+def join_truncated(names: Iterable[str], most: int) -> str:
     """List at most `most` names for users, and count the others: "a, b and 3 more"."""
     every = list(names)
     more = f" and {len(every) - most:,} more" if len(every) > most else ""

@@ -142,16 +142,16 @@ def _observed_values(history: ClientHistory) -> Iterator[tuple[TopicPartition, i
                 yield tp, offset, value, f"on broker {broker}"
 
 
-def _check_offsets(history: ClientHistory, found: Anomalies) -> None:
+def _check_offsets(history: ClientHistory, anomalies: Anomalies) -> None:
     first: dict[tuple[TopicPartition, int], tuple[bytes, str]] = {}
     for tp, offset, value, who in _observed_values(history):
         first_value, first_observer = first.setdefault((tp, offset), (value, who))
         if first_value != value:
             example = f"{tp}@{offset}: {first_value!r} {first_observer}, but {value!r} {who}"
-            found.add("inconsistent-offsets", example)
+            anomalies.add("inconsistent-offsets", example)
 
 
-def _check_polls(history: ClientHistory, found: Anomalies) -> None:
+def _check_polls(history: ClientHistory, anomalies: Anomalies) -> None:
     known: dict[TopicPartition, set[int]] = {}
     for tp, offset, _, _ in _observed_values(history):
         known.setdefault(tp, set()).add(offset)
@@ -161,9 +161,9 @@ def _check_polls(history: ClientHistory, found: Anomalies) -> None:
         for offset, value in polled.records:
             last = position.get(key)
             if last is not None and offset <= last:
-                found.add("nonmonotonic-poll", f"{consumer} {tp}@{offset} {value!r}")
+                anomalies.add("nonmonotonic-poll", f"{consumer} {tp}@{offset} {value!r}")
             elif last is not None:
                 for skipped in range(last + 1, offset):
                     if skipped in known[tp] and not history.may_be_missing(tp, skipped):
-                        found.add("poll-skip", f"{consumer} {tp}@{skipped}")
+                        anomalies.add("poll-skip", f"{consumer} {tp}@{skipped}")
             position[key] = max(offset, last if last is not None else -1)

@@ -73,15 +73,15 @@ class CommittedRecords:
                 raise InvariantViolated(rule, name, f"{where}: {record}, committed is {committed}")
 
     def check_last_values(
-        self, left: Iterable[ObservedRecord], where: str, *, is_strict: bool, start: int = 0
+        self, remaining: Iterable[ObservedRecord], where: str, *, is_strict: bool, start: int = 0
     ) -> None:
         """Check that a replica holds the last value of each key.
 
-        `left` are all records that the replica has from offset `start` on. Its high watermark must
-        be the end of all committed records. Unless `is_strict`, the replica may still hold older
-        values of a deleted key: as in Kafka, a follower that was down for longer than
+        `remaining` are all records that the replica has from offset `start` on. Its high watermark
+        must be the end of all committed records. Unless `is_strict`, the replica may still hold
+        older values of a deleted key: as in Kafka, a follower that was down for longer than
         `delete.retention.ms` may never receive the tombstone."""
-        latest = {record.key: record for record in left if record.offset not in self.hidden}
+        latest = {record.key: record for record in remaining if record.offset not in self.hidden}
         name = "a compacted log is the last value per key"
         for key, offset in self.last.items():
             if offset < start:

@@ -96,39 +96,39 @@ class DeletionChecker:
         return self.starts.get((topic_id, partition), 0)
 
     def check_log_start(
-        self, seen: ObservedReplica, committed: Sequence[ObservedBatch], wall_ms: int, *,
-        is_counted_on: bool = True, has_lost: bool = False, clock: ClusterClock = REAL_TIME,
+        self, observed: ObservedReplica, committed: Sequence[ObservedBatch], wall_ms: int, *,
+        is_in_isr_or_elr: bool = True, has_lost_data: bool = False, clock: ClusterClock = REAL_TIME,
     ) -> None:  # fmt: skip
         """Check the log start offset of a replica, if it is higher than any before.
 
         `committed` are all batches of the partition that were ever committed. `wall_ms` is the real
-        time according to the replica's process, and `clock` that of the cluster. `is_counted_on`
-        says that the replica is in the ISR or ELR. `has_lost` says that a power failure or damage
-        may have removed its first segments. That is no deletion: the log starts again at its
+        time according to the replica's process, and `clock` that of the cluster. `is_in_isr_or_elr`
+        says that the replica is in the ISR or ELR. `has_lost_data` says that a power failure or
+        damage may have removed its first segments. That is no deletion: the log starts again at its
         leader's log start before the replica joins the ISR."""
-        key = seen.topic_id, seen.tp.partition
-        replica = seen.broker, *key
-        if is_counted_on or seen.is_leader:
+        key = observed.topic_id, observed.tp.partition
+        replica = observed.broker, *key
+        if is_in_isr_or_elr or observed.is_leader:
             self._late.discard(replica)
-        elif has_lost:
+        elif has_lost_data:
             self._late.add(replica)
         if replica in self._late:
             return
-        start, before = seen.log_start_offset, self.starts.get(key, 0)
+        start, before = observed.log_start_offset, self.starts.get(key, 0)
         if start <= before:
             return
         end = committed[-1].last_offset + 1 if committed else 0
-        where = f"{seen.tp} on broker {seen.broker} from {before} to {start}"
+        where = f"{observed.tp} on broker {observed.broker} from {before} to {start}"
         require(
             start <= end, DELETED_RECORDS, "only committed records are deleted",
             f"{where}, committed records end at {end}",
         )  # fmt: skip
         self.starts[key] = start
-        topic = seen.tp.topic
-        if start <= self._asked.get(seen.tp, 0) or seen.is_compacted:
+        topic = observed.tp.topic
+        if start <= self._asked.get(observed.tp, 0) or observed.is_compacted:
             # Compaction may have removed the newest records of a segment, so that it counts as old.
             return
-        is_small = seen.size_bytes < self._retention_bytes.get(topic, NEVER)
+        is_small = observed.size_bytes < self._retention_bytes.get(topic, NEVER)
         oldest_ms = wall_ms + clock.ahead_ms - self._retention_ms.get(topic, NEVER)
         for batch in committed:
             if before <= batch.last_offset < start:

@@ -97,18 +97,21 @@ class ElectionChecker:
         )  # fmt: skip
 
     def check_registration(
-        self, id: int, sound: Container[Key], states: Mapping[TopicPartition, PartitionChanged]
+        self,
+        id: int,
+        intact_replicas: Container[Key],
+        states: Mapping[TopicPartition, PartitionChanged],
     ) -> None:
         """Check the ISR and ELR after a new incarnation of broker `id` has registered.
 
-        `sound` are its replicas that have lost no acknowledged records: none after a lossy restart.
-        `states` are the partitions after the turn."""
-        self.sound[id] = sound
+        `intact_replicas` are its replicas that have lost no acknowledged records: none after a
+        lossy restart. `states` are the partitions after the turn."""
+        self.sound[id] = intact_replicas
         for tp, state in states.items():
             is_unclean_recovery = state.recovering and state.leader == id and [*state.isr] == [id]
             require(
                 (id not in state.isr and id not in state.elr)
-                or (state.topic_id, state.partition) in sound
+                or (state.topic_id, state.partition) in intact_replicas
                 or is_unclean_recovery,
                 "INV-11", "a replica with a lossy restart is in no ISR or ELR",
                 f"{tp}: broker {id}, {state}",

@@ -39,7 +39,7 @@ class AssignedMember:
 
     member: str
     asked: int
-    """The logical time (see `next_moment`) at which the request was sent."""
+    """The logical time (see `next_logical_time`) at which the request was sent."""
     responded: int
     """The logical time at which the response arrived."""
 
@@ -52,7 +52,7 @@ class CommitAttempt:
     generation: int
     offset: int
     asked: int
-    """The logical time (see `next_moment`) at which the request was sent."""
+    """The logical time (see `next_logical_time`) at which the request was sent."""
     acknowledged: int | None = None
     """The logical time at which the response arrived; None if no response acknowledged the
     commit."""
@@ -70,7 +70,7 @@ class FetchedOffset:
     who: str
     offset: int
     asked: int
-    """The logical time (see `next_moment`) at which the request was sent."""
+    """The logical time (see `next_logical_time`) at which the request was sent."""
     responded: int
     """The logical time at which the response arrived."""
 
@@ -94,7 +94,7 @@ class MemberHistory:
     """How many records were delivered again, which at-least-once delivery allows."""
     _moment: int = 0
 
-    def next_moment(self) -> int:
+    def next_logical_time(self) -> int:
         self._moment += 1
         return self._moment
 
@@ -108,23 +108,23 @@ class MemberHistory:
     ) -> None:
         """Record that a response assigned `partitions` to a member. `asked` is the logical time of
         the request, which is only needed when groups may be deleted."""
-        responded = self.next_moment()
+        responded = self.next_logical_time()
         owner = AssignedMember(member, responded if asked is None else asked, responded)
         for tp in partitions:
             self.owners.setdefault((group, generation, tp), []).append(owner)
 
     def record_deletion(self, group: str) -> None:
-        self.deletions.setdefault(group, []).append(self.next_moment())
+        self.deletions.setdefault(group, []).append(self.next_logical_time())
 
     def record_commit(
         self, place: GroupPartition, member: str, generation: int, offset: int
     ) -> CommitAttempt:
-        commit = CommitAttempt(member, generation, offset, self.next_moment())
+        commit = CommitAttempt(member, generation, offset, self.next_logical_time())
         self.commits.setdefault(place, []).append(commit)
         return commit
 
     def record_offset_fetch(self, place: GroupPartition, who: str, offset: int, asked: int) -> None:
-        read = FetchedOffset(who, offset, asked, self.next_moment())
+        read = FetchedOffset(who, offset, asked, self.next_logical_time())
         self.reads.setdefault(place, []).append(read)
 
     def record_delivery(self, place: GroupPartition, offset: int) -> None:
@@ -132,7 +132,7 @@ class MemberHistory:
         if offset in delivered:
             self.repeated += 1
         else:
-            delivered[offset] = self.next_moment()
+            delivered[offset] = self.next_logical_time()
 
     def last_known_commit(self, place: GroupPartition) -> int:
         """The offset of the newest commit that was acknowledged or returned by OffsetFetch.
@@ -152,10 +152,10 @@ class MemberHistory:
 
 
 def find_anomalies(
-    history: MemberHistory, known: Mapping[TopicPartition, Sequence[int]]
+    history: MemberHistory, record_offsets: Mapping[TopicPartition, Sequence[int]]
 ) -> Iterator[tuple[str, str]]:
-    """Yield (name, example) for each anomaly. `known` has the offsets of the records of each
-    partition."""
+    """Yield (name, example) for each anomaly. `record_offsets` has the offsets of the records of
+    each partition."""
     for (group, generation, tp), owners in sorted(history.owners.items()):
         if members := _simultaneous_owners(owners, history.deletions.get(group, ())):
             yield "two-owners", f"{group} generation {generation}: {tp} of {sorted(members)}"
@@ -169,7 +169,9 @@ def find_anomalies(
             _infer_acknowledgement(read, commits)
     for place, commits in sorted(history.commits.items()):
         yield from _find_stale_commits(place, commits)
-        yield from _find_skipped_records(place, commits, history.given.get(place, {}), known)
+        yield from _find_skipped_records(
+            place, commits, history.given.get(place, {}), record_offsets
+        )
 
 
 def _simultaneous_owners(owners: Sequence[AssignedMember], deletions: Sequence[int]) -> set[str]:
@@ -242,7 +244,7 @@ def _commit_order(commit: CommitAttempt) -> tuple[int, int]:
 def _find_skipped_records(
     place: GroupPartition,
     commits: Sequence[CommitAttempt],
-    given: Mapping[int, int],
+    delivered_at: Mapping[int, int],
     known: Mapping[TopicPartition, Sequence[int]],
 ) -> Iterator[tuple[str, str]]:
     offsets = known.get(place[1], ())
@@ -251,7 +253,7 @@ def _find_skipped_records(
     """The record below the commit that a member received last, and when."""
     for commit in sorted(commits, key=lambda commit: commit.offset):
         while at < len(offsets) and offsets[at] < commit.offset:
-            moment = given.get(offsets[at], 1 << 62)
+            moment = delivered_at.get(offsets[at], 1 << 62)
             if moment > latest:
                 latest, latest_offset = moment, offsets[at]
             at += 1

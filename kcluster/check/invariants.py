@@ -35,7 +35,7 @@ from kcluster.check.elections import ElectionChecker
 from kcluster.check.observations import InvariantViolated, ObservedBatch, ObservedReplica, require
 from kcluster.check.partition import TrackedPartition, TrackedReplica
 from kcluster.check.producers import check_loaded_producers
-from kcluster.check.transaction_rules import AbortedFilter, CoordinatedTransactions
+from kcluster.check.transaction_rules import AbortedFilter, TransactionStateChecker
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import CorruptLogError
 
@@ -58,7 +58,7 @@ class InvariantChecker:
         self.damaged: set[int] = set()
         """The brokers whose files were damaged while they were down."""
         self.elections = ElectionChecker()
-        self.transactions = CoordinatedTransactions()
+        self.transactions = TransactionStateChecker()
         self.checks = 0
 
     def partition(self, topic_id: bytes, tp: TopicPartition) -> TrackedPartition:
@@ -77,9 +77,9 @@ class InvariantChecker:
         """Whether the process that reported this state of a replica still runs."""
         return self.running.get(replica.broker) == replica.incarnation
 
-    def _running_leader(self, truth: TrackedPartition, epoch: int) -> ObservedReplica | None:
+    def _running_leader(self, partition: TrackedPartition, epoch: int) -> ObservedReplica | None:
         """The replica that leads in this leader epoch, if its process still runs."""
-        for replica in (known.seen for known in truth.replicas.values()):
+        for replica in (known.seen for known in partition.replicas.values()):
             if replica.is_leader and replica.leader_epoch == epoch and self._is_running(replica):
                 return replica
         return None
@@ -219,10 +219,12 @@ class InvariantChecker:
         if now.high_watermark > truth.committed_end:
             self._record_committed(truth, now, read)
 
-    def _check_follower_positions(self, truth: TrackedPartition, leader: ObservedReplica) -> None:
+    def _check_follower_positions(
+        self, partition: TrackedPartition, leader: ObservedReplica
+    ) -> None:
         """Check INV-4: a leader never assumes that a follower holds more than it does."""
         for position in leader.positions:
-            follower = truth.replicas.get(position.broker)
+            follower = partition.replicas.get(position.broker)
             if (
                 position.has_stream
                 and follower is not None
@@ -364,8 +366,8 @@ class InvariantChecker:
         if leader is not None and leader.seen.is_leader:
             self._check_maximal_isr(truth, leader.seen)
 
-    def _check_maximal_isr(self, truth: TrackedPartition, leader: ObservedReplica) -> None:
-        state = truth.state
+    def _check_maximal_isr(self, partition: TrackedPartition, leader: ObservedReplica) -> None:
+        state = partition.state
         if state is None or leader.leader_epoch != state.leader_epoch:
             return
         if self._is_running(leader) and len(state.isr) >= leader.min_isr:
@@ -375,32 +377,32 @@ class InvariantChecker:
                 f"{state.isr}",
             )  # fmt: skip
 
-    def _check_leader_candidates(self, truth: TrackedPartition) -> None:
-        state = truth.state
+    def _check_leader_candidates(self, partition: TrackedPartition) -> None:
+        state = partition.state
         if state is None:
             return
         for broker in (*state.isr, *state.elr):
-            replica = truth.replicas.get(broker)
+            replica = partition.replicas.get(broker)
             if replica is None or not self._is_running(replica.seen):
                 continue
             if self.registered.get(broker) != replica.seen.incarnation:
                 # The broker has restarted, and has not registered with the controller yet.
                 continue
-            if replica.seen.log_end_offset < truth.committed_end:
+            if replica.seen.log_end_offset < partition.committed_end:
                 raise InvariantViolated(
                     "INV-2", "LeaderCandidateCompleteness",
-                    f"{truth.tp}: broker {broker} of ISR {state.isr}, ELR {state.elr} ends at "
-                    f"{replica.seen.log_end_offset}, committed is {truth.committed_end}",
+                    f"{partition.tp}: broker {broker} of ISR {state.isr}, ELR {state.elr} ends at "
+                    f"{replica.seen.log_end_offset}, committed is {partition.committed_end}",
                 )  # fmt: skip
 
-    def check_image(self, who: str, end_offset: int, digest: int) -> None:
-        """Check that the committed metadata image of the process `who` equals that of every other
-        process at the same offset (INV-17)."""
+    def check_image(self, process_name: str, end_offset: int, digest: int) -> None:
+        """Check that the committed metadata image of the process `process_name` equals that of
+        every other process at the same offset (INV-17)."""
         self.checks += 1
-        first_seen = self.images.setdefault(end_offset, (digest, who))
+        first_seen = self.images.setdefault(end_offset, (digest, process_name))
         require(
             first_seen[0] == digest, "INV-17", "the image at an offset is the same everywhere",
-            f"{who} and {first_seen[1]} have different images at {end_offset}",
+            f"{process_name} and {first_seen[1]} have different images at {end_offset}",
         )  # fmt: skip
 
     # --- clients --------------------------------------------------------------------------

@@ -25,7 +25,7 @@ GroupPartition = tuple[str, TopicPartition]
 @dataclass(slots=True)
 class OwnershipPeriod:
     """The period in which a member owns a partition. All times are logical times, from
-    `MemberHistory.next_moment`."""
+    `MemberHistory.next_logical_time`."""
 
     member: str
     asked: int

@@ -19,14 +19,14 @@ LastSequences = dict[int, tuple[int, int, int]]
 """(epoch, last sequence, last offset) by producer id."""
 
 
-def check_sequence(known: LastSequences, batch: ObservedBatch, where: str) -> None:
+def check_sequence(last_sequences: LastSequences, batch: ObservedBatch, where: str) -> None:
     """Check a batch that has just been committed against its producer's last one, and add it to
-    `known`."""
+    `last_sequences`."""
     if batch.producer_id < 0:
         return
-    before = known.get(batch.producer_id)
+    before = last_sequences.get(batch.producer_id)
     if batch.is_control:
-        _check_marker(known, batch, where)
+        _check_marker(last_sequences, batch, where)
         return
     count = batch.last_offset - batch.base_offset + 1
     last = (batch.base_sequence + count - 1) % SEQUENCES
@@ -42,7 +42,7 @@ def check_sequence(known: LastSequences, batch: ObservedBatch, where: str) -> No
             batch.producer_epoch > before[0] and batch.base_sequence == 0, "INV-14",
             "a new producer epoch starts at sequence 0", f"{where}: {batch}",
         )  # fmt: skip
-    known[batch.producer_id] = batch.producer_epoch, last, batch.last_offset
+    last_sequences[batch.producer_id] = batch.producer_epoch, last, batch.last_offset
 
 
 def _check_marker(known: LastSequences, batch: ObservedBatch, where: str) -> None:
@@ -73,25 +73,25 @@ def producer_states(batches: Iterable[BatchHeader]) -> dict[int, ObservedProduce
     return producers
 
 
-def check_loaded_producers(now: ObservedReplica) -> None:
+def check_loaded_producers(replica: ObservedReplica) -> None:
     """Check that a log which was just opened knows the producers of its batches. It may know more
     producers, whose batches retention or compaction has deleted."""
-    assert now.producers is not None
+    assert replica.producers is not None
     forgotten = {
         id: in_log
-        for id, in_log in now.producers_in_log.items()
-        if not _is_state_complete(in_log, now.producers.get(id))
+        for id, in_log in replica.producers_in_log.items()
+        if not _is_state_complete(in_log, replica.producers.get(id))
     }
     require(
         not forgotten, "INV-14", "a log knows its producers",
-        lambda: f"{now}: the batches have {forgotten}, the producer state {now.producers}",
+        lambda: f"{replica}: the batches have {forgotten}, the producer state {replica.producers}",
     )  # fmt: skip
-    for id, known in now.producers.items():
+    for id, known in replica.producers.items():
         offsets = known.last_offsets
         require(
-            all(one < other for one, other in pairwise((*offsets, now.log_end_offset))), "INV-14",
-            "a log knows each batch once, and none that it does not have",
-            f"{now}: producer {id} has {known}",
+            all(one < other for one, other in pairwise((*offsets, replica.log_end_offset))),
+            "INV-14", "a log knows each batch once, and none that it does not have",
+            f"{replica}: producer {id} has {known}",
         )  # fmt: skip
 
 

@@ -96,7 +96,7 @@ class DeliveryChecker:
 
     def on_acknowledge_request(self, session: MemberSessions, offsets: range, kind: int) -> None:
         """Record that a member sends an acknowledgement for `offsets`."""
-        life = self.state.life
+        life = self.state.current_lifetime
         if life is not None and kind == AcknowledgeType.ACCEPT:
             life.accepted.update(offsets)
         elif life is not None and kind == AcknowledgeType.REJECT:
@@ -168,7 +168,9 @@ class DeliveryChecker:
         limit = state.terms.delivery_limit
         state.require(count <= limit, "SHR-5", f"delivery {count} of offset {offset}")
         if state.terms.is_read_committed:
-            stable = min(log.transactions.open_from(state.log_start).values(), default=NEVER)
+            stable = min(
+                log.transactions.open_transactions_from(state.log_start).values(), default=NEVER
+            )
             require(
                 offset < stable and offset not in log.transactions.hidden, "TXN-3",
                 "a share group with read_committed gets only records of committed transactions",

@@ -104,7 +104,7 @@ class ShareState(msgspec.Struct, eq=False):
         require(claim, rule, RULES[rule], lambda: f"{self.key.group}, {self.log.tp}: {detail}")
 
     @property
-    def life(self) -> StateLifetime | None:
+    def current_lifetime(self) -> StateLifetime | None:
         """The lifetime that began with the last creation or reset of the state; None if there is no
         state."""
         return self.lives[-1] if self.lives and self.lives[-1].ended == NEVER else None
@@ -142,7 +142,7 @@ class ShareState(msgspec.Struct, eq=False):
     def check_snapshot(self, snapshot: ShareSnapshotValue | None, moment: int) -> None:
         """Check the next committed snapshot of this share-partition's state against the previous
         one, and keep it. None is a tombstone, which deletes the state."""
-        life = self.life
+        life = self.current_lifetime
         if snapshot is None:
             self.require(self.may_be_deleted, "SHR-3", "nobody has asked to delete the state")
             if life is not None:
@@ -166,7 +166,7 @@ class ShareState(msgspec.Struct, eq=False):
         life.epochs.setdefault(epoch, moment)
 
     def _begin_lifetime(self, snapshot: ShareSnapshotValue, moment: int) -> StateLifetime:
-        start, before = snapshot.start_offset, self.life
+        start, before = snapshot.start_offset, self.current_lifetime
         if before is not None:
             self.require(start in self.resets, "SHR-3", f"nobody has asked for a reset to {start}")
             before.ended = self.decided = moment
@@ -207,7 +207,7 @@ class ShareState(msgspec.Struct, eq=False):
     def check_acknowledged(self, offsets: range, asked: int) -> None:
         """Check that records are committed as final when a leader has confirmed that they are
         accepted or rejected."""
-        life = self.life
+        life = self.current_lifetime
         if life is not None and life.began < asked:
             for offset in offsets:
                 is_final = offset in life.final or offset < life.origin
@@ -227,7 +227,7 @@ class ShareState(msgspec.Struct, eq=False):
     def describe_unfinished(self) -> str:
         """Describe how far the group is behind if not every committed record is final yet (SHR-4,
         SHR-11). Otherwise return an empty string."""
-        life, end = self.life, self.log.committed_end
+        life, end = self.current_lifetime, self.log.committed_end
         start = life.snapshot.start_offset if life is not None else NO_START
         return f"{self.key.group} is at {start} of {end} in {self.log.tp}" if start < end else ""
 

@@ -39,13 +39,13 @@ class TasksByRole(NamedTuple):
     standby: frozenset[Task] = frozenset()
 
     @staticmethod
-    def of(value: Any) -> TasksByRole:
+    def from_assignment(value: Any) -> TasksByRole:
         """Return the active and standby tasks of an assignment, from a stored record or a
         response."""
         return TasksByRole(tasks_of(value.active_tasks), tasks_of(value.standby_tasks))
 
     @property
-    def both(self) -> frozenset[Task]:
+    def all_tasks(self) -> frozenset[Task]:
         return self.active | self.standby
 
 
@@ -95,7 +95,10 @@ class StreamsGroupChecker:
             if kind is r.StreamsGroupMemberMetadataKey and member is not None:
                 current = values[r.StreamsGroupCurrentMemberAssignmentKey, id]
                 target = values.get((r.StreamsGroupTargetAssignmentMemberKey, id))
-                roles = TasksByRole.of(current), TasksByRole.of(target) if target else TasksByRole()
+                roles = (
+                    TasksByRole.from_assignment(current),
+                    TasksByRole.from_assignment(target) if target else TasksByRole(),
+                )
                 members[id] = StreamsMemberState(member.process_id, current.member_epoch, *roles)
                 held[id] = TasksByRole(
                     tasks_of(current.active_tasks, current.active_tasks_pending_revocation),
@@ -116,7 +119,7 @@ class StreamsGroupChecker:
         for id, roles in held.items():
             owners.update(("active", task) for task in roles.active)
             # An active task that its member revokes may be that member's standby task already.
-            owners.update((state.members[id].process, task) for task in roles.both)
+            owners.update((state.members[id].process, task) for task in roles.all_tasks)
         twice = sorted(place for place, count in owners.items() if count > 1)
         self.require(not twice, "STR-6", twice, "in", state)
 
@@ -128,9 +131,9 @@ class StreamsGroupChecker:
         than an even share of all tasks.
         """
         members = state.members
-        had = dict.fromkeys(members, TasksByRole().both)
-        had |= {id: its.target.both for id, its in before.members.items()}
-        places = {(its.process, task) for its in members.values() for task in its.target.both}
+        had = dict.fromkeys(members, TasksByRole().all_tasks)
+        had |= {id: its.target.all_tasks for id, its in before.members.items()}
+        places = {(its.process, task) for its in members.values() for task in its.target.all_tasks}
         new = {task for id, its in members.items() for task in its.target.standby - had[id]}
         for id, its in members.items():
             kept = its.target.active | its.target.standby & had[id]
@@ -144,7 +147,10 @@ class StreamsGroupChecker:
         when the request was sent."""
         state = StreamsGroupSnapshot(group.group_epoch, group.assignment_epoch, {})
         for member in group.members:
-            roles = TasksByRole.of(member.assignment), TasksByRole.of(member.target_assignment)
+            roles = (
+                TasksByRole.from_assignment(member.assignment),
+                TasksByRole.from_assignment(member.target_assignment),
+            )
             described = StreamsMemberState(member.process_id, member.member_epoch, *roles)
             state.members[member.member_id] = described
         reported = None if group.error_code else state

@@ -1,11 +1,11 @@
 """Checks the rules of transactions, TXN-1 to TXN-14, from the committed batches of all logs.
 
     LogTransactions           the transactions in the log of one partition
-    CoordinatedTransactions   what the transaction coordinators have stored in
+    TransactionStateChecker   what the transaction coordinators have stored in
                               `__transaction_state`, and whether the logs of all partitions agree
                               with it
     AbortedFilter             which batches a consumer with read_committed skips
-    EpochOwners               which producer got which epoch
+    ProducerEpochChecker               which producer got which epoch
 
 `invariants.InvariantChecker` reports each batch when it is committed. A coordinator acts only on
 committed records: a producer writes when its partition is in the transaction, markers are sent when
@@ -62,7 +62,7 @@ class LogTransactions:
     _coordinator_epochs: dict[int, int] = field(default_factory=dict)
     """The highest epoch of a coordinator in the markers of each producer."""
 
-    def open_from(self, start: int) -> dict[int, int]:
+    def open_transactions_from(self, start: int) -> dict[int, int]:
         """Return {producer id: first offset} of the open transactions that have records from offset
         `start` on. Of other transactions, a log that begins there need not know anything."""
         remaining = {
@@ -97,7 +97,7 @@ class LogTransactions:
     ) -> None:
         """Check the next batch of a response to a consumer with read_committed. `is_empty` says
         that compaction has removed all its records."""
-        open = self.open_from(aborted.log_start_offset)
+        open = self.open_transactions_from(aborted.log_start_offset)
         require(
             batch.last_offset < min(open.values(), default=NEVER), "TXN-3",
             "consumers with read_committed read no record at or after an open transaction",
@@ -110,18 +110,18 @@ class LogTransactions:
             lambda: f"{where}: a consumer {'skips' if is_hidden else 'returns'} {batch}",
         )  # fmt: skip
 
-    def check_replica(self, now: ObservedReplica, committed_end: int) -> None:
+    def check_replica(self, replica: ObservedReplica, committed_end: int) -> None:
         """Check what a replica knows about open transactions."""
-        if not (self.open or now.open_transactions):
+        if not (self.open or replica.open_transactions):
             return
-        open = self.open_from(now.log_start_offset)
+        open = self.open_transactions_from(replica.log_start_offset)
         require(
-            now.last_stable_offset <= min(open.values(), default=committed_end), "TXN-3",
+            replica.last_stable_offset <= min(open.values(), default=committed_end), "TXN-3",
             "the last stable offset passes no transaction that is not over",
-            lambda: f"{now}: it is {now.last_stable_offset}, open transactions are {open}",
+            lambda: f"{replica}: it is {replica.last_stable_offset}, open transactions are {open}",
         )  # fmt: skip
-        if now.high_watermark == now.log_end_offset == committed_end:
-            known = now.open_transactions
+        if replica.high_watermark == replica.log_end_offset == committed_end:
+            known = replica.open_transactions
             require(
                 known.keys() <= self.open.keys()
                 and all(
@@ -130,7 +130,7 @@ class LogTransactions:
                     for id, first in open.items()
                 ),
                 "TXN-14", "a replica knows the open transactions of its log",
-                lambda: f"{now}: it knows {known}, its log has {open}",
+                lambda: f"{replica}: it knows {known}, its log has {open}",
             )  # fmt: skip
 
 
@@ -185,7 +185,7 @@ class StoredTransaction:
         return self.state in INCOMPLETE and epoch == self.records_epoch and is_open_there
 
 
-class CoordinatedTransactions:
+class TransactionStateChecker:
     """The states of all transactional ids, as they were committed to `__transaction_state`."""
 
     def __init__(self) -> None:
@@ -291,7 +291,7 @@ class CoordinatedTransactions:
 
 
 @dataclass(slots=True)
-class EpochOwners:
+class ProducerEpochChecker:
     """Which producer got which producer epoch, and when. All times are those of one clock."""
 
     _given: dict[tuple[int, int], tuple[str, int]] = field(default_factory=dict)
@@ -304,14 +304,14 @@ class EpochOwners:
         detail = f"{owner} and {name} have {producer}"
         require(owner == name, "TXN-8", "one producer has a producer epoch", detail)
 
-    def check_not_fenced(self, producer: tuple[int, int], asked: int) -> None:
+    def check_not_fenced(self, producer: tuple[int, int], sent_at: int) -> None:
         """Check that a producer which has ended a transaction was not fenced when it sent the
         request."""
         id, epoch = producer
         successors: Mapping[tuple[int, int], tuple[str, int]] = {
             other: owner
             for other, owner in self._given.items()
-            if other[0] == id and other[1] > epoch and owner[1] < asked
+            if other[0] == id and other[1] > epoch and owner[1] < sent_at
         }
-        detail = f"{producer} has ended one at {asked}, after {successors}"
+        detail = f"{producer} has ended one at {sent_at}, after {successors}"
         require(not successors, "TXN-5", "a fenced producer ends no transaction", detail)

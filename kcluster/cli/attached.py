@@ -45,7 +45,7 @@ LAST_COMMAND_S: Final = 2
 _roots: dict[str, Any] = {}
 
 
-def serve(name: str, *, is_shared: bool = False) -> None:
+def serve_stdin_commands(name: str, *, is_shared: bool = False) -> None:
     """Print the cluster's description as JSON, then run commands until the input ends or a signal
     arrives. Processes that share a cluster use it one at a time, because each resets it."""
     directory, file = recorded_cluster(name)
@@ -61,10 +61,10 @@ def serve(name: str, *, is_shared: bool = False) -> None:
             fcntl.flock(lock, fcntl.LOCK_EX)
         os.dup2(stack.enter_context(open(os.devnull)).fileno(), 0)  # noqa: PTH123
         ready = {"name": name, "bootstrap": file.bootstrap, "directory": str(directory)}
-        output.document(json.dumps({**SCHEMA_FIELD, **ready, "environment": environment}))
+        output.print_document(json.dumps({**SCHEMA_FIELD, **ready, "environment": environment}))
         while not session.is_interrupted and (line := session.lines.get()) is not None:
             if line.strip():
-                output.document(json.dumps(_run_and_capture(line)))
+                output.print_document(json.dumps(_run_and_capture(line)))
             session.done += 1
 
 

@@ -41,9 +41,9 @@ def main() -> None:
     os._exit(code)
 
 
-def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
-    """Run one command line. Returns the exit code. A caller that runs many passes the same `roots`
-    each time, so that each command is built once."""
+def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
+    """Run one command line. Returns the exit code. A caller that runs many passes the same
+    `root_cache` each time, so that each command is built once."""
     if arguments[:1] == ["__complete"]:
         from kcluster.cli.framework import completion_candidates
 
@@ -70,7 +70,7 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
     command = command_hints.SYNONYMS.get(command, command)
     command_hints.remember_command_line(arguments)
     try:
-        code = _dispatch(command, arguments, program, {} if roots is None else roots)
+        code = _dispatch(command, arguments, program, {} if root_cache is None else root_cache)
         sys.stdout.flush()
         return code
     except KclusterError as refused:
@@ -86,7 +86,9 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
             if target[:1] == ("-c",) and "=" in target[1]:
                 problem = suggest.config_as_cluster_error(arguments, target[1])
             else:
-                refused.hint = suggest.complete_hint(refused.hint, refused.value, arguments)
+                refused.hint = suggest.expand_hint_to_command(
+                    refused.hint, refused.value, arguments
+                )
         output.error(problem)
         return getattr(problem, "exit_code", 1)
     except BrokenPipeError:
@@ -118,7 +120,9 @@ def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], l
     return arguments[:place], arguments[place:]
 
 
-def _dispatch(command: str, arguments: list[str], program: list[str], roots: dict[str, Any]) -> int:
+def _dispatch(
+    command: str, arguments: list[str], program: list[str], root_cache: dict[str, Any]
+) -> int:
     import typer
 
     from kcluster.basics.command_hints import COMMANDS
@@ -127,7 +131,7 @@ def _dispatch(command: str, arguments: list[str], program: list[str], roots: dic
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
     if command in COMMANDS:
-        root = roots[command] = roots.get(command) or loader.load_commands(command)
+        root = root_cache[command] = root_cache.get(command) or loader.load_commands(command)
     else:  # No command runs: the result is the help, or an error with suggestions.
         root = loader.cached_commands()
     if not gc.isenabled():  # only for the first command of `up --attached`
@@ -193,7 +197,7 @@ def _config_defaults(root: Any, command: str, arguments: list[str]) -> dict[str,
 
     defaults.assign_env_variables(root)
     has_other_file = defaults.has_file_option(command, arguments)
-    config_files = defaults.existing_files(without_project=has_other_file)
+    config_files = defaults.existing_config_files(without_project=has_other_file)
     if (command == "config" and "export" not in arguments) or not config_files:
         return None
     return defaults.default_map(root, command, defaults.read_values(config_files))

@@ -37,6 +37,8 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any, Final
 
+from kcluster.client_core.old_names import NEW_CLASS_NAMES
+
 # Type checkers take `import Name as Name` as an export. At run time, `_NAMES` has the exports.
 if TYPE_CHECKING:
     from kcluster.basics.model import TopicPartition as TopicPartition
@@ -47,31 +49,29 @@ if TYPE_CHECKING:
     from kcluster.client.asynchronous import AsyncProducer as AsyncProducer
     from kcluster.client.consumer import Consumer as Consumer
     from kcluster.client.producer import Producer as Producer
-    from kcluster.client.runners.driver import Arrived as Arrived
-    from kcluster.client.runners.driver import Lost as Lost
+    from kcluster.client.runners.driver import ConnectionLost as ConnectionLost
+    from kcluster.client.runners.driver import ResponseReceived as ResponseReceived
     from kcluster.client.runners.driver import Transport as Transport
     from kcluster.client.security.settings import ClientSecurity as ClientSecurity
     from kcluster.client.share_consumer import ShareConsumer as ShareConsumer
     from kcluster.client.transactions import AsyncTransaction as AsyncTransaction
     from kcluster.client.transactions import Transaction as Transaction
-    from kcluster.client_core.admin import Ask as Ask
     from kcluster.client_core.admin import Future as Future
     from kcluster.client_core.admin import Operation as Operation
     from kcluster.client_core.admin import Pause as Pause
-    from kcluster.client_core.admin import Start as Start
+    from kcluster.client_core.admin import SendRequest as SendRequest
+    from kcluster.client_core.admin import StartOperation as StartOperation
+    from kcluster.client_core.classic_membership import MembershipSettings as MembershipSettings
     from kcluster.client_core.consumer_settings import ConsumerSettings as ConsumerSettings
-    from kcluster.client_core.consumer_types import Consumed as Consumed
     from kcluster.client_core.consumer_types import ConsumerRecord as ConsumerRecord
-    from kcluster.client_core.consumer_types import From as From
-    from kcluster.client_core.consumer_types import Place as Place
-    from kcluster.client_core.consumer_types import Progress as Progress
-    from kcluster.client_core.deliveries import Delivered as Delivered
+    from kcluster.client_core.consumer_types import OffsetSpec as OffsetSpec
+    from kcluster.client_core.consumer_types import OffsetSpecType as OffsetSpecType
+    from kcluster.client_core.consumer_types import ReadProgress as ReadProgress
+    from kcluster.client_core.deliveries import DeliveredBatch as DeliveredBatch
     from kcluster.client_core.deliveries import Delivery as Delivery
-    from kcluster.client_core.deliveries import Failed as Failed
-    from kcluster.client_core.exchange import Patience as Patience
-    from kcluster.client_core.group_consumer import Assigned as Assigned
-    from kcluster.client_core.group_consumer import Revoked as Revoked
-    from kcluster.client_core.membership import MembershipSettings as MembershipSettings
+    from kcluster.client_core.deliveries import FailedBatch as FailedBatch
+    from kcluster.client_core.group_consumer import PartitionsAssigned as PartitionsAssigned
+    from kcluster.client_core.group_consumer import PartitionsRevoked as PartitionsRevoked
     from kcluster.client_core.pending_requests import Timeouts as Timeouts
     from kcluster.client_core.producer_settings import ProducerSettings as ProducerSettings
     from kcluster.client_core.results import Broker as Broker
@@ -102,10 +102,9 @@ if TYPE_CHECKING:
     from kcluster.client_core.security_operations import PatternType as PatternType
     from kcluster.client_core.security_operations import ResourceType as ResourceType
     from kcluster.client_core.share_consumer import ShareSettings as ShareSettings
-    from kcluster.client_core.share_records import Acknowledged as Acknowledged
-    from kcluster.client_core.share_records import Acquired as Acquired
+    from kcluster.client_core.share_records import AcknowledgeOutcome as AcknowledgeOutcome
+    from kcluster.client_core.share_records import AcknowledgeResult as AcknowledgeResult
     from kcluster.client_core.share_records import AcquiredRecord as AcquiredRecord
-    from kcluster.client_core.share_records import Outcome as Outcome
     from kcluster.errors import ApiError as ApiError
     from kcluster.errors import ArgumentError as ArgumentError
     from kcluster.errors import AuthenticationFailed as AuthenticationFailed
@@ -133,19 +132,18 @@ _NAMES: Final = {
     "client.async_share_consumer": "AsyncShareConsumer",
     "client.asynchronous": "AsyncAdmin AsyncConsumer AsyncProducer",
     "client.consumer": "Consumer",
-    "client.runners.driver": "Arrived Lost Transport",
+    "client.runners.driver": "ResponseReceived ConnectionLost Transport",
     "client.producer": "Producer",
     "client.security.settings": "ClientSecurity",
     "client.share_consumer": "ShareConsumer",
     "client.transactions": "AsyncTransaction Transaction",
-    "client_core.admin": "Ask Future Operation Pause Start",
+    "client_core.admin": "SendRequest Future Operation Pause StartOperation",
     "client_core.consumer_settings": "ConsumerSettings",
-    "client_core.deliveries": "Delivered Delivery Failed",
-    "client_core.exchange": "Patience",
-    "client_core.group_consumer": "Assigned Revoked",
-    "client_core.membership": "MembershipSettings",
+    "client_core.deliveries": "DeliveredBatch Delivery FailedBatch",
+    "client_core.group_consumer": "PartitionsAssigned PartitionsRevoked",
+    "client_core.classic_membership": "MembershipSettings",
     "client_core.pending_requests": "Timeouts",
-    "client_core.consumer_types": "Consumed ConsumerRecord From Place Progress",
+    "client_core.consumer_types": "ConsumerRecord OffsetSpec OffsetSpecType ReadProgress",
     "client_core.producer_settings": "ProducerSettings",
     "client_core.results": (
         "Broker ClientQuota ClusterDescription Config CreatedTopic Election Group GroupListing"
@@ -154,7 +152,7 @@ _NAMES: Final = {
         " TransactionDescription TransactionListing"
     ),
     "client_core.share_consumer": "ShareSettings",
-    "client_core.share_records": "Acknowledged Acquired AcquiredRecord Outcome",
+    "client_core.share_records": "AcknowledgeResult AcquiredRecord AcknowledgeOutcome",
     "errors": (
         "ApiError ArgumentError AuthenticationFailed CheckFailed ErrorCode InvalidInput NotFound"
         " NotRunning ProducerFailed ProducerFenced TimedOut TransactionAborted Unhealthy UsageError"
@@ -172,10 +170,11 @@ _MODULES: Final = {name: f"kcluster.{at}" for at, names in _NAMES.items() for na
 a command that only needs `Admin` starts without loading the producer."""
 
 if not TYPE_CHECKING:  # Type checkers understand only a list that is written out.
-    __all__ = list(_MODULES)
+    __all__ = list(_MODULES | NEW_CLASS_NAMES)
 
 
 def __getattr__(name: str) -> Any:
+    name = NEW_CLASS_NAMES.get(name, name)
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = getattr(importlib.import_module(_MODULES[name]), name)

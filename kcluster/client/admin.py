@@ -18,6 +18,7 @@ from kcluster.client.transport.connect import Target
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, OPERATION_MS, Operation
 from kcluster.client_core.exchange import Timeouts
+from kcluster.client_core.old_names import OldAdminMembers
 from kcluster.wire.codec.message import Message
 
 GROUPS_MS: Final = 10_000
@@ -33,7 +34,7 @@ FOR_COMMANDS: Final = Timeouts(quota_ms=QUOTA_MS)
 T = TypeVar("T")
 
 
-class Admin(AdminMethods):
+class Admin(AdminMethods, OldAdminMembers):
     """Reads and changes topics, configs, offsets, groups, transactions, ACLs, users, quotas and the
     placement of replicas. Any number of threads can share it.
 
@@ -67,7 +68,7 @@ class Admin(AdminMethods):
         ones."""
         return self.do(ops.send_once(ANY if broker is None else broker, request, version))
 
-    def ids(self) -> list[int]:
+    def broker_ids(self) -> list[int]:
         """The ids of the brokers that are running."""
         return [broker.id for broker in self.cluster().brokers]
 
@@ -79,14 +80,14 @@ class _ReadOnlyAdmin(Admin):
 
 
 def connect_admin(
-    to: Target, timeout_ms: int = OPERATION_MS, timeouts: Timeouts = FOR_COMMANDS
+    target: Target, timeout_ms: int = OPERATION_MS, timeouts: Timeouts = FOR_COMMANDS
 ) -> Admin:
     """Connect to the cluster of a `Target`. The caller closes the client."""
-    return (_ReadOnlyAdmin if to.is_read_only else Admin)(
-        to.where,
-        cluster=to.cluster,
-        user=to.user,
-        security=to.security,
+    return (_ReadOnlyAdmin if target.is_read_only else Admin)(
+        target.where,
+        cluster=target.cluster,
+        user=target.user,
+        security=target.security,
         timeout_ms=timeout_ms,
         timeouts=timeouts,
     )

@@ -7,11 +7,12 @@ from typing import TypeVar, Unpack
 
 from kcluster.client.arguments import checked
 from kcluster.client.runners.interrupts import uninterrupted
-from kcluster.client.runners.runner import LegacyArguments, Runner, Waiting
+from kcluster.client.runners.runner import Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.old_names import OldArguments
 from kcluster.client_core.pending_requests import Timeouts
 
 T = TypeVar("T")
@@ -33,7 +34,7 @@ class AdminBase(Runner):
         security: ClientSecurity | str | None = None,
         timeout_ms: int = OPERATION_MS,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[LegacyArguments],
+        **old_names: Unpack[OldArguments],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has

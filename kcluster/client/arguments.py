@@ -25,7 +25,7 @@ from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin,
 from msgspec.structs import asdict
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.old_names import with_new_names
 from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
@@ -98,10 +98,10 @@ def _to_partition(value: Any) -> TopicPartition:
 
 def _to_position(value: Any) -> Any:
     if value in ("start", "end"):
-        return From(Place(value))
+        return OffsetSpec(OffsetSpecType(value))
     if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
-        return From(Place.OFFSET, value)
-    return _require_instance(From, value)
+        return OffsetSpec(OffsetSpecType.OFFSET, value)
+    return _require_instance(OffsetSpec, value)
 
 
 def _to_enum(codes: type[enum.IntEnum], value: Any) -> Any:
@@ -117,8 +117,8 @@ _SIMPLE: Final = {
     float: _Converter("a number", _to_float, frozenset({int, float})),
     bytes: _Converter("bytes or str", _to_bytes, frozenset({bytes})),
     TopicPartition: _Converter("TopicPartition", _to_partition, frozenset({TopicPartition})),
-    From: _Converter(
-        'From(Place...), "start", "end" or an offset', _to_position, frozenset({From})
+    OffsetSpec: _Converter(
+        'From(Place...), "start", "end" or an offset', _to_position, frozenset({OffsetSpec})
     ),
     acl.Resource: _Converter("ResourceType", partial(_to_enum, acl.Resource)),
     acl.Pattern: _Converter("PatternType", partial(_to_enum, acl.Pattern)),
@@ -133,8 +133,8 @@ _NAMES: Final = {types.NoneType: "None", collections.abc.Callable: "a function"}
 # --- values that consist of others ------------------------------------------------------------
 
 
-def _convert_union(kinds: list[_Converter], value: Any) -> Any:
-    for kind in kinds:
+def _convert_union(converters: list[_Converter], value: Any) -> Any:
+    for kind in converters:
         try:
             return kind.coerce(value)
         except _WrongType:
@@ -154,14 +154,14 @@ def _convert_mapping(key: _Converter, item: _Converter, value: Any) -> dict[Any,
     return {key.coerce(name): item.coerce(entry) for name, entry in pairs}
 
 
-def _convert_iterable(item: _Converter, kept: tuple[type, ...], value: Any) -> Any:
+def _convert_iterable(item: _Converter, kept_types: tuple[type, ...], value: Any) -> Any:
     """Convert each item of an iterable. A single value is treated as a list of one. An iterable
-    whose type is not in `kept` becomes a list."""
+    whose type is not in `kept_types` becomes a list."""
     if type(value) in item.plain:
         return [value]
     if isinstance(value, str | bytes | Mapping) or not isinstance(value, Iterable):
         return [item.convert(value)]
-    if type(value) not in kept:
+    if type(value) not in kept_types:
         value = list(value)
     if set(map(type, value)) <= item.plain:
         return value
@@ -249,13 +249,13 @@ class ArgumentChecker:
         """The name of the parameter that takes any number of values (`*names`), or ""."""
 
     def convert_all(
-        self, args: tuple[Any, ...], given: dict[str, Any]
+        self, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Return the converted positional and keyword arguments of a call. Raises ArgumentError."""
         if not self._kinds:
             self._read_signature()
-        if given and not given.keys() <= self._kinds.keys():
-            given = with_new_names(self.name, given, self._kinds, self._positional[: len(args)])
+        if kwargs and not kwargs.keys() <= self._kinds.keys():
+            kwargs = with_new_names(self.name, kwargs, self._kinds, self._positional[: len(args)])
         count = len(self._positional)
         if len(args) > count and not self._rest:
             what = f"{self.name} takes {count} arguments by position, not {len(args)}"
@@ -265,7 +265,7 @@ class ArgumentChecker:
             # The only value may be a list of them.
             rest = args[count] if len(args) == count + 1 else args[count:]
             converted += tuple(self._convert_argument(self._rest, rest))
-        keywords = {name: self._convert_argument(name, value) for name, value in given.items()}
+        keywords = {name: self._convert_argument(name, value) for name, value in kwargs.items()}
         return converted, keywords
 
     def _convert_argument(self, name: str, value: Any) -> Any:

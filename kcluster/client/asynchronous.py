@@ -34,6 +34,7 @@ from kcluster.client.transactions import AsyncTransaction, init_transactions, se
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.client_core.old_names import OldAdminMembers, OldConsumerMembers
 from kcluster.client_core.producer import Delivery
 from kcluster.wire.codec.message import Message
 from kcluster.wire.records.batches import Header
@@ -111,15 +112,11 @@ class AsyncProducer(AsyncProducerMethods):
         self._run_callbacks()
 
 
-class AsyncConsumer(AsyncConsumerMethods):
+class AsyncConsumer(AsyncConsumerMethods, OldConsumerMembers):
     """`kcluster.client.Consumer` for asyncio: the same arguments, and methods to be awaited.
 
     Heartbeats are sent whenever the program awaits anything. `on_assigned`, `on_revoked` and
     `on_lost` are called during `poll`, `leave` and `close`."""
-
-    # These are the old names of two methods.
-    beginnings = AsyncConsumerMethods.beginning_offsets
-    ends = AsyncConsumerMethods.end_offsets
 
     def _initialize(self, transport: Transport) -> None:
         super()._initialize(transport)
@@ -144,7 +141,7 @@ class AsyncConsumer(AsyncConsumerMethods):
 
     async def read_to_end(self) -> AsyncIterator[ConsumerRecord]:
         """Yields the records that existed when the partitions were assigned, then ends."""
-        self._give_back_rest()
+        self._put_back_unread_records()
         while not self.is_at_end:
             self._looped = await self.poll(limit=LOOP_RECORDS, stops_at_end=True)
             self._rest = iter(self._looped)
@@ -159,7 +156,7 @@ class AsyncConsumer(AsyncConsumerMethods):
             self._close()
 
 
-class AsyncAdmin(AsyncAdminMethods):
+class AsyncAdmin(AsyncAdminMethods, OldAdminMembers):
     """`kcluster.client.Admin` for asyncio: the same arguments, and methods to be awaited."""
 
     async def __aenter__(self) -> AsyncAdmin:
@@ -181,6 +178,6 @@ class AsyncAdmin(AsyncAdminMethods):
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any."""
         return await self.do(ops.send_once(ANY if broker is None else broker, request, version))
 
-    async def ids(self) -> list[int]:
+    async def broker_ids(self) -> list[int]:
         """The ids of the brokers that are running."""
         return [broker.id for broker in (await self.cluster()).brokers]

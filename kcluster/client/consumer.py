@@ -22,9 +22,10 @@ from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import uninterrupted
 from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.client_core.old_names import OldConsumerMembers
 
 
-class Consumer(ConsumerMethods):
+class Consumer(ConsumerMethods, OldConsumerMembers):
     """Reads records of topics.
 
     With `topics`, it reads all their partitions. With `topics` and a `group`, it is a member of
@@ -46,10 +47,6 @@ class Consumer(ConsumerMethods):
     - `close` has no options (KIP-1092). A static member stays until its session ends, and any other
       member leaves."""
 
-    # These are the old names of two methods.
-    beginnings = ConsumerMethods.beginning_offsets
-    ends = ConsumerMethods.end_offsets
-
     def _initialize(self, transport: Transport) -> None:
         super()._initialize(transport)
         self._needs_background = self._core.group is not None
@@ -69,7 +66,7 @@ class Consumer(ConsumerMethods):
         return self._iterate_records(stops_at_end=False)
 
     def _iterate_records(self, *, stops_at_end: bool) -> Iterator[ConsumerRecord]:
-        self._give_back_rest()
+        self._put_back_unread_records()
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
             self._rest = self._looped = self.poll(limit=LOOP_RECORDS, stops_at_end=stops_at_end)

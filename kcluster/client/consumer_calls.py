@@ -21,22 +21,27 @@ from kcluster.client.consumer_session import (
     with_group_protocol,
 )
 from kcluster.client.runners.interrupts import public, run_user_callbacks, uninterrupted
-from kcluster.client.runners.runner import CALLBACKS, CallTimeout, LegacyArguments, Runner, Waiting
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
-from kcluster.client_core.consumer import ConsumerSettings, From
+from kcluster.client_core.classic_membership import CLASSIC, MembershipSettings
+from kcluster.client_core.consumer import ConsumerSettings, OffsetSpec
 from kcluster.client_core.consumer_settings import with_isolation_level
-from kcluster.client_core.consumer_types import ConsumerRecord, Progress
-from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
-from kcluster.client_core.membership import CLASSIC, MembershipSettings
+from kcluster.client_core.consumer_types import ConsumerRecord, ReadProgress
+from kcluster.client_core.group_consumer import (
+    GroupConsumerCore,
+    PartitionsAssigned,
+    PartitionsRevoked,
+)
+from kcluster.client_core.old_names import OldArguments
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.search import RecordSearch
 
-BEGINNING: Final = From()
+BEGINNING: Final = OffsetSpec()
 
 COMMIT_S: Final = 30.0
 """Default timeout of `commit`."""
@@ -73,7 +78,7 @@ class ConsumerBase(Runner):
         user: str | None = None,
         security: ClientSecurity | str | None = None,
         group: str | None = None,
-        start: From = BEGINNING,
+        start: OffsetSpec = BEGINNING,
         auto_commit: bool = True,
         commit_ms: int = 1_000,
         on_assigned: Callback | None = None,
@@ -83,7 +88,7 @@ class ConsumerBase(Runner):
         isolation_level: str = "read_uncommitted",
         membership: MembershipSettings | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[LegacyArguments],
+        **old_names: Unpack[OldArguments],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
@@ -119,7 +124,7 @@ class ConsumerBase(Runner):
         super().__init__(Target(bootstrap_servers, cluster, security, user), make_core)
         self._on_assigned, self._on_revoked, self._on_lost = on_assigned, on_revoked, on_lost
         self._auto_commit = auto_commit
-        self._events: list[Assigned | Revoked] = []
+        self._events: list[PartitionsAssigned | PartitionsRevoked] = []
         if self._core.group is not None:
             # The program may still process records of the partitions that move to another member.
             self._core.group.asks_before_revoking = True
@@ -139,7 +144,7 @@ class ConsumerBase(Runner):
 
     @public
     def assign(
-        self, topic: str, partitions: list[int] | None = None, start: From = BEGINNING
+        self, topic: str, partitions: list[int] | None = None, start: OffsetSpec = BEGINNING
     ) -> None:
         """Read these partitions of a topic, or all of them, beginning at `start`.
 
@@ -156,12 +161,12 @@ class ConsumerBase(Runner):
             self._send_soon()
 
     @public
-    def seek(self, tp: TopicPartition, start: From) -> None:
+    def seek(self, tp: TopicPartition, start: OffsetSpec) -> None:
         """Continue reading a partition at `start`. Records that were fetched and not returned by
         `poll` yet are dropped."""
         with self._lock_core():
             self._require_assigned(tp)
-            self._give_back_rest()
+            self._put_back_unread_records()
             (self._core.group or self._core.reader).seek(tp, start)
             self._send_soon()
 
@@ -171,7 +176,7 @@ class ConsumerBase(Runner):
         Call this after a transaction with `Producer.send_offsets` was aborted."""
         with self._lock_core():
             self._taken_s = None
-            self._give_back_rest()
+            self._put_back_unread_records()
             self._core.rewind()
             self._send_soon()
 
@@ -233,7 +238,7 @@ class ConsumerBase(Runner):
             return not self._core.reader.has_records and self._core.reader.is_at_end()
 
     @uninterrupted
-    def progress(self) -> dict[TopicPartition, Progress]:
+    def progress(self) -> dict[TopicPartition, ReadProgress]:
         """The reading progress of each partition that this consumer has begun to read."""
         with self._lock_core():
             return self._core.reader.progress()
@@ -282,7 +287,7 @@ class ConsumerBase(Runner):
                 self._core.group.mark_processed(taken)
 
     @uninterrupted
-    def take_events(self) -> list[Assigned | Revoked]:
+    def take_events(self) -> list[PartitionsAssigned | PartitionsRevoked]:
         """Return the assignments and revocations of partitions since the last call."""
         group = self._core.group
         with self._lock_core():
@@ -292,7 +297,7 @@ class ConsumerBase(Runner):
             events, self._events = self._events, []
             return events
 
-    def _give_back_take_events(self, events: list[Assigned | Revoked]) -> None:
+    def _give_back_take_events(self, events: list[PartitionsAssigned | PartitionsRevoked]) -> None:
         self._events[:0] = events
 
     def _run_callbacks(self) -> None:
@@ -319,7 +324,7 @@ class ConsumerBase(Runner):
         while group.events:
             event = group.events.pop(0)
             self._events = [*self._events[-EVENTS_MAX:], event]
-            if isinstance(event, Assigned):
+            if isinstance(event, PartitionsAssigned):
                 if self._on_assigned is not None and event.partitions:
                     run_user_callbacks([(self._on_assigned, list(event.partitions))])
             elif event.is_lost and self._on_lost is not None:
@@ -340,7 +345,7 @@ class ConsumerBase(Runner):
         core = self._core
         group, reader = core.group, core.reader
         if self._rest:
-            self._give_back_rest()
+            self._put_back_unread_records()
         if group is not None:
             if self._auto_commit:
                 group.mark_all_processed()
@@ -371,7 +376,7 @@ class ConsumerBase(Runner):
             (self._core.group or self._core.reader).give_back(taken)
 
     @uninterrupted
-    def _give_back_rest(self) -> None:
+    def _put_back_unread_records(self) -> None:
         """Put back the records that a `for` loop over the consumer has not reached, so that they
         are neither skipped nor committed. If the loop is still running, it polls again."""
         rest, self._rest = list(self._rest), ()
@@ -398,7 +403,7 @@ class ConsumerBase(Runner):
         records that `poll` has returned are committed. Raises ApiError when the group refuses, for
         example because a partition now belongs to another member."""
         group_id, group = self._require_group_id(), self._core.group
-        self._give_back_rest()
+        self._put_back_unread_records()
         if group is None:
             wanted = dict(self.positions() if offsets is None else offsets)
             known = {tp: offset for tp, offset in wanted.items() if offset >= 0}
@@ -426,7 +431,7 @@ class ConsumerBase(Runner):
         """Make sure that a transaction can commit the offsets of this consumer. `aborted_s` is the
         time at which the last transaction of its producer was aborted."""
         self._require_group_id()
-        self._give_back_rest()
+        self._put_back_unread_records()
         group, taken_s = self._core.group, self._taken_s
         if taken_s is not None and taken_s[0] < aborted_s < taken_s[1]:
             raise InvalidInput(
@@ -507,11 +512,13 @@ class ConsumerBase(Runner):
         return (yield from self._list_offsets(operations.LATEST, partitions))
 
     def _list_offsets(
-        self, at: int, partitions: Iterable[TopicPartition] | None
+        self, timestamp: int, partitions: Iterable[TopicPartition] | None
     ) -> Waiting[dict[TopicPartition, int]]:
         wanted = self.assignment if partitions is None else list(partitions)
         isolation_level = self._core.reader.settings.isolation_level
-        offsets = yield from self._run_operation(operations.offsets(wanted, at, isolation_level))
+        offsets = yield from self._run_operation(
+            operations.offsets(wanted, timestamp, isolation_level)
+        )
         return {tp: result.offset for tp, result in offsets.items()}
 
     def _waiting_leave(self) -> Waiting[None]:
@@ -521,7 +528,7 @@ class ConsumerBase(Runner):
         group = self._core.group
         if group is None:
             return
-        self._give_back_rest()
+        self._put_back_unread_records()
         if self._auto_commit:
             group.mark_all_processed()
         group.leave(self._now_ms())

@@ -10,12 +10,12 @@ from collections.abc import Iterable
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import AdminCore
-from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
+from kcluster.client_core.classic_membership import CLASSIC, CONSUMER, MembershipSettings
+from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec, OffsetSpecType
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.group_consumer import GroupConsumerCore
-from kcluster.client_core.membership import CLASSIC, CONSUMER, MembershipSettings
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.client_core.transaction_offsets import GroupMember
+from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
 from kcluster.errors import ApiError, ArgumentError, InvalidInput
 
 
@@ -56,7 +56,7 @@ class ConsumerSession:
         brokers: list[int],
         topics: list[str] | re.Pattern[str],
         group: str | None,
-        start: From,
+        start: OffsetSpec,
         settings: ConsumerSettings | None,
         membership: MembershipSettings | None,
         timeouts: Timeouts | None,
@@ -97,13 +97,15 @@ class ConsumerSession:
     # --- for transactions, see `transactions.send_offsets`
 
     @property
-    def group_metadata(self) -> GroupMember:
+    def group_metadata(self) -> ConsumerGroupMetadata:
         assert self.group_id is not None
         if self.group is None:
-            return GroupMember(self.group_id)
+            return ConsumerGroupMetadata(self.group_id)
         member = self.group.membership
         instance_id = member.settings.instance_id
-        return GroupMember(self.group_id, member.member_id, member.generation, instance_id)
+        return ConsumerGroupMetadata(
+            self.group_id, member.member_id, member.generation, instance_id
+        )
 
     def uncommitted_offsets(self) -> dict[TopicPartition, int]:
         """Return the next offset of each partition from which `poll` has returned records since the
@@ -122,7 +124,7 @@ class ConsumerSession:
 
     def rewind(self) -> None:
         for tp in self.uncommitted_offsets():
-            start = From(Place.NEAREST, self.reader.begin_offset(tp))
+            start = OffsetSpec(OffsetSpecType.NEAREST, self.reader.begin_offset(tp))
             (self.group or self.reader).seek(tp, start)
         if self.group is not None:
             self.group.taken_away.clear()

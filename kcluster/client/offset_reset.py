@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client.admin import Admin
 from kcluster.client.trimming import offsets_at
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import Group
 from kcluster.errors import UsageError
 
@@ -30,19 +30,19 @@ def compute_reset_offsets(
     admin: Admin,
     partitions: Iterable[TopicPartition],
     committed: Mapping[TopicPartition, int | None],
-    to: From | int,
+    to: OffsetSpec | int,
 ) -> dict[TopicPartition, int]:
     """Return the new offset of each partition, between the log start and the high watermark.
 
     `to` is a position, or by how many records to move the committed offsets forward. Partitions
     that do not exist any more are left out, and in the second case also those without a committed
     offset."""
-    existing = admin.led(partitions)
-    starts = offsets_at(admin, existing, From(Place.START))
-    ends = offsets_at(admin, existing, From(Place.END))
+    existing = admin.partitions_with_leader(partitions)
+    starts = offsets_at(admin, existing, OffsetSpec(OffsetSpecType.START))
+    ends = offsets_at(admin, existing, OffsetSpec(OffsetSpecType.END))
     if isinstance(to, int):
         targets = {tp: at + to for tp in existing if (at := committed.get(tp)) is not None}
-    elif to.place is Place.END:
+    elif to.place is OffsetSpecType.END:
         targets = ends
     else:
         targets = offsets_at(admin, existing, to)

@@ -13,26 +13,30 @@ from datetime import datetime
 from typing import Final
 
 from kcluster.basics.quantities import parse_duration_ms, parse_integer
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.errors import InvalidInput, UsageError
 
 _CLOCK: Final = re.compile(r"\d\d:\d\d")
 
 
-def parse_position(text: str, example: str = "kcluster consume TOPIC --from start") -> From:
+def parse_position(text: str, example: str = "kcluster consume TOPIC --from start") -> OffsetSpec:
     """Parse a position in a partition: start, end, an offset, -100 (100 records before the end), or
     @time. Any other text raises UsageError, which suggests `example`."""
     if text.lower() in ("start", "earliest", "beginning"):
-        return From(Place.START)
+        return OffsetSpec(OffsetSpecType.START)
     if text.lower() in ("end", "latest"):
-        return From(Place.END)
+        return OffsetSpec(OffsetSpecType.END)
     if text.startswith("@"):
-        return From(Place.TIME, _parse_time_ms(text[1:], example))
+        return OffsetSpec(OffsetSpecType.TIME, _parse_time_ms(text[1:], example))
     try:
         value = parse_integer(text)
     except ValueError:
         raise _invalid_position_error(text, example) from None
-    return From(Place.LAST, -value) if text.startswith("-") else From(Place.OFFSET, value)
+    return (
+        OffsetSpec(OffsetSpecType.LAST, -value)
+        if text.startswith("-")
+        else OffsetSpec(OffsetSpecType.OFFSET, value)
+    )
 
 
 def _parse_time_ms(text: str, example: str) -> int:

@@ -34,7 +34,7 @@ from kcluster.client.runners.interrupts import (
 )
 from kcluster.client.runners.runner import CALLBACKS, Waiting
 from kcluster.client.transactions import Transaction, init_transactions, send_offsets
-from kcluster.client_core.producer import Delivered, Delivery, Failed
+from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch
 from kcluster.errors import ArgumentError
 from kcluster.wire.records.batches import Header
 
@@ -203,14 +203,14 @@ class Producer(ProducerMethods):
             yield CALLBACKS
 
     @public
-    def poll(self, timeout_ms: int = 0) -> list[Delivered | Failed]:
+    def poll(self, timeout_ms: int = 0) -> list[DeliveredBatch | FailedBatch]:
         """Send and receive for up to `timeout_ms`.
 
         Returns the batches that were acknowledged or failed since the last call."""
         self._since_step = 0
         return self._run(self._poll(timeout_ms))
 
-    def _poll(self, timeout_ms: int) -> Waiting[list[Delivered | Failed]]:
+    def _poll(self, timeout_ms: int) -> Waiting[list[DeliveredBatch | FailedBatch]]:
         yield 0 if self._core.events else timeout_ms
         yield CALLBACKS
         events, self._core.events = self._core.events, []

@@ -14,15 +14,16 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import ArgumentChecker, checked
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import run_user_callbacks, uninterrupted
-from kcluster.client.runners.runner import CALLBACKS, CallTimeout, LegacyArguments, Runner, Waiting
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.old_names import OldProducerArguments
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.producer import (
-    Delivered,
+    DeliveredBatch,
     Delivery,
-    Failed,
+    FailedBatch,
     ProducerCore,
     ProducerSettings,
 )
@@ -73,14 +74,6 @@ def _send_signature(
 SEND: Final = ArgumentChecker(_send_signature, "send", has_self=False)
 
 
-class OldProducerNames(LegacyArguments, total=False):
-    """The old names of the arguments that only a producer has."""
-
-    is_idempotent: bool
-    delivery_ms: int
-    creates_topics: bool
-
-
 class ProducerBase(Runner):
     """The constructor and the methods that Producer and AsyncProducer share."""
 
@@ -107,7 +100,7 @@ class ProducerBase(Runner):
         transaction_timeout_ms: int = DEFAULTS.transaction_timeout_ms,
         timeouts: Timeouts | None = None,
         allow_auto_create_topics: bool = True,
-        **old_names: Unpack[OldProducerNames],
+        **old_names: Unpack[OldProducerArguments],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
@@ -160,13 +153,13 @@ class ProducerBase(Runner):
                 self._calls_back.release()
 
     @uninterrupted
-    def take(self) -> list[Delivered | Failed]:
+    def take(self) -> list[DeliveredBatch | FailedBatch]:
         """Return the batches that were acknowledged or failed since the last call, oldest first."""
         with self._lock:
             events, self._core.events = self._core.events, []
         return events
 
-    def _give_back_take(self, events: list[Delivered | Failed]) -> None:
+    def _give_back_take(self, events: list[DeliveredBatch | FailedBatch]) -> None:
         with self._lock:
             self._core.events[:0] = events
 
@@ -182,7 +175,7 @@ class ProducerBase(Runner):
         An error is reported by this method, by `Delivery.error` and by `wait`."""
         with self._lock:
             for event in self._core.events:
-                if isinstance(event, Failed) and not event.is_told:
+                if isinstance(event, FailedBatch) and not event.is_told:
                     event.is_told = True
                     raise ApiError(event.code, event.message)
 

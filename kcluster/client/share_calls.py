@@ -23,13 +23,14 @@ from kcluster.client.runners.interrupts import (
     shielded,
     uninterrupted,
 )
-from kcluster.client.runners.runner import CALLBACKS, CallTimeout, LegacyArguments, Runner, Waiting
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.old_names import OldArguments
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
-from kcluster.client_core.share_records import Acknowledged, AcquiredRecord
+from kcluster.client_core.share_records import AcknowledgeResult, AcquiredRecord
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
@@ -58,9 +59,9 @@ class ShareConsumerBase(Runner):
         security: ClientSecurity | str | None = None,
         acknowledgement: str = IMPLICIT,
         max_records: int | None = None,
-        on_acknowledged: Callable[[Acknowledged], None] | None = None,
+        on_acknowledged: Callable[[AcknowledgeResult], None] | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[LegacyArguments],
+        **old_names: Unpack[OldArguments],
     ) -> None:
         """Join the share group `group`, and read `topics`. These and `bootstrap_servers`,
         `cluster`, `user` and `security` are as for `Consumer`. The setting
@@ -92,7 +93,7 @@ class ShareConsumerBase(Runner):
             chosen = dataclasses.replace(chosen, max_records=max_records, is_strict=True)
         self._is_implicit = acknowledgement == IMPLICIT
         self._on_acknowledged = on_acknowledged
-        self._results: deque[Acknowledged] = deque()
+        self._results: deque[AcknowledgeResult] = deque()
         """The results for which `on_acknowledged` was not called yet."""
         self._errors: dict[TopicPartition, ApiError | None] = {}
         """The first acknowledgement error of each partition, or None if it had none. The next

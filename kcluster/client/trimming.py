@@ -7,7 +7,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.operations import EARLIEST, LATEST, delete_records
 from kcluster.errors import ApiError, ErrorCode
 
@@ -25,7 +25,7 @@ replicas."""
 
 
 def offsets_at(
-    admin: Admin, partitions: Sequence[TopicPartition], position: From
+    admin: Admin, partitions: Sequence[TopicPartition], position: OffsetSpec
 ) -> dict[TopicPartition, int]:
     """Look up the offset of a position in each partition. It may be outside the log. Raises
     ApiError when a leader does not respond."""
@@ -34,13 +34,13 @@ def offsets_at(
         return {tp: result.offset for tp, result in admin.offsets(partitions, at).items()}
 
     match position.place:
-        case Place.OFFSET:
+        case OffsetSpecType.OFFSET:
             return dict.fromkeys(partitions, position.value)
-        case Place.START:
+        case OffsetSpecType.START:
             return list_offsets(EARLIEST)
-        case Place.END:
+        case OffsetSpecType.END:
             return list_offsets(LATEST)
-        case Place.LAST:
+        case OffsetSpecType.LAST:
             return {tp: end - position.value for tp, end in list_offsets(LATEST).items()}
     # The ends come first, so that a record that arrives meanwhile is not before the position.
     ends = list_offsets(LATEST)

@@ -6,17 +6,18 @@ All clients
     pending_requests    the requests without a response yet, and their timeouts
     topic_view          what Metadata says about one topic
     negotiation         the version of each request; `needed_versions` finds the lowest possible one
-    authentication      the SASL requests with which a connection begins; `mechanisms` has their
-                        tokens, and `credentials` the user and password
-    coordination        finds the coordinator of a group or a transaction
-    waits               what a client waits for; `explanation` says it to the user
-    old_names           the released names of arguments that have a new name
+    authentication      the SASL requests with which a connection begins; `sasl_mechanisms` has
+                        their tokens, and `credentials` the user and password
+    coordinator_connection
+                        finds the coordinator of a group or a transaction
+    waits               what a client waits for; `wait_explainer` says it to the user
+    old_names           keeps released names working after they were renamed
 
 The producer
     producer            batches, sequence numbers and retries; `producer_settings` has its settings
-    destinations        the partitions, and the choice of one for a record without a key
+    producer_partitions the partitions, and the choice of one for a record without a key
     partitioner         the partition of a key
-    produce_requests    builds Produce requests; `unacknowledged` serves acks=0
+    produce_requests    builds Produce requests; `acks_zero` serves acks=0
     deliveries          the results of `send`
     producer_id         the id of a producer without transactions
     producer_transactions
@@ -29,10 +30,11 @@ The consumers
     fetch_buffer        the records that were not returned yet, each batch as a `fetched_batch`
     consumer_types      the records and positions that users see
     topic_pattern       finds the topics that match a pattern
-    fetch_requests      builds Fetch requests, and `list_offsets` other requests for partitions
+    fetch_requests      builds Fetch requests
+    partition_requests  builds the other requests for partitions
     group_consumer      a consumer whose partitions are assigned by its group; `offsets` commits
     member              the base class of both kinds of membership
-    membership          the classic protocol, in which `group_leader` and `assignors` assign
+    classic_membership  the classic protocol, in which `group_leader` and `assignors` assign
     consumer_membership the protocol of KIP-848
     share_consumer      a member of a share group; `share_membership` sends its heartbeats
     share_session       its requests to one leader; `share_fetch_observer` reports them to checks
@@ -48,7 +50,7 @@ Admin
     batch_reader        operations that read record batches
     retry_policy        decides whether an operation retries a request
     concurrent          runs several operations at once
-    shared_requests     an admin core that joins the requests of many partitions (`partition_apis`)
+    request_batcher     an admin core that joins the requests of many partitions (`partition_apis`)
 
 `kcluster.client` runs them over real connections, `kcluster.sim` in simulated clusters.
 """

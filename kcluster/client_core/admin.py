@@ -3,13 +3,13 @@
     operation --Ask--> AdminCore: exchange --response or None--> operation --return--> result
 
 An operation is a generator (see `operations.py`, `group_operations.py` and
-`transaction_operations.py`). It yields requests (`Ask`) and pauses (`Pause`), and returns its
-result. It repeats requests that fail for a reason that may be temporary, until the operation's
+`transaction_operations.py`). It yields requests (`SendRequest`) and pauses (`Pause`), and returns
+its result. It repeats requests that fail for a reason that may be temporary, until the operation's
 deadline ends it with REQUEST_TIMED_OUT. Pauses for a quota extend the deadline, by at most
 `Timeouts.quota_ms` in all.
 
-An operation can also start others (`Start`) and wait for a `Future`; `concurrent.py` builds on
-these two steps.
+An operation can also start others (`StartOperation`) and wait for a `Future`; `concurrent.py`
+builds on these two steps.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
+class SendRequest:
     """A request that an operation wants to send."""
 
     broker: int
@@ -71,7 +71,7 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class StartOperation:
     """A step that an admin operation yields to start another operation, which runs concurrently
     with the same deadline."""
 
@@ -103,16 +103,16 @@ class Future(Generic[T]):
             on_done()
 
 
-Step = Ask | Pause | list[Ask] | Start | Future[Any]
+Step = SendRequest | Pause | list[SendRequest] | StartOperation | Future[Any]
 Operation = Generator[Step, Any, T]
-"""`yield Ask(...)` returns the response, or None if there was none. `yield [Ask(...), ...]` returns
-a list of those. Both raise ApiError with UNSUPPORTED_VERSION when a broker lacks a request.
-`yield Start(...)` returns the `Running` at once. Yielding that, or any other `Future`, returns its
-result or raises its error."""
+"""`yield SendRequest(...)` returns the response, or None if there was none. `yield
+[SendRequest(...), ...]` returns a list of those. Both raise ApiError with UNSUPPORTED_VERSION when
+a broker lacks a request. `yield StartOperation(...)` returns the `PendingOperation` at once.
+Yielding that, or any other `Future`, returns its result or raises its error."""
 
 
 @dataclass(slots=True, eq=False)
-class Running(Future[T]):
+class PendingOperation(Future[T]):
     """An admin operation that was started. It is also the future that receives the operation's
     result."""
 
@@ -135,28 +135,30 @@ class AdminCore:
         exchange fetches over the first one."""
         self.exchange = exchange
         self._uses_second_connection = uses_second_connection
-        self._deadlines: dict[Running[Any], None] = {}
+        self._deadlines: dict[PendingOperation[Any], None] = {}
         """The running operations that have a deadline."""
-        self._ready: deque[tuple[Running[Any], Any, BaseException | None]] = deque()
+        self._ready: deque[tuple[PendingOperation[Any], Any, BaseException | None]] = deque()
         """Operations that the next `tick` continues, each with the result and error of its step.
         Continuing them at once could nest as many calls as there are operations."""
 
     def start(
         self, operation: Operation[T], now_ms: int, timeout_ms: int | None = OPERATION_MS
-    ) -> Running[T]:
+    ) -> PendingOperation[T]:
         """Run an operation up to its first step. With `timeout_ms=None`, it has no deadline."""
         deadline_ms = None if timeout_ms is None else now_ms + timeout_ms
         running = self._register_operation(operation, deadline_ms)
         self._run_next_step(running, None, now_ms)
         return running
 
-    def _register_operation(self, operation: Operation[T], deadline_ms: int | None) -> Running[T]:
-        running = Running(operation, deadline_ms, self.exchange.timeouts.quota_ms)
+    def _register_operation(
+        self, operation: Operation[T], deadline_ms: int | None
+    ) -> PendingOperation[T]:
+        running = PendingOperation(operation, deadline_ms, self.exchange.timeouts.quota_ms)
         if deadline_ms is not None:
             self._deadlines[running] = None
         return running
 
-    def cancel(self, running: Running[Any]) -> None:
+    def cancel(self, running: PendingOperation[Any]) -> None:
         """End an operation whose result is no longer needed."""
         if not running.is_done:
             self._finish_operation(running, None, None)
@@ -189,7 +191,11 @@ class AdminCore:
     # --- steps
 
     def _run_next_step(
-        self, running: Running[Any], result: Any, now_ms: int, failure: BaseException | None = None
+        self,
+        running: PendingOperation[Any],
+        result: Any,
+        now_ms: int,
+        failure: BaseException | None = None,
     ) -> None:
         try:
             operation = running.operation
@@ -208,12 +214,12 @@ class AdminCore:
         match step:
             case Future():
                 self._await_future(running, step)
-            case Start():
+            case StartOperation():
                 started = self._register_operation(step.operation, running.deadline_ms)
                 self._ready += (started, None, None), (running, started, None)
             case Pause():
                 self._pause(running, step, now_ms)
-            case Ask():
+            case SendRequest():
                 running.responses, running.missing = [None], 1
                 self._send_request(running, 0, step, now_ms, is_one=True)
             case _:
@@ -223,7 +229,7 @@ class AdminCore:
                 if not step:
                     self._run_next_step(running, [], now_ms)
 
-    def _await_future(self, running: Running[Any], future: Future[Any]) -> None:
+    def _await_future(self, running: PendingOperation[Any], future: Future[Any]) -> None:
         def resume() -> None:
             self._ready.append((running, future.result, future.error))
 
@@ -232,7 +238,7 @@ class AdminCore:
         else:
             future.on_done = resume
 
-    def _pause(self, running: Running[Any], pause: Pause, now_ms: int) -> None:
+    def _pause(self, running: PendingOperation[Any], pause: Pause, now_ms: int) -> None:
         pause_ms = self.exchange.timeouts.backoff_ms if pause.ms is None else pause.ms
         number = running.step
         self.exchange.waits.record_failure(OPERATION, now_ms, why=pause.why)
@@ -252,7 +258,13 @@ class AdminCore:
         self.exchange.call_at(now_ms + pause_ms, resume)
 
     def _send_request(
-        self, running: Running[Any], index: int, ask: Ask, now_ms: int, *, is_one: bool
+        self,
+        running: PendingOperation[Any],
+        index: int,
+        ask: SendRequest,
+        now_ms: int,
+        *,
+        is_one: bool,
     ) -> None:
         number = running.step
         is_any = ask.broker == ANY
@@ -285,7 +297,7 @@ class AdminCore:
             request, version, on_response, now_ms=now_ms, timeout_ms=ask.timeout_ms, brokers=brokers
         )
 
-    def _time_out(self, running: Running[Any], error: ApiError) -> None:
+    def _time_out(self, running: PendingOperation[Any], error: ApiError) -> None:
         """End an operation that has timed out. It may raise a more precise error itself (see
         `operations.RetryReason`)."""
         try:
@@ -298,7 +310,7 @@ class AdminCore:
             self._finish_operation(running, None, error)
 
     def _finish_operation(
-        self, running: Running[Any], result: Any, error: BaseException | None
+        self, running: PendingOperation[Any], result: Any, error: BaseException | None
     ) -> None:
         self.exchange.waits.end(OPERATION)
         running.operation.close()

@@ -14,15 +14,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.fetched_batch import FetchedBatch
-from kcluster.client_core.list_offsets import EARLIEST, LATEST
+from kcluster.client_core.partition_requests import EARLIEST, LATEST
 
 EPOCHS_MAX: Final = 100
 """How many changes of the leader epoch are remembered for a partition."""
 
 
-class ReadEpochs:
+class LeaderEpochHistory:
     """The leader epochs of the records that were read from a partition."""
 
     __slots__ = ("_begins",)
@@ -50,7 +50,7 @@ class ReadEpochs:
 @dataclass(slots=True)
 class AssignedPartition:
     tp: TopicPartition
-    start: From
+    start: OffsetSpec
     start_epoch: int = -1
     """The leader epoch of the record before `start`; -1 when it is not known."""
     position: int = -1
@@ -62,7 +62,7 @@ class AssignedPartition:
     end_offset: int = -1
     """The end of what the consumer could read when `start` was looked up: the high watermark, or
     the last stable offset with `read_committed`."""
-    epochs: ReadEpochs = field(default_factory=ReadEpochs)
+    epochs: LeaderEpochHistory = field(default_factory=LeaderEpochHistory)
     generation: int = 0
     """A counter that increases with every seek. Responses to earlier requests are ignored."""
     is_paused: bool = False
@@ -106,23 +106,23 @@ class AssignedPartition:
         first, end = self.lookup[EARLIEST], self.lookup[LATEST]
         self.end_offset, self.last_epoch = end, -1
         match self.start.place:
-            case Place.START:
+            case OffsetSpecType.START:
                 self.position = first
-            case Place.END:
+            case OffsetSpecType.END:
                 self.position = end
-            case Place.LAST:
+            case OffsetSpecType.LAST:
                 self.position = max(first, end - self.start.value)
-            case Place.TIME:
+            case OffsetSpecType.TIME:
                 offset = self.lookup.get(self.start.value)
                 if offset is not None:
                     self.position = offset if offset >= 0 else end
-            case Place.NEAREST:
+            case OffsetSpecType.NEAREST:
                 self.position = max(first, min(self.start.value, end))
                 if self.position <= self.start.value:
                     self.last_epoch = self.start_epoch
-            case Place.OFFSET if first <= self.start.value <= end:
+            case OffsetSpecType.OFFSET if first <= self.start.value <= end:
                 self.position = self.start.value
-            case Place.OFFSET:
+            case OffsetSpecType.OFFSET:
                 what = f"{self.tp} has no offset {self.start.value}"
                 if end > first:
                     return f"{what}: its records have the offsets {first} to {end - 1}"
@@ -134,7 +134,7 @@ class AssignedPartition:
         dropped."""
         if self.position < 0:
             # The position is being looked up, because the log no longer has it.
-            self.start = From(Place.NEAREST, offset)
+            self.start = OffsetSpec(OffsetSpecType.NEAREST, offset)
         else:
             self.position, self.last_epoch = offset, self.epochs.epoch_before(offset)
         self.epochs.forget_from(offset)

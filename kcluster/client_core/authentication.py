@@ -18,7 +18,7 @@ import struct
 from typing import Final, TypeVar
 
 from kcluster.client_core.credentials import PLAIN, WITH_PASSWORD, Credentials
-from kcluster.client_core.mechanisms import SaslRefused, Tokens, sasl_tokens
+from kcluster.client_core.sasl_mechanisms import SaslRefused, Tokens, sasl_tokens
 from kcluster.errors import ErrorCode, RemoteProtocolError, error_name
 from kcluster.wire.codec.frame import SIZE
 from kcluster.wire.codec.message import Message, decode, encode

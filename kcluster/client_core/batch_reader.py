@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core import operations as ops
-from kcluster.client_core.admin import Ask, Operation
+from kcluster.client_core.admin import Operation, SendRequest
 from kcluster.client_core.exchange import ASK_AGAIN
 from kcluster.client_core.fetch_requests import (
     FETCH_VERSION,
@@ -27,7 +27,14 @@ from kcluster.client_core.fetch_requests import (
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 
-__all__ = ["BatchReader", "FetchPosition", "Fetched", "PartitionFetch", "ResponseBatch", "fetch"]
+__all__ = [
+    "BatchReader",
+    "FetchPosition",
+    "PartitionFetch",
+    "PartitionFetchResult",
+    "ResponseBatch",
+    "fetch",
+]
 
 
 class PartitionFetch(NamedTuple):
@@ -42,7 +49,7 @@ class PartitionFetch(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Fetched:
+class PartitionFetchResult:
     """What a broker has returned for one partition."""
 
     batches: Sequence[ResponseBatch] = ()
@@ -58,10 +65,10 @@ class Fetched:
     """Whether the log lacks the batch that `FetchPosition.last_epoch` describes."""
 
     @staticmethod
-    def from_partition_data(data: PartitionData, offset: int) -> Fetched:
+    def from_partition_data(data: PartitionData, offset: int) -> PartitionFetchResult:
         """Convert one partition of a Fetch response. `offset` is the offset that was requested."""
         batches, unreadable = extract_batches(data)
-        return Fetched(
+        return PartitionFetchResult(
             [batch for batch in batches if batch.header.last_offset >= offset],
             ErrorCode(data.error_code),
             unreadable,
@@ -71,28 +78,30 @@ class Fetched:
 
 
 def fetch(
-    wanted: Sequence[PartitionFetch], timeout_ms: int | None = None
-) -> Operation[list[Fetched]]:
+    fetches: Sequence[PartitionFetch], timeout_ms: int | None = None
+) -> Operation[list[PartitionFetchResult]]:
     """Fetch once from several partitions, without waiting for new records. Returns a result for
     each, in their order. A partition gets no batches when others fill the response (KIP-74)."""
     requests: dict[tuple[int, bool], list[FetchPosition]] = {}
-    for broker, position, is_committed in wanted:
+    for broker, position, is_committed in fetches:
         requests.setdefault((broker, is_committed), []).append(position)
     asks = []
     for (broker, is_committed), positions in requests.items():
         has_ids = all(position.topic_id != ZERO_TOPIC_ID for position in positions)
         version = FETCH_VERSION + 1 if has_ids else FETCH_VERSION
-        asks.append(Ask(broker, fetch_request(positions, int(is_committed)), version, timeout_ms))
+        asks.append(
+            SendRequest(broker, fetch_request(positions, int(is_committed)), version, timeout_ms)
+        )
     responses = yield asks
-    results: dict[TopicPartition, Fetched] = {}
+    results: dict[TopicPartition, PartitionFetchResult] = {}
     for positions, response in zip(requests.values(), responses, strict=True):
         results |= _results_by_partition(positions, response)
-    return [results[item.position.tp] for item in wanted]
+    return [results[item.position.tp] for item in fetches]
 
 
 def _results_by_partition(
     positions: list[FetchPosition], response: FetchResponse | None
-) -> dict[TopicPartition, Fetched]:
+) -> dict[TopicPartition, PartitionFetchResult]:
     parts = {
         (topic.topic or topic.topic_id, data.partition_index): data
         for topic in (response.responses if response else ())
@@ -102,9 +111,9 @@ def _results_by_partition(
     results = {}
     for at in positions:
         if data := parts.get(at.tp) or parts.get((at.topic_id, at.tp.partition)):
-            results[at.tp] = Fetched.from_partition_data(data, at.offset)
+            results[at.tp] = PartitionFetchResult.from_partition_data(data, at.offset)
         else:
-            results[at.tp] = Fetched(error=code)
+            results[at.tp] = PartitionFetchResult(error=code)
     return results
 
 
@@ -122,7 +131,7 @@ class BatchReader:
         self.end_offset = 0
         """The end of the log when the leader was looked up."""
 
-    def read(self, position: FetchPosition) -> Operation[Fetched]:
+    def read(self, position: FetchPosition) -> Operation[PartitionFetchResult]:
         """Return the next batches. While the leader stays the same, this takes one request.
 
         The only errors in the result are UNKNOWN_TOPIC_OR_PARTITION for a topic that does not
@@ -135,13 +144,13 @@ class BatchReader:
 
     def _fetch_from_leader(
         self, position: FetchPosition, reason: ops.RetryReason
-    ) -> Operation[Fetched | None]:
+    ) -> Operation[PartitionFetchResult | None]:
         if self.leader == NO_LEADER:
             yield from self._find_leader(position.tp, reason)
         if self.topic_id is None:
-            return Fetched(error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+            return PartitionFetchResult(error=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         if position.topic_id not in (ZERO_TOPIC_ID, self.topic_id):
-            return Fetched(error=ErrorCode.INCONSISTENT_TOPIC_ID)
+            return PartitionFetchResult(error=ErrorCode.INCONSISTENT_TOPIC_ID)
         # The leader is looked up again unless it responds, also after the operation's timeout.
         leader, self.leader = self.leader, NO_LEADER
         wanted = PartitionFetch(leader, position, self._is_committed)

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import TypeVar
 
-from kcluster.client_core.admin import Future, Operation, Start
+from kcluster.client_core.admin import Future, Operation, StartOperation
 
 T = TypeVar("T")
 
@@ -16,7 +16,7 @@ def run_concurrently(operations: Iterable[Operation[T]]) -> Operation[list[T]]:
     this raises it, too, and the later ones keep running."""
     started, results = [], []
     for operation in operations:
-        started.append((yield Start(operation)))
+        started.append((yield StartOperation(operation)))
     for running in started:
         results.append((yield running))
     return results

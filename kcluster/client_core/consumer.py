@@ -29,9 +29,14 @@ from collections.abc import Callable, Iterable, KeysView, Mapping
 from typing import Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
-from kcluster.client_core.assigned_partition import AssignedPartition, ReadEpochs
+from kcluster.client_core.assigned_partition import AssignedPartition, LeaderEpochHistory
 from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_level_code
-from kcluster.client_core.consumer_types import ConsumerRecord, From, Place, Progress
+from kcluster.client_core.consumer_types import (
+    ConsumerRecord,
+    OffsetSpec,
+    OffsetSpecType,
+    ReadProgress,
+)
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
 from kcluster.client_core.fetch_buffer import FetchBuffer
 from kcluster.client_core.fetch_requests import (
@@ -41,7 +46,7 @@ from kcluster.client_core.fetch_requests import (
     fetch_request,
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, FetchedBatch
-from kcluster.client_core.list_offsets import (
+from kcluster.client_core.partition_requests import (
     LIST_OFFSETS_VERSION,
     list_offsets_request,
     partition_results,
@@ -52,7 +57,7 @@ from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
 from kcluster.wire.records.batches import Record
 
-__all__ = ["ConsumerCore", "ConsumerRecord", "ConsumerSettings", "From", "Place"]
+__all__ = ["ConsumerCore", "ConsumerRecord", "ConsumerSettings", "OffsetSpec", "OffsetSpecType"]
 
 REST_MS: Final = 100
 """The longest pause between Fetch requests that do not wait at the broker and find no records."""
@@ -72,7 +77,7 @@ class ConsumerCore:
         """Called when the position of a partition went back, because its log now has other records
         than those that were read."""
         self._partitions: dict[TopicPartition, AssignedPartition] = {}
-        self._wanted: dict[str, tuple[list[int] | None, From]] = {}
+        self._wanted: dict[str, tuple[list[int] | None, OffsetSpec]] = {}
         """Assigned topics whose partitions are not known yet: (partitions or None, start)."""
         self._whole: dict[str, int] = {}
         """Topics of which all partitions are read, with the number of partitions so far."""
@@ -93,7 +98,9 @@ class ConsumerCore:
 
     # --- called by the owner
 
-    def assign(self, topic: str, partitions: list[int] | None, start: From, now_ms: int) -> None:
+    def assign(
+        self, topic: str, partitions: list[int] | None, start: OffsetSpec, now_ms: int
+    ) -> None:
         """Read these partitions, or all of the topic, beginning at `start`. Partitions that are
         added to a whole topic later are read from their start."""
         self._wanted[topic] = (partitions, start)
@@ -101,7 +108,7 @@ class ConsumerCore:
         self._resolve_topic(topic, now_ms)
         self._pump_at_ms = 0
 
-    def assign_matching(self, pattern: re.Pattern[str], start: From, now_ms: int) -> None:
+    def assign_matching(self, pattern: re.Pattern[str], start: OffsetSpec, now_ms: int) -> None:
         """Read all topics that match, beginning at `start`. Topics that are created later are read
         from their start."""
 
@@ -118,16 +125,20 @@ class ConsumerCore:
 
         TopicPattern(self.exchange, pattern, on_topics_listed).list_topics(now_ms)
 
-    def start_position_for(self, tp: TopicPartition, start: From) -> From:
+    def start_position_for(self, tp: TopicPartition, start: OffsetSpec) -> OffsetSpec:
         """Return where to begin in this partition. A consumer that begins at the end of its topic
         reads partitions that are created later from their start, so that it misses no record."""
         view = self.exchange.topics.get(tp.topic)
         is_newer = view is not None and view.is_added_later(tp.partition)
-        return From(Place.START) if start.place is Place.END and is_newer else start
+        return (
+            OffsetSpec(OffsetSpecType.START)
+            if start.place is OffsetSpecType.END and is_newer
+            else start
+        )
 
     def add(
-        self, tp: TopicPartition, start: From, now_ms: int, start_epoch: int = -1
-    ) -> ReadEpochs:
+        self, tp: TopicPartition, start: OffsetSpec, now_ms: int, start_epoch: int = -1
+    ) -> LeaderEpochHistory:
         """Read one more partition, which must exist. `start_epoch`: the leader epoch of the record
         before `start`, if it is known."""
         assert tp not in self._partitions, tp
@@ -167,7 +178,7 @@ class ConsumerCore:
             if tp in self._partitions:
                 self._partitions[tp].begin_offset = offset
 
-    def seek(self, tp: TopicPartition, start: From) -> None:
+    def seek(self, tp: TopicPartition, start: OffsetSpec) -> None:
         """Continue reading at `start`. Records that were not taken are dropped."""
         state = self._partitions[tp]
         self.buffer.drop(state)
@@ -187,7 +198,7 @@ class ConsumerCore:
             self.buffer.update_readiness(state)
         self._pump_at_ms = 0
 
-    def withhold(self, partitions: list[TopicPartition]) -> None:
+    def suspend_for_revocation(self, partitions: list[TopicPartition]) -> None:
         """Stop returning records of these partitions, because the group is revoking them. This is
         independent of `set_paused`, which the program controls."""
         for state in self._assigned_states(partitions):
@@ -244,7 +255,7 @@ class ConsumerCore:
             for tp, state in self._partitions.items()
         }
 
-    def progress(self) -> dict[TopicPartition, Progress]:
+    def progress(self) -> dict[TopicPartition, ReadProgress]:
         """Return how far `take` has read in each partition in which reading has begun."""
         by_partition = {}
         for tp, offset in self.next_offsets().items():
@@ -252,7 +263,7 @@ class ConsumerCore:
             if state.begin_offset >= 0:
                 # After OFFSET_OUT_OF_RANGE, `start` has the position until the next one is known.
                 at = offset if offset >= 0 else state.start.value
-                by_partition[tp] = Progress(state.begin_offset, at, max(at, state.end_offset))
+                by_partition[tp] = ReadProgress(state.begin_offset, at, max(at, state.end_offset))
         return by_partition
 
     def positions(self) -> dict[TopicPartition, int]:
@@ -345,7 +356,7 @@ class ConsumerCore:
                     continue
                 message = f"topic {topic} has partitions 0 to {len(view.leaders) - 1}"
                 self.problems.append((tp, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)))
-        elif self.exchange.is_unusable(view, now_ms):
+        elif self.exchange.is_topic_unusable(view, now_ms):
             del self._wanted[topic]
             self.problems.append((None, view.missing_topic_error(topic)))
         elif self.exchange.descriptions:
@@ -359,7 +370,9 @@ class ConsumerCore:
                 for partition in sorted(leaders)[count:]:
                     tp = TopicPartition(topic, partition)
                     if tp not in self._partitions:
-                        self._partitions[tp] = AssignedPartition(tp, From(Place.START))
+                        self._partitions[tp] = AssignedPartition(
+                            tp, OffsetSpec(OffsetSpecType.START)
+                        )
 
     def _retry_later(
         self, state: AssignedPartition, now_ms: int, code: ErrorCode = ErrorCode.NONE
@@ -424,7 +437,7 @@ class ConsumerCore:
         state.lookup[timestamp] = part.offset
         if problem := state.resolve_position():
             self._mark_unreadable(state, ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, problem))
-        if state.start.place is Place.NEAREST and state.position > state.start.value:
+        if state.start.place is OffsetSpecType.NEAREST and state.position > state.start.value:
             skipped = state.position - state.start.value
             self.deleted[state.tp] = self.deleted.get(state.tp, 0) + skipped
         if state.begin_offset < 0:
@@ -476,21 +489,21 @@ class ConsumerCore:
 
     def _handle_fetch_response(
         self,
-        asked: dict[TopicPartition, tuple[AssignedPartition, int, int]],
+        requested: dict[TopicPartition, tuple[AssignedPartition, int, int]],
         response: FetchResponse | None,
         now_ms: int,
     ) -> None:
         if response is None or response.error_code:
-            for state, generation, _ in asked.values():
+            for state, generation, _ in requested.values():
                 if generation == state.generation:
                     self._retry_later(state, now_ms)
             return
         for topic in response.responses:
             for data in topic.partitions:
                 tp = TopicPartition(topic.topic, data.partition_index)
-                if tp not in asked:
+                if tp not in requested:
                     continue
-                state, generation, position = asked[tp]
+                state, generation, position = requested[tp]
                 # Ignore the response if the position has changed since the request.
                 if (state.generation, state.position) == (generation, position):
                     self._handle_partition_data(state, data, now_ms)
@@ -502,7 +515,7 @@ class ConsumerCore:
         if code == ErrorCode.OFFSET_OUT_OF_RANGE:
             # The record at the position was deleted by retention, or the log was truncated. Look up
             # the start and end of the log again, and continue at the nearest offset.
-            state.start, state.start_epoch = From(Place.NEAREST, state.position), -1
+            state.start, state.start_epoch = OffsetSpec(OffsetSpecType.NEAREST, state.position), -1
             state.position, state.lookup = -1, {}
         elif code in ASK_AGAIN:
             leader = data.current_leader

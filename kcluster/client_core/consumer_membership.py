@@ -33,7 +33,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.basics.model import TopicId, TopicPartition, partitions_by_topic
-from kcluster.client_core.coordination import NOT_YET, CoordinatorConnection
+from kcluster.client_core.coordinator_connection import NOT_YET, CoordinatorConnection
 from kcluster.client_core.member import Member, MembershipSettings, MemberState, RebalanceListener
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
@@ -101,8 +101,8 @@ class ConsumerMembership(Member):
                 self._at_ms = now_ms
 
     def leave_until_next_poll(self, now_ms: int) -> None:
-        """Lose all partitions and leave the group until `rejoin_if_away` is called. As in Java's
-        client, the member does not wait for the response."""
+        """Lose all partitions and leave the group until `rejoin_after_poll_timeout` is called. As
+        in Java's client, the member does not wait for the response."""
         if self._leaves or self.state in (MemberState.OUT, MemberState.AWAY):
             return
         is_unknown = self.generation == JOINS and not self._is_asking
@@ -191,7 +191,7 @@ class ConsumerMembership(Member):
         self._sends_owned = True
         self._at_ms = now_ms
         if added or (is_whole and not wanted):
-            self._owner.assigned(added, now_ms)
+            self._owner.on_assigned(added, now_ms)
 
     def _resolve_topic_names(self, assignment: Assignment) -> tuple[set[TopicPartition], bool]:
         """Return the assigned partitions of topics whose name is known, and whether these are
@@ -219,11 +219,11 @@ class ConsumerMembership(Member):
         says_all = self._sends_all_fields and not is_leaving
         says_owned = says_all or (self._sends_owned and not is_leaving)
         self._sends_all_fields = self._sends_owned = False
-        request = self._build_heartbeat(says_all=says_all, says_owned=says_owned)
+        request = self._build_heartbeat(with_all_fields=says_all, with_owned_partitions=says_owned)
         timeout_ms = self.settings.leave_ms if is_leaving else None
         self._send_request(request, HEARTBEAT_VERSION, self._on_response, now_ms, timeout_ms)
 
-    def _build_heartbeat(self, *, says_all: bool, says_owned: bool) -> Message:
+    def _build_heartbeat(self, *, with_all_fields: bool, with_owned_partitions: bool) -> Message:
         settings = self.settings
         request = ConsumerGroupHeartbeatRequest(
             group_id=self.coordination.key,
@@ -231,11 +231,11 @@ class ConsumerMembership(Member):
             member_epoch=self.generation,
             instance_id=settings.instance_id,
         )
-        if says_all:
+        if with_all_fields:
             request.rebalance_timeout_ms = settings.rebalance_ms
             request.subscribed_topic_names = self.topics
             request.server_assignor = settings.server_assignor
-        if says_owned:
+        if with_owned_partitions:
             views = self.exchange.topics
             request.topic_partitions = [
                 TopicPartitions(topic_id=TopicId(views[name].topic_id), partitions=indexes)

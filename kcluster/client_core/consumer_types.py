@@ -12,8 +12,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.wire.records.batches import Header, Record
 
 
-class Place(enum.Enum):
-    """A kind of position in a partition. `From` combines it with a value."""
+class OffsetSpecType(enum.Enum):
+    """A kind of position in a partition. `OffsetSpec` combines it with a value."""
 
     START = "start"
     """The log start offset: the oldest record that is kept."""
@@ -30,18 +30,18 @@ class Place(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class From:
+class OffsetSpec:
     """Where to begin reading a partition.
 
     `value` is an offset for OFFSET and NEAREST, a number of records for LAST, and a time in ms
     since 1970 for TIME."""
 
-    place: Place = Place.START
+    place: OffsetSpecType = OffsetSpecType.START
     value: int = 0
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class ReadProgress:
     """How far a consumer has come in a partition."""
 
     begin_offset: int
@@ -84,7 +84,3 @@ class ConsumerRecord(msgspec.Struct, frozen=True, gc=False):
     def timestamp(self) -> int:
         """The timestamp of the record, in milliseconds since 1970."""
         return self.record.timestamp
-
-
-Consumed = ConsumerRecord
-"""The old name of `ConsumerRecord`."""

@@ -11,14 +11,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
-from kcluster.client_core.admin import ANY, Ask, Operation
-from kcluster.client_core.coordination import (
+from kcluster.client_core.admin import ANY, Operation, SendRequest
+from kcluster.client_core.coordinator_connection import (
     FIND_COORDINATOR_VERSION,
     NOT_YET,
     find_coordinator_request,
 )
 from kcluster.client_core.exchange import METADATA_VERSION, metadata_request
-from kcluster.client_core.list_offsets import partition_results
 from kcluster.client_core.operations import (
     RetryReason,
     fetch_metadata,
@@ -26,6 +25,7 @@ from kcluster.client_core.operations import (
     raise_for_result,
     send_once,
 )
+from kcluster.client_core.partition_requests import partition_results
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
@@ -113,7 +113,9 @@ def send_to_coordinator(
     with RetryReason() as reason:
         while True:
             broker = yield from find_coordinator(kind, key)
-            response = yield Ask(broker, request, version, timeout_ms if is_read_only else None)
+            response = yield SendRequest(
+                broker, request, version, timeout_ms if is_read_only else None
+            )
             timeout_ms = min(2 * timeout_ms, LAST_TIMEOUT_MS)
             code = ErrorCode.COORDINATOR_NOT_AVAILABLE if response is None else code_of(response)
             if code not in REPEATED:
@@ -183,7 +185,9 @@ def send_to_all_coordinators(
                 yield from reason.wait(code, f"{min(lost)} has no leader")
                 continue
             if brokers and (yield from _leaders_are_up_to_date(kind, brokers, before, timeout_ms)):
-                responses = yield [Ask(id, request, timeout_ms=timeout_ms) for id in brokers]
+                responses = yield [
+                    SendRequest(id, request, timeout_ms=timeout_ms) for id in brokers
+                ]
                 codes = [code if reply is None else reply.error_code for reply in responses]
                 refused = next((error for error in codes if error in NOT_YET), None)
                 if refused is None:
@@ -223,7 +227,9 @@ def _leaders_are_up_to_date(
     if not leaders:
         return True
     request = metadata_request([kind.topic])
-    responses = yield [Ask(broker, request, METADATA_VERSION, timeout_ms) for broker in brokers]
+    responses = yield [
+        SendRequest(broker, request, METADATA_VERSION, timeout_ms) for broker in brokers
+    ]
     known = {
         broker: {} if response is None else _partition_leaders(response)
         for broker, response in zip(brokers, responses, strict=True)

@@ -1,6 +1,6 @@
 """The credentials of a client, and the names of the SASL mechanisms that it supports.
 
-`mechanisms.py` implements them, and is only imported when a client authenticates.
+`sasl_mechanisms.py` implements them, and is only imported when a client authenticates.
 """
 
 from __future__ import annotations

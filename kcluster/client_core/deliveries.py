@@ -12,13 +12,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import TopicPartition
+from kcluster.client_core.old_names import OldDeliveryMembers
 from kcluster.client_core.producer_id import NO_PRODUCER
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import BatchBuilder, read_records
 
 
 @dataclass(frozen=True, slots=True)
-class Delivered:
+class DeliveredBatch:
     """A batch that was acknowledged. Its records have the offsets from `base_offset` on.
 
     `base_offset` is -1 when the broker did not return it: with acks=0, or for a repeated batch
@@ -30,7 +31,7 @@ class Delivered:
 
 
 @dataclass(slots=True)
-class Failed:
+class FailedBatch:
     """A batch that the producer could not deliver. Some codes leave open whether its records were
     written, such as REQUEST_TIMED_OUT."""
 
@@ -62,7 +63,7 @@ class ProducerBatch:
         self.payload: bytearray | None = None
         """The encoded batch. A retry sends the same bytes."""
         self.producer = NO_PRODUCER
-        self.outcome: Delivered | Failed | None = None
+        self.outcome: DeliveredBatch | FailedBatch | None = None
         self.callbacks: list[tuple[Callable[[Delivery], None], Delivery]] = []
         self.parts: tuple[ProducerBatch, ProducerBatch] | None = None
         """The batches that have replaced this one."""
@@ -101,13 +102,13 @@ class ProducerBatch:
         self.callbacks = []
         return first, second
 
-    def complete(self, outcome: Delivered | Failed) -> None:
+    def complete(self, outcome: DeliveredBatch | FailedBatch) -> None:
         self.outcome = outcome
         # A program may keep a Delivery, and with it this batch. Free the memory of the records.
         self.builder = self.payload = None
 
 
-class Delivery:
+class Delivery(OldDeliveryMembers):
     """The result of `Producer.send`: whether one record has been written, and where."""
 
     __slots__ = ("_batch", "_index")
@@ -126,7 +127,7 @@ class Delivery:
     def error(self) -> ApiError | None:
         """Why the record was not written; None if it was acknowledged or is still being sent."""
         outcome, _ = self._outcome_and_index()
-        if not isinstance(outcome, Failed):
+        if not isinstance(outcome, FailedBatch):
             return None
         outcome.is_told = True
         return ApiError(outcome.code, outcome.message)
@@ -140,7 +141,7 @@ class Delivery:
     def offset(self) -> int:
         """The offset of the record; -1 until it is acknowledged, and always with acks=0."""
         outcome, index = self._outcome_and_index()
-        if not isinstance(outcome, Delivered) or outcome.base_offset < 0:
+        if not isinstance(outcome, DeliveredBatch) or outcome.base_offset < 0:
             return -1
         return outcome.base_offset + index
 
@@ -148,9 +149,7 @@ class Delivery:
         """Record that this record is now at position `index` of this batch."""
         self._batch, self._index = batch, index
 
-    placed = _placed  # This name was released, although only the producer needs it.
-
-    def _outcome_and_index(self) -> tuple[Delivered | Failed | None, int]:
+    def _outcome_and_index(self) -> tuple[DeliveredBatch | FailedBatch | None, int]:
         """Return the outcome of the batch that has this record now, and the record's position in
         it."""
         batch, index = self._batch, self._index

@@ -22,7 +22,6 @@ from kcluster import __version__
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.pending_requests import (
     OutgoingRequest,
-    Patience,
     PendingRequest,
     PendingRequests,
     Timeouts,
@@ -38,7 +37,6 @@ from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopi
 __all__ = [
     "Exchange",
     "OutgoingRequest",
-    "Patience",
     "PendingRequest",
     "Timeouts",
     "broker_of_connection",
@@ -123,7 +121,7 @@ class Exchange(PendingRequests):
 
     def on_connection_lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
         super().on_connection_lost(broker_id, now_ms, why)
-        if self.topics or self._is_cut_off:
+        if self.topics or self._needs_rebootstrap:
             self.refresh_soon(now_ms)
 
     def tick(self, now_ms: int) -> None:
@@ -260,14 +258,16 @@ class Exchange(PendingRequests):
         """Leave this topic out of Metadata requests from now on."""
         self.topics.pop(topic, None)
 
-    def is_missing(self, view: TopicView, now_ms: int) -> bool:
+    def is_topic_missing(self, view: TopicView, now_ms: int) -> bool:
         """Whether Metadata has reported this topic as missing for at least `Timeouts.topic_ms`."""
         since_ms = view.missing_since_ms
         return since_ms is not None and now_ms - since_ms >= self.timeouts.topic_ms
 
-    def is_unusable(self, view: TopicView, now_ms: int) -> bool:
+    def is_topic_unusable(self, view: TopicView, now_ms: int) -> bool:
         """Whether this topic has an error that is not retriable, or has been missing for long."""
-        return bool(view.error and view.error not in ASK_AGAIN) or self.is_missing(view, now_ms)
+        return bool(view.error and view.error not in ASK_AGAIN) or self.is_topic_missing(
+            view, now_ms
+        )
 
     def missing_topic_errors(
         self, topics: list[str], reported: set[str], now_ms: int
@@ -281,7 +281,7 @@ class Exchange(PendingRequests):
                 continue
             if not view.error:
                 reported.discard(topic)
-            elif topic not in reported and self.is_unusable(view, now_ms):
+            elif topic not in reported and self.is_topic_unusable(view, now_ms):
                 reported.add(topic)
                 errors.append(view.missing_topic_error(topic))
         return errors
@@ -326,7 +326,7 @@ class Exchange(PendingRequests):
         return known[self._refresh_turn :] + known[: self._refresh_turn]
 
     @property
-    def _is_cut_off(self) -> bool:
+    def _needs_rebootstrap(self) -> bool:
         """Whether all brokers of the last Metadata response are unreachable, while there are other
         bootstrap brokers to try."""
         has_others = not set(self._first_brokers) <= set(self.brokers)

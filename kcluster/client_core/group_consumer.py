@@ -31,17 +31,17 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
-from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.client_core.coordination import CoordinatorConnection
-from kcluster.client_core.exchange import Exchange
-from kcluster.client_core.membership import (
+from kcluster.client_core.classic_membership import (
     CONSUMER,
     ClassicMembership,
     MembershipSettings,
     MemberState,
 )
+from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec, OffsetSpecType
+from kcluster.client_core.consumer_membership import ConsumerMembership
+from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.client_core.coordinator_connection import CoordinatorConnection
+from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.offsets import GroupOffsets
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError
@@ -62,7 +62,7 @@ COMMITTING: Final = frozenset({MemberState.STABLE, MemberState.GIVING_UP})
 
 
 @dataclass(frozen=True, slots=True)
-class Assigned:
+class PartitionsAssigned:
     """The group has assigned these partitions to this member. There are none when all partitions
     belong to other members."""
 
@@ -71,7 +71,7 @@ class Assigned:
 
 
 @dataclass(frozen=True, slots=True)
-class Revoked:
+class PartitionsRevoked:
     """This member no longer has these partitions. With `is_lost` they were taken away before their
     offsets could be committed, and other members may read them already."""
 
@@ -96,7 +96,7 @@ class GroupConsumerCore:
         exchange: Exchange,
         group: str,
         topics: list[str] | re.Pattern[str],
-        start: From,
+        start: OffsetSpec,
         *,
         membership: MembershipSettings | None = None,
         consumer: ConsumerSettings | None = None,
@@ -106,7 +106,7 @@ class GroupConsumerCore:
         """Create a consumer that reads `topics` as a member of `group`, once `join` is called.
         `member_id` is a unique id, which only the consumer protocol (KIP-848) needs."""
         self.exchange = exchange
-        self.events: list[Assigned | Revoked] = []
+        self.events: list[PartitionsAssigned | PartitionsRevoked] = []
         """Assigned and revoked partitions, oldest first. The caller removes the events."""
         self.asks_before_revoking = False
         """Keep partitions that are to be revoked in `revoking` until the owner calls `revoke_now`,
@@ -176,7 +176,7 @@ class GroupConsumerCore:
         if not self.is_out:
             self._poll_by_ms = now_ms + self.membership.settings.rebalance_ms
             self.membership.check_for_stall(now_ms)
-            self.membership.rejoin_if_away(now_ms)
+            self.membership.rejoin_after_poll_timeout(now_ms)
 
     def leave(self, now_ms: int) -> None:
         self._poll_by_ms, self._awaits_topics = None, False
@@ -225,7 +225,7 @@ class GroupConsumerCore:
                 if self._undone.get(tp, offset) < offset:
                     del self._undone[tp]
 
-    def seek(self, tp: TopicPartition, start: From) -> None:
+    def seek(self, tp: TopicPartition, start: OffsetSpec) -> None:
         """Continue reading at `start`. Later commits follow the new position, even if it is lower
         than the committed offset."""
         self._on_position_reset(tp)
@@ -327,28 +327,28 @@ class GroupConsumerCore:
 
     # --- called by the membership
 
-    def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        self.events.append(Assigned(self.membership.generation, tuple(partitions)))
+    def on_assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
+        self.events.append(PartitionsAssigned(self.membership.generation, tuple(partitions)))
         self.offsets.add_partitions(partitions)
         self.offsets.fetch_committed(now_ms)
 
     def revoke(
-        self, partitions: list[TopicPartition], now_ms: int, then: Callable[[int], None]
+        self, partitions: list[TopicPartition], now_ms: int, on_done: Callable[[int], None]
     ) -> None:
         asks = self.asks_before_revoking
         if asks:
-            self.consumer.withhold(partitions)
+            self.consumer.suspend_for_revocation(partitions)
         else:
             self._stop_reading(partitions)
         wait_ms = self.membership.settings.rebalance_ms if asks else REVOKE_MS
-        self._revocation = _Revocation(partitions, now_ms + wait_ms, then, not asks)
+        self._revocation = _Revocation(partitions, now_ms + wait_ms, on_done, not asks)
         self._continue_revocation(now_ms)
 
-    def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def on_lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self._stop_reading(partitions)
         self.offsets.remove_partitions(partitions)
         self._revocation = None
-        self.events.append(Revoked(tuple(partitions), is_lost=True))
+        self.events.append(PartitionsRevoked(tuple(partitions), is_lost=True))
 
     # --- steps
 
@@ -375,7 +375,7 @@ class GroupConsumerCore:
         if tp not in self.membership.owned:
             return
         if committed >= 0:
-            start = From(Place.NEAREST, committed)
+            start = OffsetSpec(OffsetSpecType.NEAREST, committed)
         else:
             self._unplaced.add(tp)
             start = self.consumer.start_position_for(tp, self._start)
@@ -414,7 +414,7 @@ class GroupConsumerCore:
         if not revocation.has_stopped:
             self._stop_reading(revocation.partitions)
         self.offsets.remove_partitions(revocation.partitions)
-        self.events.append(Revoked(tuple(revocation.partitions), is_lost=False))
+        self.events.append(PartitionsRevoked(tuple(revocation.partitions), is_lost=False))
         revocation.then(now_ms)
 
     def _report_missing_topics(self, now_ms: int) -> None:

@@ -13,8 +13,8 @@ import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
-from kcluster.client_core.admin import Ask, Operation, Pause
-from kcluster.client_core.coordination import NOT_YET
+from kcluster.client_core.admin import Operation, Pause, SendRequest
+from kcluster.client_core.coordinator_connection import NOT_YET
 from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
     GROUPS,
@@ -34,7 +34,6 @@ from kcluster.client_core.group_types import (
     group_from_listing,
     parse_listings,
 )
-from kcluster.client_core.list_offsets import build_request_topics, partition_results
 from kcluster.client_core.offsets import (
     OFFSET_COMMIT_VERSION,
     OFFSET_FETCH_VERSION,
@@ -45,11 +44,12 @@ from kcluster.client_core.offsets import (
 from kcluster.client_core.operations import (
     EARLIEST,
     LATEST,
-    led,
     offsets,
+    partitions_with_leader,
     raise_for_error,
     raise_for_result,
 )
+from kcluster.client_core.partition_requests import build_request_topics, partition_results
 from kcluster.client_core.results import SHARE
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import delete_groups as dg
@@ -134,7 +134,7 @@ def describe_groups(
     while True:
         listed = {entry.group: entry for entry in (yield from groups())}
         chosen = [listed[name] for name in (listed if wanted is None else wanted) if name in listed]
-        described = {entry.group: entry for entry in (yield from describe_listed(chosen))}
+        described = {entry.group: entry for entry in (yield from describe_listed_groups(chosen))}
         results: list[r.Group] = []
         for listing in chosen:
             # A request of its own shows why a group was left out.
@@ -178,13 +178,13 @@ def _send_describe_requests(listed: Iterable[r.GroupListing]) -> Operation[list[
     for listing in listed:
         names.setdefault((listing.coordinator, listing.type), []).append(listing.group)
     responses = yield [
-        Ask(coordinator, describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
+        SendRequest(coordinator, describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
         for (coordinator, type), some in split_keys(names)
     ]
     return [group for response in responses if response is not None for group in response.groups]
 
 
-def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]]:
+def describe_listed_groups(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]]:
     """Return the states and members of listed groups, with one request for many groups of a
     coordinator and type. Groups that cannot be described, or have moved, changed or gone, are left
     out."""
@@ -241,7 +241,7 @@ def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str
         return of.OffsetFetchRequest(groups=groups)
 
     responses = yield [
-        Ask(coordinator, build_request(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
+        SendRequest(coordinator, build_request(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
         for coordinator, some in split_keys(names)
     ]
     return {
@@ -260,7 +260,8 @@ def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str,
     for coordinator, some in split_keys(names):
         requests = [offset_fetch_request(name, None, require_stable=False) for name in some]
         responses = yield [
-            Ask(coordinator, request, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS) for request in requests
+            SendRequest(coordinator, request, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS)
+            for request in requests
         ]
         for name, response in zip(some, responses, strict=True):
             if response is not None and not (group := only_group(response)).error_code:
@@ -360,7 +361,7 @@ def _add_offsets_and_lag(
     wanted = {tp for positions in by_group.values() for tp in positions}
     for group in bare_groups:
         wanted.update(tp for member in group.members for tp in member.partitions)
-    known = yield from led(wanted)
+    known = yield from partitions_with_leader(wanted)
     starts = yield from offsets(known, EARLIEST)
     ends = yield from offsets(known, LATEST)
     described = []
@@ -416,7 +417,7 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
     that were not deleted, as `delete_group` raises them."""
     coordinators = yield from keys_by_coordinator(GROUPS, names)
     responses = yield [
-        Ask(broker, dg.DeleteGroupsRequest(groups_names=some))
+        SendRequest(broker, dg.DeleteGroupsRequest(groups_names=some))
         for broker, some in split_keys(coordinators)
     ]
     received = [response for response in responses if response is not None]

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
-from kcluster.client_core.membership import CLASSIC, CONSUMER
+from kcluster.client_core.classic_membership import CLASSIC, CONSUMER
 from kcluster.client_core.results import SHARE, STREAMS
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec.message import Message

@@ -18,7 +18,7 @@ from kcluster.client_core.assignors import ASSIGNORS, COOPERATIVE_STICKY, RANGE
 from kcluster.errors import ApiError, InvalidInput
 
 if TYPE_CHECKING:
-    from kcluster.client_core.coordination import CoordinatorConnection
+    from kcluster.client_core.coordinator_connection import CoordinatorConnection
     from kcluster.wire.codec.message import Message
 
 CLASSIC: Final = "classic"
@@ -118,19 +118,19 @@ class StallDetector:
 class RebalanceListener(Protocol):
     """The object that reads the partitions of a member, and is told when they change."""
 
-    def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def on_assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
         """Start to read these additional partitions. An empty list means that a rebalance has left
         the member with none."""
         ...
 
     def revoke(
-        self, partitions: list[TopicPartition], now_ms: int, then: Callable[[int], None]
+        self, partitions: list[TopicPartition], now_ms: int, on_done: Callable[[int], None]
     ) -> None:
         """Stop reading these partitions, commit the offsets of processed records, and then call
-        `then(now_ms)`."""
+        `on_done(now_ms)`."""
         ...
 
-    def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def on_lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
         """Stop reading these partitions, and commit nothing: other members may have them."""
         ...
 
@@ -174,7 +174,7 @@ class Member(ABC):
         assert self.state is MemberState.OUT, self.state
         self._join(now_ms)
 
-    def rejoin_if_away(self, now_ms: int) -> None:
+    def rejoin_after_poll_timeout(self, now_ms: int) -> None:
         """Join again if the member has left the group because the program stopped polling."""
         if self.state is MemberState.AWAY:
             self._join(now_ms)
@@ -266,7 +266,7 @@ class Member(ABC):
         if self.owned:
             partitions = sorted(self.owned)
             self.owned.clear()
-            self._owner.lost(partitions, now_ms)
+            self._owner.on_lost(partitions, now_ms)
 
     def _fail_permanently(self, problem: ApiError, now_ms: int) -> None:
         self.problem = problem
@@ -279,7 +279,7 @@ class Member(ABC):
         done: Callable[[Any, int], None],
         now_ms: int,
         timeout_ms: int | None = None,
-        overtakes: bool = False,
+        uses_fetch_connection: bool = False,
     ) -> None:
         """Send a request to the coordinator. Its response is ignored after a call of
         `_enter_state`. Without `timeout_ms`, the timeout is that of a heartbeat."""
@@ -295,6 +295,11 @@ class Member(ABC):
                     self.presence.confirm_membership(asked_ms)
                 done(response, now_ms)
 
-        self.coordination.ask(
-            request, version, on_response, now_ms=now_ms, timeout_ms=timeout_ms, overtakes=overtakes
+        self.coordination.send_request(
+            request,
+            version,
+            on_response,
+            now_ms=now_ms,
+            timeout_ms=timeout_ms,
+            uses_fetch_connection=uses_fetch_connection,
         )

@@ -68,12 +68,14 @@ SPECIAL_TIMESTAMPS: Final = {
 """The values that ListOffsets takes in place of a timestamp, except those of all versions."""
 
 
-def unmet_requirement(request: Message, version: int, wanted: int) -> VersionRequirement | None:
+def unmet_requirement(
+    request: Message, version: int, intended_version: int
+) -> VersionRequirement | None:
     """Return what a request would lose if it were sent in `version` instead of the higher version
-    `wanted`, or None if it loses nothing. Of several parts, return the one that needs the highest
-    version."""
+    `intended_version`, or None if it loses nothing. Of several parts, return the one that needs the
+    highest version."""
     name = api_of(request).name
-    needs = list(_unsupported_fields(name, request, version, wanted))
+    needs = list(_unsupported_fields(name, request, version, intended_version))
     if name == "ListOffsets":
         topics = request.topics  # type: ignore[attr-defined]
         asked = {part.timestamp for topic in topics for part in topic.partitions}

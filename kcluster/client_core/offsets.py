@@ -16,11 +16,11 @@ from functools import partial
 from typing import Final
 
 from kcluster.basics.model import TopicPartition, partitions_by_topic
-from kcluster.client_core.assigned_partition import ReadEpochs
+from kcluster.client_core.assigned_partition import LeaderEpochHistory
+from kcluster.client_core.classic_membership import ClassicMembership
 from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.coordination import NOT_YET, CoordinatorConnection
-from kcluster.client_core.list_offsets import partition_results
-from kcluster.client_core.membership import ClassicMembership
+from kcluster.client_core.coordinator_connection import NOT_YET, CoordinatorConnection
+from kcluster.client_core.partition_requests import partition_results
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_fetch as of
@@ -40,7 +40,7 @@ class GroupOffsets:
         """Track the committed offsets of one group member. `on_read(tp, offset, leader_epoch,
         now_ms)` is called with the committed offset of a new partition, or -1 if it has none, and
         the leader epoch of the record before it."""
-        self.epochs: dict[TopicPartition, ReadEpochs] = {}
+        self.epochs: dict[TopicPartition, LeaderEpochHistory] = {}
         """The leader epochs that were read in each partition. The owner adds them, and
         `remove_partitions` removes them."""
         self.committed: dict[TopicPartition, int] = {}
@@ -138,7 +138,7 @@ class GroupOffsets:
         wanted = dict(self._unread)
         request = offset_fetch_request(self._coordination.key, wanted, self._membership)
         done = partial(self._handle_fetch_response, wanted)
-        self._coordination.ask(request, OFFSET_FETCH_VERSION, done, now_ms=now_ms)
+        self._coordination.send_request(request, OFFSET_FETCH_VERSION, done, now_ms=now_ms)
 
     def commit(self, now_ms: int) -> bool:
         """Commit all offsets that are not committed yet. Returns False if nothing was sent."""
@@ -156,7 +156,7 @@ class GroupOffsets:
         request.member_id, request.generation_id_or_member_epoch = member
         request.group_instance_id = self._membership.settings.instance_id
         done = partial(self._handle_commit_response, wanted, member)
-        self._coordination.ask(request, OFFSET_COMMIT_VERSION, done, now_ms=now_ms)
+        self._coordination.send_request(request, OFFSET_COMMIT_VERSION, done, now_ms=now_ms)
         return True
 
     # --- responses

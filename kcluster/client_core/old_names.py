@@ -1,16 +1,38 @@
-"""Keeps old argument names working after they were renamed to match Kafka's other clients.
+"""Keeps released names working after they were renamed. tests/released_names.txt lists them all.
 
 A function with a new name among its parameters also accepts the old one. `client/arguments.py` does
 this for the constructors of the clients, and `accepts_old_names` for a dataclass.
-"""
 
-from __future__ import annotations
+A few old names are declared beside the new ones. Type checkers need that for the fields of
+`ProducerSettings` and for `BegunFault` and `AsyncBegunFault`, which no package exports.
+`ClusterImage` is in a layer that cannot import this module.
+"""
 
 import functools
 from collections.abc import Container
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypedDict, TypeVar
 
 from kcluster.errors import ArgumentError
+
+NEW_CLASS_NAMES: Final = {
+    "Acknowledged": "AcknowledgeResult",
+    "Acquired": "AcquiredRecord",
+    "Arrived": "ResponseReceived",
+    "Ask": "SendRequest",
+    "Assigned": "PartitionsAssigned",
+    "Consumed": "ConsumerRecord",
+    "Delivered": "DeliveredBatch",
+    "Failed": "FailedBatch",
+    "From": "OffsetSpec",
+    "Lost": "ConnectionLost",
+    "Outcome": "AcknowledgeOutcome",
+    "Patience": "Timeouts",
+    "Place": "OffsetSpecType",
+    "Progress": "ReadProgress",
+    "Revoked": "PartitionsRevoked",
+    "Start": "StartOperation",
+}
+"""The new name of each class of `kcluster.client`, by its old name."""
 
 NEW_NAMES: Final = {
     "where": "bootstrap_servers",
@@ -22,6 +44,52 @@ NEW_NAMES: Final = {
 """The new name of each argument, by its old name."""
 
 T = TypeVar("T")
+
+
+class OldArguments(TypedDict, total=False):
+    """The old names of the arguments of all clients, for type checkers."""
+
+    where: Any
+    patience: Any
+
+
+class OldProducerArguments(OldArguments, total=False):
+    is_idempotent: bool
+    delivery_ms: int
+    creates_topics: bool
+
+
+class _OldMembers:
+    """The base of mixins that declare methods and properties as `old_name: Any = "new_name"`. A
+    class that inherits from such a mixin gets each of these members under its old name, too."""
+
+    __slots__ = ()
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        for mixin in cls.__bases__:
+            if _OldMembers in mixin.__bases__:
+                for old_name in mixin.__annotations__:
+                    setattr(cls, old_name, getattr(cls, getattr(mixin, old_name)))
+
+
+class OldAdminMembers(_OldMembers):
+    ids: Any = "broker_ids"
+    led: Any = "partitions_with_leader"
+
+
+class OldConsumerMembers(_OldMembers):
+    beginnings: Any = "beginning_offsets"
+    ends: Any = "end_offsets"
+
+
+class OldDeliveryMembers(_OldMembers):
+    __slots__ = ()
+    placed: Any = "_placed"
+
+
+class OldFaultMembers(_OldMembers):
+    struck: Any = "hit_count"
 
 
 def with_new_names(

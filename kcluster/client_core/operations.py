@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
 from kcluster.basics.model import NO_LEADER, TopicPartition, topic_id_text
-from kcluster.client_core import list_offsets
+from kcluster.client_core import partition_requests
 from kcluster.client_core import results as r
-from kcluster.client_core.admin import ANY, Ask, Operation, Pause
+from kcluster.client_core.admin import ANY, Operation, Pause, SendRequest
 from kcluster.client_core.consumer_settings import isolation_level_code
 from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT, metadata_request
-from kcluster.client_core.list_offsets import build_request_topics, partition_results
+from kcluster.client_core.partition_requests import build_request_topics, partition_results
 from kcluster.client_core.retry_policy import RetryState
 from kcluster.errors import ApiError, ArgumentError, ErrorCode
 from kcluster.wire.codec.message import Message
@@ -32,11 +32,11 @@ from kcluster.wire.messages import metadata as m
 ORDER_MS: Final = 25_000
 """Timeout that is sent with requests for the controller."""
 
-CONSUMER: Final = list_offsets.CONSUMER
+CONSUMER: Final = partition_requests.CONSUMER
 """The replica id in requests of clients."""
 
-LATEST: Final = list_offsets.LATEST
-EARLIEST: Final = list_offsets.EARLIEST
+LATEST: Final = partition_requests.LATEST
+EARLIEST: Final = partition_requests.EARLIEST
 MAX_TIMESTAMP: Final = -3
 """The special timestamps of ListOffsets, for the end of the log, its start, and the record with the
 largest timestamp."""
@@ -66,13 +66,13 @@ def send_once(
     """Send a request to this broker, or to any (ANY), and return the first response, whatever its
     error. The request is only sent again if no response arrives."""
     while True:
-        response = yield Ask(broker, request, version, timeout_ms)
+        response = yield SendRequest(broker, request, version, timeout_ms)
         if response is not None:
             return response
         yield Pause()
         if broker != ANY:
             # Over TCP, only Metadata has the address of a broker, and it may have changed.
-            yield Ask(ANY, metadata_request([]), METADATA_VERSION)
+            yield SendRequest(ANY, metadata_request([]), METADATA_VERSION)
 
 
 def send_with_retries(
@@ -398,7 +398,7 @@ def _broker_for_configs(kind: str, name: str) -> int:
 # --- requests to the leaders of partitions ------------------------------------------------
 
 
-def led(partitions: Iterable[TopicPartition]) -> Operation[list[TopicPartition]]:
+def partitions_with_leader(partitions: Iterable[TopicPartition]) -> Operation[list[TopicPartition]]:
     """Return those of these partitions that exist and have a leader, sorted."""
     wanted = sorted(set(partitions))
     leaders = leaders_in_metadata((yield from fetch_metadata(sorted({tp.topic for tp in wanted}))))
@@ -419,7 +419,7 @@ def offsets(
     isolation = isolation_level_code(isolation_level)
 
     def build_request(some: list[TopicPartition]) -> Message:
-        return list_offsets.list_offsets_request(dict.fromkeys(some, at), isolation)
+        return partition_requests.list_offsets_request(dict.fromkeys(some, at), isolation)
 
     results = yield from send_to_leaders(partitions, build_request)
     return {
@@ -443,7 +443,7 @@ def delete_records(
         return dr.DeleteRecordsRequest(topics=topics, timeout_ms=timeout_ms)
 
     response_ms = timeout_ms + 5_000
-    results = yield from send_to_leaders(before, build_request, response_ms, keeps_refusals=True)
+    results = yield from send_to_leaders(before, build_request, response_ms, returns_errors=True)
     return {
         tp: r.Offset(part.low_watermark, -1, leader)
         if not part.error_code
@@ -454,10 +454,10 @@ def delete_records(
 
 def send_to_leaders(
     partitions: Iterable[TopicPartition],
-    request: Callable[[list[TopicPartition]], Message],
+    build_request: Callable[[list[TopicPartition]], Message],
     timeout_ms: int | None = None,
     *,
-    keeps_refusals: bool = False,
+    returns_errors: bool = False,
     topics_of: Callable[[Any], Iterable[Any]] = operator.attrgetter("topics"),
 ) -> Operation[dict[TopicPartition, tuple[Any, int]]]:
     """Send a request to the leaders of these partitions. Returns for each partition its part of the
@@ -475,15 +475,17 @@ def send_to_leaders(
                 else:
                     by_leader.setdefault(leaders[tp], []).append(tp)
             asked = sorted(by_leader.items())
-            responses = yield [Ask(id, request(some), timeout_ms=timeout_ms) for id, some in asked]
+            responses = yield [
+                SendRequest(id, build_request(some), timeout_ms=timeout_ms) for id, some in asked
+            ]
             for (leader, _), response in zip(asked, responses, strict=True):
                 for tp, part in partition_results(() if response is None else topics_of(response)):
                     code = ErrorCode(part.error_code)
-                    is_final = keeps_refusals and code is ErrorCode.REQUEST_TIMED_OUT
+                    is_final = returns_errors and code is ErrorCode.REQUEST_TIMED_OUT
                     if code in ASK_AGAIN and not is_final:
                         reason.error = ApiError(code, f"{tp}: {code.name}")
                         continue
-                    if not keeps_refusals:
+                    if not returns_errors:
                         raise_for_error(code, None, str(tp))
                     results[tp] = part, leader
             left = [tp for tp in left if tp not in results]

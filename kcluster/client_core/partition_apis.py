@@ -1,4 +1,4 @@
-"""Describes the APIs in which one request can serve many partitions (see `shared_requests.py`).
+"""Describes the APIs in which one request can serve many partitions (see `request_batcher.py`).
 
 In their responses, each partition has a part with an `error_code`.
 """
@@ -13,7 +13,7 @@ from typing import Any, Final
 from kcluster.basics.model import READ_COMMITTED, TopicId, TopicPartition
 from kcluster.client_core import fetch_requests as fr
 from kcluster.client_core import offsets
-from kcluster.client_core.list_offsets import (
+from kcluster.client_core.partition_requests import (
     LIST_OFFSETS_VERSION,
     build_request_topics,
     list_offsets_request,

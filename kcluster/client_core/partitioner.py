@@ -1,7 +1,7 @@
 """Chooses the partition of a record with a key, as Java's producer does.
 
 The murmur2 hash of the key decides, so that all clients write a key to the same partition. For
-records without a key, see `destinations.TopicState`.
+records without a key, see `producer_partitions.TopicState`.
 
 Source: `org.apache.kafka.common.utils.Utils.murmur2`; MurmurHash2 by Austin Appleby.
 """

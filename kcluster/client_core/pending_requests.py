@@ -71,10 +71,6 @@ class Timeouts:
         return max(self.backoff_ms, min(waited_ms // 20, PAUSE_MS_MAX))
 
 
-Patience = Timeouts
-"""The old name of `Timeouts`."""
-
-
 @dataclass(slots=True)
 class OutgoingRequest:
     """A request to be sent. `response` is None if the broker sends no response (acks=0)."""
@@ -122,11 +118,6 @@ class PendingRequests:
         self.state_of: Callable[[int], str] = lambda broker_id: ""
         """A function that returns the state that keeps a broker from responding, in one word such
         as "paused", or "" if none is known."""
-
-    @property
-    def patience(self) -> Timeouts:
-        """The old name of `timeouts`, which is kept for compatibility."""
-        return self.timeouts
 
     def send_request(
         self,

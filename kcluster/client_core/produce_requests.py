@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kcluster.client_core.destinations import PartitionState
+from kcluster.client_core.producer_partitions import PartitionState
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 

@@ -28,26 +28,26 @@ from random import Random
 from typing import Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
-from kcluster.client_core.deliveries import Delivered, Delivery, Failed, ProducerBatch
-from kcluster.client_core.destinations import (
+from kcluster.client_core.acks_zero import AcksZeroTracker
+from kcluster.client_core.deliveries import DeliveredBatch, Delivery, FailedBatch, ProducerBatch
+from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange
+from kcluster.client_core.partitioner import murmur2
+from kcluster.client_core.produce_requests import produce_request, split_into_requests
+from kcluster.client_core.producer_id import NO_PRODUCER, IdempotentProducerId
+from kcluster.client_core.producer_partitions import (
     PartitionState,
     TopicState,
     UnroutedRecord,
     topic_error_message,
 )
-from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange
-from kcluster.client_core.partitioner import murmur2
-from kcluster.client_core.produce_requests import produce_request, split_into_requests
-from kcluster.client_core.producer_id import NO_PRODUCER, IdempotentProducerId
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.topic_view import TopicView
-from kcluster.client_core.unacknowledged import AcksZeroTracker
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest, ProduceResponse
 from kcluster.wire.records.batches import TRANSACTIONAL, Header
 
-__all__ = ["Delivered", "Delivery", "Failed", "ProducerCore", "ProducerSettings"]
+__all__ = ["DeliveredBatch", "Delivery", "FailedBatch", "ProducerCore", "ProducerSettings"]
 
 PRODUCE_VERSION: Final = 10
 
@@ -75,7 +75,7 @@ class ProducerCore:
         self.settings = settings
         self.exchange = exchange
         self._random = random
-        self.events: list[Delivered | Failed] = []
+        self.events: list[DeliveredBatch | FailedBatch] = []
         """The results of batches; the caller removes them. Beyond EVENTS_MAX the oldest are
         dropped, acknowledged ones first."""
         self.callbacks: list[tuple[Callable[[Delivery], None], Delivery]] = []
@@ -179,7 +179,7 @@ class ProducerCore:
             if batch is None:
                 batch = ProducerBatch(TopicPartition("", -1), 0, 0)
                 unfinished._placed(batch, 0)
-            batch.complete(Failed(*batch.tp, batch.count, code, message))
+            batch.complete(FailedBatch(*batch.tp, batch.count, code, message))
 
     def next_deadline(self) -> int | None:
         deadlines, is_full = [], self.is_full
@@ -268,7 +268,7 @@ class ProducerCore:
                 if known.is_flushed:
                     known.is_flushed = False
                     _close_batches(known.partitions.values(), now_ms)
-            elif self.exchange.is_unusable(view, now_ms):
+            elif self.exchange.is_topic_unusable(view, now_ms):
                 message = topic_error_message(topic, view.error)
                 self._fail_waiting_records(topic, view.error, message)
             elif waiting[0].deadline_ms <= now_ms:
@@ -299,11 +299,11 @@ class ProducerCore:
             record.delivery._placed(failed, 0)
             if record.on_delivery is not None:
                 failed.callbacks.append((record.on_delivery, record.delivery))
-        self._complete_batch(failed, Failed(topic, -1, len(waiting), code, message))
+        self._complete_batch(failed, FailedBatch(topic, -1, len(waiting), code, message))
 
     def _append_record(
         self,
-        known: TopicState,
+        topic_state: TopicState,
         topic: str,
         partition: int | None,
         key: bytes | None,
@@ -320,14 +320,16 @@ class ProducerCore:
         if partition is None:
             if key is not None:
                 # The same as `partition_of_key`, without another call.
-                partition = (murmur2(key) & 0x7FFFFFFF) % len(known.view.leaders)
+                partition = (murmur2(key) & 0x7FFFFFFF) % len(topic_state.view.leaders)
             else:
-                partition = known.current
-        state = known.partitions.get(partition)
+                partition = topic_state.current
+        state = topic_state.partitions.get(partition)
         if state is None:
-            state = known.partitions[partition] = PartitionState(TopicPartition(topic, partition))
+            state = topic_state.partitions[partition] = PartitionState(
+                TopicPartition(topic, partition)
+            )
             self._partitions.append(state)
-        batches, limit = state.batches, known.batch_bytes
+        batches, limit = state.batches, topic_state.batch_bytes
         batch = batches[-1] if batches else None
         builder = batch.builder if batch is not None else None
         if builder is not None:
@@ -343,8 +345,8 @@ class ProducerCore:
         if batch is None or builder is None:
             if batch is not None:
                 batch.closes_at_ms = min(batch.closes_at_ms, now_ms)
-                known.switch_sticky_partition(partition)
-            known.used_ms = now_ms
+                topic_state.switch_sticky_partition(partition)
+            topic_state.used_ms = now_ms
             batch = ProducerBatch(state.tp, now_ms + self.settings.linger_ms, deadline_ms)
             batches.append(batch)
             builder = batch.builder
@@ -542,14 +544,14 @@ class ProducerCore:
 
     def _on_batch_acknowledged(self, state: PartitionState, base_offset: int) -> None:
         batch = state.batches.popleft()
-        self._complete_batch(batch, Delivered(state.tp, base_offset, batch.count))
+        self._complete_batch(batch, DeliveredBatch(state.tp, base_offset, batch.count))
 
     def _fail_oldest_batch(self, state: PartitionState, code: ErrorCode, message: str) -> None:
         batch = state.batches.popleft()
         if batch.payload is not None and batch.producer == self._id.current:
             # The broker may or may not have this batch, so the next sequence number is unknown.
             self._id.renew()
-        self._complete_batch(batch, Failed(*state.tp, batch.count, code, message))
+        self._complete_batch(batch, FailedBatch(*state.tp, batch.count, code, message))
 
     def _fail_unsent_records(self, code: ErrorCode, message: str) -> None:
         """Give up all records, except batches in flight. In a transaction, an EndTxn request that
@@ -562,12 +564,12 @@ class ProducerCore:
                 self._fail_oldest_batch(state, code, message)
             state.batches.extend(in_flight)
 
-    def _complete_batch(self, batch: ProducerBatch, outcome: Delivered | Failed) -> None:
+    def _complete_batch(self, batch: ProducerBatch, outcome: DeliveredBatch | FailedBatch) -> None:
         self.buffered_bytes -= batch.buffered
         if self.exchange.waits.open:
             self.exchange.waits.end(batch.tp)
         batch.complete(outcome)
-        if self.transactions is not None and isinstance(outcome, Failed):
+        if self.transactions is not None and isinstance(outcome, FailedBatch):
             outcome.is_told = True  # by the error of the transaction
             self.transactions.fail(outcome.code, outcome.message)
         self.callbacks += batch.callbacks
@@ -575,7 +577,7 @@ class ProducerCore:
         self.events.append(outcome)
         if len(self.events) > EVENTS_MAX:
             older, newer = self.events[: EVENTS_MAX // 2], self.events[EVENTS_MAX // 2 :]
-            failed = [event for event in older if isinstance(event, Failed)]
+            failed = [event for event in older if isinstance(event, FailedBatch)]
             self.events = [*failed[-EVENTS_MAX // 4 :], *newer]
 
 

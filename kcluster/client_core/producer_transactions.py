@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition, partitions_by_topic
-from kcluster.client_core.coordination import TRANSACTION, CoordinatorConnection
+from kcluster.client_core.coordinator_connection import TRANSACTION, CoordinatorConnection
 from kcluster.client_core.exchange import API_VERSIONS_VERSION, Exchange, api_versions_request
 from kcluster.client_core.producer_id import INIT_PRODUCER_ID_VERSION, NO_PRODUCER, ProducerId
 from kcluster.client_core.producer_settings import ProducerSettings
@@ -36,7 +36,7 @@ from kcluster.client_core.transaction_errors import (
     ErrorAction,
     action_for_error,
 )
-from kcluster.client_core.transaction_offsets import GroupMember, TransactionOffsets
+from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata, TransactionOffsets
 from kcluster.errors import (
     ApiError,
     ErrorCode,
@@ -185,7 +185,9 @@ class ProducerTransactions:
         for it."""
         return tp in self.partitions or tp in self._missing
 
-    def send_offsets(self, member: GroupMember, offsets: Mapping[TopicPartition, int]) -> None:
+    def send_offsets(
+        self, member: ConsumerGroupMetadata, offsets: Mapping[TopicPartition, int]
+    ) -> None:
         """Commit these offsets with the open transaction. `has_sent_offsets` says when the group
         coordinator has them."""
         self.check_open()
@@ -355,7 +357,7 @@ class ProducerTransactions:
                     done(response)
             self._pump(now_ms)
 
-        self._coordination.ask(request, version, on_response, now_ms=now_ms)
+        self._coordination.send_request(request, version, on_response, now_ms=now_ms)
 
     # --- errors
 

@@ -9,8 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
-from kcluster.client_core.admin import ANY, Ask, Operation, Pause
-from kcluster.client_core.list_offsets import build_request_topics, partition_results
+from kcluster.client_core.admin import ANY, Operation, Pause, SendRequest
 from kcluster.client_core.operations import (
     ORDER_MS,
     cluster,
@@ -19,6 +18,7 @@ from kcluster.client_core.operations import (
     raise_for_result,
     send_with_retries,
 )
+from kcluster.client_core.partition_requests import build_request_topics, partition_results
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import alter_partition_reassignments as ar
 from kcluster.wire.messages.describe_log_dirs import DescribeLogDirsRequest
@@ -84,7 +84,7 @@ def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.
     directories: list[r.LogDir] = []
     for broker in running if brokers is None else brokers:
         # The request is not repeated for the error of a directory, which may be offline for good.
-        ask, response = Ask(broker, DescribeLogDirsRequest(topics=None)), None
+        ask, response = SendRequest(broker, DescribeLogDirsRequest(topics=None)), None
         while broker in running and (response := (yield ask)) is None:
             yield Pause(why=f"broker {broker} does not respond")
             running = [node.id for node in (yield from cluster()).brokers]

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition, join_first_names
+from kcluster.basics.model import TopicPartition, join_truncated
 
 SHARE: Final = "share"
 """The type of share groups (KIP-932)."""
@@ -302,7 +302,7 @@ class Group(msgspec.Struct, frozen=True):
         """Why a streams group in the state NotReady assigns no tasks; empty in other states."""
         if self.state != NOT_READY:
             return ""
-        names = join_first_names(self.missing_topics, 3)
+        names = join_truncated(self.missing_topics, 3)
         if any(name in part.sources for part in self.topology for name in self.missing_topics):
             return f"source topics are missing: {names}"
         # StreamsGroupDescribe has no status, and no co-partition groups to derive one from.

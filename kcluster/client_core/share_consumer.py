@@ -25,11 +25,16 @@ from functools import partial
 from typing import Any, Final
 
 from kcluster.basics.model import NO_LEADER, TopicId, TopicPartition, pluralize
-from kcluster.client_core.coordination import CoordinatorConnection
+from kcluster.client_core.coordinator_connection import CoordinatorConnection
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, OutgoingRequest
 from kcluster.client_core.member import MembershipSettings, MemberState
 from kcluster.client_core.share_membership import ShareMembership
-from kcluster.client_core.share_records import END, Acknowledged, AcquiredBatches, AcquiredRecord
+from kcluster.client_core.share_records import (
+    END,
+    AcknowledgeResult,
+    AcquiredBatches,
+    AcquiredRecord,
+)
 from kcluster.client_core.share_session import (
     ResponseParts,
     SharePartition,
@@ -115,7 +120,7 @@ class ShareConsumerCore:
         `member_id` is a unique id; Kafka requires a UUID in base64."""
         self.exchange = exchange
         self.settings = settings = settings or ShareSettings()
-        self.results: list[Acknowledged] = []
+        self.results: list[AcknowledgeResult] = []
         """The results of acknowledgements, oldest first. The caller removes them from this list."""
         self.problems: list[ApiError] = []
         """Missing topics, damaged batches and refused fetches. The caller removes them."""
@@ -170,7 +175,7 @@ class ShareConsumerCore:
         Renewed records are returned once more, before any others. Raises UsageError while a
         returned record has no acknowledgement."""
         taken = self.take(now_ms, limit)
-        self.membership.rejoin_if_away(now_ms)
+        self.membership.rejoin_after_poll_timeout(now_ms)
         if not (taken or self._holding or self._buffered or limit == 0 or self.is_closing):
             self._send_fetches(None if wants_more else limit, now_ms)
         self.commit(now_ms)

@@ -11,7 +11,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.coordination import CoordinatorConnection
+from kcluster.client_core.coordinator_connection import CoordinatorConnection
 from kcluster.client_core.member import MembershipSettings
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
@@ -35,15 +35,15 @@ class _NoOpRebalanceListener:
     """The `RebalanceListener` of a share group member. It does nothing, because the consumer reads
     `owned` before each fetch."""
 
-    def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def on_assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
         pass
 
     def revoke(
-        self, partitions: list[TopicPartition], now_ms: int, then: Callable[[int], None]
+        self, partitions: list[TopicPartition], now_ms: int, on_done: Callable[[int], None]
     ) -> None:
-        then(now_ms)
+        on_done(now_ms)
 
-    def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def on_lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
         pass
 
 
@@ -70,12 +70,14 @@ class ShareMembership(ConsumerMembership):
         else:
             self.exchange.refresh_soon(now_ms)
 
-    def _build_heartbeat(self, *, says_all: bool, says_owned: bool) -> ShareGroupHeartbeatRequest:
+    def _build_heartbeat(
+        self, *, with_all_fields: bool, with_owned_partitions: bool
+    ) -> ShareGroupHeartbeatRequest:
         return ShareGroupHeartbeatRequest(
             group_id=self.coordination.key,
             member_id=self.member_id,
             member_epoch=self.generation,
-            subscribed_topic_names=self.topics if says_all else None,
+            subscribed_topic_names=self.topics if with_all_fields else None,
         )
 
     def _heartbeat_delay_ms(self) -> int:

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core import results as r
-from kcluster.client_core.admin import Ask, Operation
-from kcluster.client_core.coordination import NOT_YET
+from kcluster.client_core.admin import Operation, SendRequest
+from kcluster.client_core.coordinator_connection import NOT_YET
 from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
     GROUPS,
@@ -21,15 +21,15 @@ from kcluster.client_core.coordinator_operations import (
     split_keys,
 )
 from kcluster.client_core.exchange import NOT_THE_LEADER
-from kcluster.client_core.list_offsets import build_request_topics
 from kcluster.client_core.operations import raise_for_result
+from kcluster.client_core.partition_requests import build_request_topics
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import alter_share_group_offsets as ao
 from kcluster.wire.messages import delete_share_group_offsets as do
 from kcluster.wire.messages import describe_share_group_offsets as so
 
 
-class Start(NamedTuple):
+class ShareStartOffset(NamedTuple):
     """The start offset and the lag of a share group in one partition."""
 
     offset: int | None
@@ -40,7 +40,7 @@ class Start(NamedTuple):
     (KIP-1226)."""
 
 
-Starts = dict[TopicPartition, Start]
+Starts = dict[TopicPartition, ShareStartOffset]
 
 
 def fetch_start_offsets(group: str) -> Operation[Starts]:
@@ -63,7 +63,7 @@ def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[s
     groups of a coordinator. Groups with an error are left out, such as those whose coordinators
     have moved since they were listed."""
     responses = yield [
-        Ask(coordinator, _describe_offsets_request(some), timeout_ms=FIRST_TIMEOUT_MS)
+        SendRequest(coordinator, _describe_offsets_request(some), timeout_ms=FIRST_TIMEOUT_MS)
         for coordinator, some in split_keys(names_by_coordinator(listed))
     ]
     return {
@@ -76,9 +76,9 @@ def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[s
     }
 
 
-def known_start_offsets(found: Starts) -> dict[TopicPartition, int]:
+def known_start_offsets(starts: Starts) -> dict[TopicPartition, int]:
     """Return the start offsets of the partitions that have one."""
-    return {tp: start.offset for tp, start in found.items() if start.offset is not None}
+    return {tp: start.offset for tp, start in starts.items() if start.offset is not None}
 
 
 def _describe_offsets_request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
@@ -101,7 +101,7 @@ def _partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, 
 
 def _parse_start_offsets(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
     return {
-        tp: Start(
+        tp: ShareStartOffset(
             part.start_offset if part.start_offset >= 0 else None,
             part.lag if part.lag >= 0 else None,
         )

@@ -37,11 +37,7 @@ class AcquiredRecord(ConsumerRecord, frozen=True, gc=False):
     """How often the group has delivered this record, including this time."""
 
 
-Acquired = AcquiredRecord
-"""The old name of `AcquiredRecord`."""
-
-
-class Outcome(enum.Enum):
+class AcknowledgeOutcome(enum.Enum):
     """Whether the broker has stored an acknowledgement."""
 
     CONFIRMED = "confirmed"
@@ -52,7 +48,7 @@ class Outcome(enum.Enum):
     finish."""
 
 
-class Acknowledged(msgspec.Struct, frozen=True):
+class AcknowledgeResult(msgspec.Struct, frozen=True):
     """The result of acknowledging consecutive offsets of a partition."""
 
     tp: TopicPartition
@@ -60,7 +56,7 @@ class Acknowledged(msgspec.Struct, frozen=True):
     last_offset: int
     """The last offset of the range, inclusive."""
     type: AcknowledgeType
-    outcome: Outcome
+    outcome: AcknowledgeOutcome
     error: ApiError | None
     """The error of the acknowledgement; None if it is confirmed."""
 

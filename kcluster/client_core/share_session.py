@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.client_core.exchange import Exchange
-from kcluster.client_core.share_records import Acknowledged, Outcome
+from kcluster.client_core.share_records import AcknowledgeOutcome, AcknowledgeResult
 from kcluster.errors import DENIALS, ApiError, ErrorCode
 from kcluster.wire.messages import share_acknowledge as sa
 from kcluster.wire.messages import share_fetch as sf
@@ -60,7 +60,7 @@ class ShareSession:
         broker_id: int,
         group: str,
         member_id: str,
-        on_result: Callable[[Acknowledged], None],
+        on_result: Callable[[AcknowledgeResult], None],
     ) -> None:
         self.broker_id = broker_id
         self.epoch = 0
@@ -224,9 +224,11 @@ class ShareSession:
         code: ErrorCode,
         why: str | None,
     ) -> None:
-        outcome, error = Outcome.CONFIRMED, None
+        outcome, error = AcknowledgeOutcome.CONFIRMED, None
         if code:
-            outcome = Outcome.REFUSED if code in WITHOUT_EFFECT else Outcome.UNKNOWN
+            outcome = (
+                AcknowledgeOutcome.REFUSED if code in WITHOUT_EFFECT else AcknowledgeOutcome.UNKNOWN
+            )
             error = ApiError(code, f"{partition.tp}: {why or code.name}")
         for first, last, kind in ranges:
-            self._on_result(Acknowledged(partition.tp, first, last, kind, outcome, error))
+            self._on_result(AcknowledgeResult(partition.tp, first, last, kind, outcome, error))

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.coordination import CoordinatorConnection
+from kcluster.client_core.coordinator_connection import CoordinatorConnection
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import ProducerId
 from kcluster.errors import RETRIABLE, ErrorCode
@@ -28,7 +28,7 @@ from kcluster.wire.messages.txn_offset_commit import (
 
 
 @dataclass(frozen=True, slots=True)
-class GroupMember:
+class ConsumerGroupMetadata:
     """The member whose offsets are committed. The group coordinator refuses them when its
     generation is over, because other members may read its partitions."""
 
@@ -51,7 +51,7 @@ class TransactionOffsets:
         """Start without offsets to commit. The callback `pump(now_ms)` must call `pump` of this
         object. `refused(request, code, message, now_ms)` is called when the group coordinator
         refuses the offsets."""
-        self.member: GroupMember | None = None
+        self.member: ConsumerGroupMetadata | None = None
         """The member whose offsets have to be committed; None if there are none."""
         self.version = 4
         """The version of TxnOffsetCommit to use. From version 5 on, the request itself adds the
@@ -65,7 +65,7 @@ class TransactionOffsets:
         self._is_asking = False
         self._ask_at_ms = 0
 
-    def send(self, member: GroupMember, offsets: Mapping[TopicPartition, int]) -> None:
+    def send(self, member: ConsumerGroupMetadata, offsets: Mapping[TopicPartition, int]) -> None:
         """Queue these offsets for the next `pump` to commit in the transaction. Each is the next
         offset to read in its partition. The attribute `member` is None again when the coordinator
         has them."""
@@ -99,7 +99,7 @@ class TransactionOffsets:
 
     def _send_txn_offset_commit(
         self,
-        member: GroupMember,
+        member: ConsumerGroupMetadata,
         coordination: CoordinatorConnection,
         producer: ProducerId,
         now_ms: int,
@@ -127,7 +127,7 @@ class TransactionOffsets:
             group_instance_id=member.instance_id,
             topics=topics,
         )
-        coordination.ask(request, self.version, on_response, now_ms=now_ms)
+        coordination.send_request(request, self.version, on_response, now_ms=now_ms)
 
     def _on_response(
         self, coordination: CoordinatorConnection, response: TxnOffsetCommitResponse, now_ms: int

@@ -15,8 +15,8 @@ from typing import Any, Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core import results as r
-from kcluster.client_core.admin import Ask, Operation
-from kcluster.client_core.coordination import NOT_YET
+from kcluster.client_core.admin import Operation, SendRequest
+from kcluster.client_core.coordinator_connection import NOT_YET
 from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
     TRANSACTIONS,
@@ -24,13 +24,13 @@ from kcluster.client_core.coordinator_operations import (
     send_to_coordinator,
     split_keys,
 )
-from kcluster.client_core.list_offsets import build_request_topics
 from kcluster.client_core.operations import (
     RetryReason,
     raise_for_error,
     send_to_leaders,
     topics,
 )
+from kcluster.client_core.partition_requests import build_request_topics
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import describe_producers as dp
@@ -88,7 +88,9 @@ def _describe_matching(
                     ids.setdefault(listing.coordinator, []).append(listing.transactional_id)
             parts = split_keys(ids)
             requests = [(id, dt.DescribeTransactionsRequest(some)) for id, some in parts]
-            responses = yield [Ask(*request, timeout_ms=FIRST_TIMEOUT_MS) for request in requests]
+            responses = yield [
+                SendRequest(*request, timeout_ms=FIRST_TIMEOUT_MS) for request in requests
+            ]
             if None in responses:
                 yield from reason.wait(ErrorCode.COORDINATOR_NOT_AVAILABLE)
                 continue

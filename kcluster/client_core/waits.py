@@ -2,7 +2,7 @@
 
     state machine: request refused or lost --record_failure--> RetryWaits <--end-- response arrived
 
-A state machine calls `record_failure` each time it postpones something. `explanation.py` makes
+A state machine calls `record_failure` each time it postpones something. `wait_explainer.py` makes
 sentences of that for the user.
 """
 

@@ -21,9 +21,10 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, S
 
 from kcluster.basics.forks import watch_for_fork
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
+from kcluster.client_core.old_names import OldFaultMembers
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.copying import IS_CANCELLED
-from kcluster.cluster.faults import BegunFault, Faults
+from kcluster.cluster.faults import Faults, InjectedFault
 from kcluster.cluster.topic import Topic
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.client_settings import ClientSettings
@@ -50,10 +51,10 @@ class _ThreadRunner:
     def forked(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
 
-    async def run(self, function: Callable[P, T], *args: P.args, **given: P.kwargs) -> T:
+    async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         if not self._is_open:
             raise UsageError("this AsyncCluster has ended", "its `with` block is over")
-        call = functools.partial(function, *args, **given)
+        call = functools.partial(function, *args, **kwargs)
         try:
             loop = asyncio.get_running_loop()
         except RuntimeError:
@@ -129,14 +130,14 @@ def _wrap_topic_method(
 
 
 def _wrap_fault_method(
-    method: Callable[Concatenate[Faults, P], BegunFault],
-) -> Callable[Concatenate[AsyncFaults, P], Coroutine[Any, Any, AsyncBegunFault]]:
+    method: Callable[Concatenate[Faults, P], InjectedFault],
+) -> Callable[Concatenate[AsyncFaults, P], Coroutine[Any, Any, AsyncInjectedFault]]:
     """Turn a method of `Faults` into a coroutine method."""
 
     @functools.wraps(method)
-    async def call(self: AsyncFaults, /, *args: P.args, **given: P.kwargs) -> AsyncBegunFault:
+    async def call(self: AsyncFaults, /, *args: P.args, **given: P.kwargs) -> AsyncInjectedFault:
         begun = await self._calls.run(method, self._faults, *args, **given)
-        return AsyncBegunFault(begun, self._calls)
+        return AsyncInjectedFault(begun, self._calls)
 
     return call
 
@@ -199,7 +200,7 @@ class AsyncCluster:
         """The methods that inject network, request and disk faults."""
         return AsyncFaults(self._cluster.fault, self._calls)
 
-    async def heal(self, *faults: AsyncBegunFault) -> None:
+    async def heal(self, *faults: AsyncInjectedFault) -> None:
         """End these faults, or all faults if none is given. See `Cluster.heal`."""
         await self._calls.run(self._cluster.heal, *(fault.begun for fault in faults))
 
@@ -292,10 +293,10 @@ class AsyncFaults:
         self._faults = faults
         self._calls = calls
 
-    async def active(self) -> list[AsyncBegunFault]:
+    async def active(self) -> list[AsyncInjectedFault]:
         """Return the faults that are active, whoever has injected them."""
         faults = await self._calls.run(self._faults.active)
-        return [AsyncBegunFault(fault, self._calls) for fault in faults]
+        return [AsyncInjectedFault(fault, self._calls) for fault in faults]
 
     link = _wrap_fault_method(Faults.link)
     clients = _wrap_fault_method(Faults.clients)
@@ -303,10 +304,10 @@ class AsyncFaults:
     disk = _wrap_fault_method(Faults.disk)
 
 
-class AsyncBegunFault:
-    """A fault that was injected into an `AsyncCluster`. See `BegunFault`."""
+class AsyncInjectedFault(OldFaultMembers):
+    """A fault that was injected into an `AsyncCluster`. See `InjectedFault`."""
 
-    def __init__(self, fault: BegunFault, calls: _ThreadRunner) -> None:
+    def __init__(self, fault: InjectedFault, calls: _ThreadRunner) -> None:
         self.number = fault.number
         self.text = fault.text
         self.begun = fault
@@ -316,13 +317,13 @@ class AsyncBegunFault:
         """Return whether the fault has neither ended nor been healed."""
         return await self._calls.run(lambda: self.begun.is_active)
 
-    async def struck(self) -> int:
-        """Return how many requests have triggered the fault. See `BegunFault.struck`."""
-        return await self._calls.run(lambda: self.begun.struck)
+    async def hit_count(self) -> int:
+        """Return how many requests have triggered the fault. See `InjectedFault.hit_count`."""
+        return await self._calls.run(lambda: self.begun.hit_count)
 
     async def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
         """Wait until `count` requests have triggered the fault, and return their client ids. See
-        `BegunFault.wait`."""
+        `InjectedFault.wait`."""
         return await self._calls.run(self.begun.wait, count, timeout)
 
     async def heal(self) -> None:
@@ -334,6 +335,10 @@ class AsyncBegunFault:
 
     async def __aexit__(self, *_: object) -> None:
         await self.heal()
+
+
+AsyncBegunFault = AsyncInjectedFault
+"""The old name of `AsyncInjectedFault`."""
 
 
 class AsyncTopic:

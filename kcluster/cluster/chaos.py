@@ -99,13 +99,15 @@ class Chaos:
             "scenario", RUNNER, options, partial(lock_holder_pid, self._directory)
         )
         self._has_begun = threading.Event()
-        self._thread = threading.Thread(target=self._follow_worker, name="chaos", daemon=True)
+        self._thread = threading.Thread(
+            target=self._receive_worker_report, name="chaos", daemon=True
+        )
         self._thread.start()
         self._has_begun.wait()
         if self._error is not None:
             raise self._error
 
-    def _follow_worker(self) -> None:
+    def _receive_worker_report(self) -> None:
         """Wait for the worker's report. Its first progress message says that the scenario has
         begun."""
         try:

@@ -17,7 +17,6 @@ from kcluster.basics.model import pluralize
 from kcluster.client.arguments import checked
 from kcluster.cluster import security, starting, unclosed
 from kcluster.cluster.copying import CopyMethods
-from kcluster.cluster.description import ClusterSpec, parse_topic_option
 from kcluster.cluster.fault_methods import FaultInjectionMethods
 from kcluster.cluster.faults import seconds_to_ms
 from kcluster.cluster.maintenance import MaintenanceMethods
@@ -25,6 +24,7 @@ from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.project.content import InitialContent
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.reset import reset, topic_exists_error
+from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
 from kcluster.config import Settings
@@ -34,7 +34,12 @@ from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.snapshot_files import Snapshot, delete_snapshot, list_snapshots
 from kcluster.processes.launch import SupervisorProcess
 from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up_logs
-from kcluster.supervisor_client.find import ClusterFile, locate, read_cluster, running_cluster
+from kcluster.supervisor_client.find import (
+    ClusterFile,
+    cluster_directory,
+    read_cluster,
+    running_cluster,
+)
 from kcluster.supervisor_client.option_names import option_spelling_for, start_command
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
@@ -118,7 +123,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
     _allows_reset = True
 
     @classmethod
-    def _from_description(cls, description: ClusterSpec) -> Self:
+    def _from_spec(cls, description: ClusterSpec) -> Self:
         """Start the cluster that a command has described."""
         self = cls.__new__(cls)
         self._start(description)
@@ -159,13 +164,15 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         UsageError unless `allow_reset` is given.
 
         Raises NotRunning when there is no cluster with this name, or when it is stopped."""
-        return cls._attach_to(running_cluster(name), locate(name), allow_reset=allow_reset)
+        return cls._attach_to(
+            running_cluster(name), cluster_directory(name), allow_reset=allow_reset
+        )
 
     @classmethod
-    def _attach_to(cls, recorded: ClusterFile, directory: Path, *, allow_reset: bool) -> Self:
+    def _attach_to(cls, cluster_file: ClusterFile, directory: Path, *, allow_reset: bool) -> Self:
         self = cls.__new__(cls)
-        self._is_owner, self._is_ephemeral = False, recorded.is_ephemeral
-        self.name, self._allows_reset = recorded.name, allow_reset
+        self._is_owner, self._is_ephemeral = False, cluster_file.is_ephemeral
+        self.name, self._allows_reset = cluster_file.name, allow_reset
         self._use_directory(directory)
         schemas = ClusterOrigin.load(directory).schemas
         self.schemas = Path(schemas) if schemas else None
@@ -283,7 +290,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
                 f"Cluster.attach({self.name!r}, allow_reset=True)",
             )
         content = self._content_for_reset(Path(file).expanduser().absolute() if file else None)
-        content.plan_for_empty(self._read_cluster_file())
+        content.plan_for_empty_cluster(self._read_cluster_file())
         content.warn_of_changed_brokers(self._read_cluster_file(), self.directory)
         self._end_faults()
         image = self.image()
@@ -299,13 +306,13 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
             emptied = f"cluster {self.name} has been emptied, and is only partly set up again"
             raise error.reworded(why="\n".join(filter(None, (error.why, emptied)))) from None
 
-    def _content_for_reset(self, added: Path | None) -> InitialContent:
+    def _content_for_reset(self, added_file: Path | None) -> InitialContent:
         content, origin = self._content, ClusterOrigin.load(self.directory)
         if content is not None:
             files = [project.path for project in content.projects if project.path]
             origin = content.origin.with_files(files)
         origin = msgspec.structs.replace(origin, schemas=str(self.schemas or ""))
-        return InitialContent.for_reset(origin, added, content.projects if content else ())
+        return InitialContent.for_reset(origin, added_file, content.projects if content else ())
 
     # --- time -----------------------------------------------------------------------------
 

@@ -13,7 +13,7 @@ import msgspec
 from kcluster.basics.model import COORDINATOR, process_output_id
 from kcluster.cluster import roles
 from kcluster.cluster.chaos import Chaos
-from kcluster.cluster.faults import BegunFault, Faults, seconds_to_ms
+from kcluster.cluster.faults import Faults, InjectedFault, seconds_to_ms
 from kcluster.cluster.operations import kill
 from kcluster.cluster.operations.repair import ENDED
 from kcluster.cluster.roles import Role
@@ -42,7 +42,7 @@ class KillOptions(Role, total=False):
 _NO_ROLES: Final = KillOptions.__optional_keys__ - Role.__optional_keys__
 
 
-class Killed(msgspec.Struct, frozen=True):
+class FailoverResult(msgspec.Struct, frozen=True):
     """The result of `Cluster.failover`: the killed processes and the steps of the failover."""
 
     ids: list[int]
@@ -73,7 +73,7 @@ class FaultInjectionMethods(RunningCluster):
 
     def failover(
         self, broker: int | None = None, *more: int, **options: Unpack[KillOptions]
-    ) -> Killed:
+    ) -> FailoverResult:
         """Kill processes as `kill` does, and return the steps of the failover, as in
         `failover(leader_of="orders-0", wait="elected").steps`."""
         for name, kind in (("random", bool), ("signal", str), ("wait", str)):
@@ -102,10 +102,10 @@ class FaultInjectionMethods(RunningCluster):
         if error is not None:
             raise error
         if result.ahead is not None:
-            return Killed([result.ahead.killed], [], result.ahead.lost)
+            return FailoverResult([result.ahead.killed], [], result.ahead.lost)
         [timeline] = result.timelines
         ids = [process_output_id(id, self._first_id) for id in timeline.victims]
-        return Killed(ids, kill.failover_steps(timeline, self._first_id))
+        return FailoverResult(ids, kill.failover_steps(timeline, self._first_id))
 
     def pause(
         self, broker: int | None = None, *more: int, duration: float | None = None,
@@ -137,18 +137,18 @@ class FaultInjectionMethods(RunningCluster):
 
         A leader or coordinator loses its role when it ends, so name it by its id."""
         command = partial(c.Start, timeout_ms=round(timeout * 1000))
-        return self._revive_processes(broker, role, ENDED, command)
+        return self._start_or_resume(broker, role, ENDED, command)
 
     def resume(self, broker: int | None = None, **role: Unpack[Role]) -> list[int]:
         """Continue a paused process, or all of them."""
-        return self._revive_processes(broker, role, ("paused",), c.Resume)
+        return self._start_or_resume(broker, role, ("paused",), c.Resume)
 
     @property
     def fault(self) -> Faults:
         """The methods that inject network, request and disk faults."""
         return Faults(lambda: nullcontext(self._control))
 
-    def heal(self, *faults: BegunFault) -> None:
+    def heal(self, *faults: InjectedFault) -> None:
         """End these faults. Without arguments, end all faults, continue paused processes, and
         restart brokers whose logs have failed."""
         self._control.run_command(c.Heal([fault.number for fault in faults]))
@@ -179,7 +179,7 @@ class FaultInjectionMethods(RunningCluster):
         self._control.run_command(command)
         return process_output_id(command.ids[0], self._first_id)
 
-    def _revive_processes(
+    def _start_or_resume(
         self,
         broker: int | None,
         role: Role,

@@ -20,6 +20,7 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.model import pluralize
 from kcluster.client.arguments import checked
+from kcluster.client_core.old_names import OldFaultMembers
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.supervisor_client.control import ControlClient
@@ -36,7 +37,7 @@ Side: TypeAlias = int | str | Iterable[int | str]
 POLL_S: Final = 0.01
 
 
-class BegunFault:
+class InjectedFault(OldFaultMembers):
     """A fault that a method of `cluster.fault` has injected."""
 
     def __init__(self, shown: ActiveFault, command: Command) -> None:
@@ -55,7 +56,7 @@ class BegunFault:
         return self._command(c.DescribeFault(self.number)).is_active
 
     @property
-    def struck(self) -> int:
+    def hit_count(self) -> int:
         """How many requests have triggered the fault, also after its end. A late request counts
         from the start of its delay. Raises InvalidInput unless it is a request fault."""
         return self._request_hits()[0]
@@ -97,6 +98,10 @@ class BegunFault:
         self.heal()
 
 
+BegunFault = InjectedFault
+"""The old name of `InjectedFault`."""
+
+
 class Faults:
     """The faults of `kcluster fault`, as `cluster.fault`. Times are in seconds. A fault ends with
     its `with` block, after `duration`, or with `heal`."""
@@ -109,14 +114,14 @@ class Faults:
         with self._connect() as control:
             return control.run_command(command)
 
-    def active(self) -> list[BegunFault]:
+    def active(self) -> list[InjectedFault]:
         """Return the faults that are active, whoever has injected them."""
         with self._connect() as control:
-            return [BegunFault(shown, self._send_command) for shown in control.describe().faults]
+            return [InjectedFault(shown, self._send_command) for shown in control.describe().faults]
 
-    def _inject(self, fault: Fault, duration: float | None) -> BegunFault:
+    def _inject(self, fault: Fault, duration: float | None) -> InjectedFault:
         [shown] = self._send_command(c.SetFault(fault, seconds_to_ms(duration))).faults
-        return BegunFault(shown, self._send_command)
+        return InjectedFault(shown, self._send_command)
 
     def link(
         self,
@@ -131,7 +136,7 @@ class Faults:
         repeat: bool = False,
         share: float = 1,
         duration: float | None = None,
-    ) -> BegunFault:
+    ) -> InjectedFault:
         """Lose, delay or repeat messages between processes. Without another effect, all are lost.
         `rate` is in bytes per second, and `share` between 0 and 1. Without `right`, `left` is a
         whole link such as "1-2"."""
@@ -159,7 +164,7 @@ class Faults:
         only: str = "",
         share: float = 1,
         duration: float | None = None,
-    ) -> BegunFault:
+    ) -> InjectedFault:
         """Lose or delay what clients and these brokers send each other; without ids, all brokers.
         With `close`, connections end in the middle of a response. `only` is "requests" or
         "answers"."""
@@ -191,7 +196,7 @@ class Faults:
         share: float = 1,
         brokers: Iterable[int] = (),
         duration: float | None = None,
-    ) -> BegunFault:
+    ) -> InjectedFault:
         """Respond to requests of an API with an error, late, or not at all; without `api`, to all.
         With `after`, they take effect first. `times` is the number of requests that fail, from the
         one with the number `first` on. An error for a `topic`, or for one `partition` of it, leaves
@@ -224,7 +229,7 @@ class Faults:
         error: str = "",
         topic: str = "",
         duration: float | None = None,
-    ) -> BegunFault:
+    ) -> InjectedFault:
         """Fill, slow down or break the disks of these brokers; without ids, of all. `slow` is how
         much longer each write takes, and `error` a name such as EIO. When the fault ends, brokers
         whose logs have failed are restarted."""

@@ -7,7 +7,11 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
-from kcluster.cluster.operations.reassign import check_assignment, choose_moves, partitions_named
+from kcluster.cluster.operations.reassign import (
+    check_assignment,
+    choose_moves,
+    resolve_partition_names,
+)
 from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.remove_broker import remove_broker
@@ -142,7 +146,7 @@ class MaintenanceMethods(RunningCluster):
 
         Raises NotFound for an unknown name, and UsageError when the cluster refuses to cancel."""
         reassigner = self._reassigner
-        named = partitions_named(partitions, reassigner.image(), self.name)
+        named = resolve_partition_names(partitions, reassigner.image(), self.name)
         self._forget_moves(named)
         return reassigner.cancel(named)
 

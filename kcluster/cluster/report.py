@@ -20,9 +20,9 @@ PARTITIONS_MAX: Final = 30
 """The maximum number of partitions in a report."""
 
 
-def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) -> list[str]:
+def report_lines(cluster: RunningCluster, since_ns: int, log_copy_dir: Path | None) -> list[str]:
     """Return the state of the cluster, and its events since a monotonic time. The log files are
-    copied into the directory `copies`, so that they outlast the cluster."""
+    copied into the directory `log_copy_dir`, so that they outlast the cluster."""
     try:
         lines = list(_state_lines(cluster.status()))
     except KclusterError as error:
@@ -44,9 +44,9 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
         after_s = (event.monotonic_ns - since_ns) / 1e9
         lines.append(f"{after_s:+8.3f} s  {event.type:<10} {event.subject:<16} {event.text}")
     logs = cluster.directory / "logs"
-    for log in logs.glob("*.log") if copies else ():
-        shutil.copy(log, str(copies))
-    return [*lines, "", f"log files of the processes: {copies or logs}"]
+    for log in logs.glob("*.log") if log_copy_dir else ():
+        shutil.copy(log, str(log_copy_dir))
+    return [*lines, "", f"log files of the processes: {log_copy_dir or logs}"]
 
 
 def _state_lines(status: ClusterSnapshot) -> Iterator[str]:

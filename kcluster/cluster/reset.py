@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
-from kcluster.basics.model import join_first_names, pluralize
+from kcluster.basics.model import join_truncated, pluralize
 from kcluster.config import Settings
 from kcluster.config.releases import STORES_MIN_ISR, is_since
 from kcluster.config.topics import MIN_ISR
@@ -69,7 +69,7 @@ def consumers_warning(clients: Callable[[], Mapping[int, list[ClientConnection]]
         if clock.monotonic() > deadline:
             return (
                 "the reset has deleted the topics of a consumer that is still connected:"
-                f" {join_first_names(sorted(names), CLIENTS_SHOWN)}. It keeps its old position, so"
+                f" {join_truncated(sorted(names), CLIENTS_SHOWN)}. It keeps its old position, so"
                 " it can miss the next records. Stop it before the reset, or keep the topics with a"
                 " repair in place of the reset."
             )

@@ -72,23 +72,23 @@ def leader_of(name: PartitionName, image: ClusterImage) -> int:
 
 
 def followers_of(
-    name: PartitionName, image: ClusterImage, among: Container[int], kind: str = "running"
+    name: PartitionName, image: ClusterImage, candidates: Container[int], kind: str = "running"
 ) -> list[int]:
-    """Return the followers of the partition `among` these brokers, those in the ISR first. Raises
-    Unhealthy when there is none; `kind` is the state of those brokers."""
+    """Return the followers of the partition `candidates` these brokers, those in the ISR first.
+    Raises Unhealthy when there is none; `kind` is the state of those brokers."""
     tp, state = find_partition(name, image)
-    followers = [id for id in state.replicas if id != state.leader and id in among]
+    followers = [id for id in state.replicas if id != state.leader and id in candidates]
     if not followers:
         why = f"its replicas are on brokers {list(state.replicas)}"
         raise Unhealthy(f"{tp} has no {kind} follower", why, "kcluster status")
     return sorted(followers, key=lambda follower: follower not in state.isr)
 
 
-def check_one_selector(**given: object) -> None:
+def check_one_selector(**selectors: object) -> None:
     """Raise ArgumentError unless exactly one of these arguments is given, and none is unknown."""
     what = "name one process: a broker id, leader_of, follower_of, coordinator_of or controller"
-    if unknown := sorted(given.keys() - {"broker", *Role.__annotations__}):
+    if unknown := sorted(selectors.keys() - {"broker", *Role.__annotations__}):
         raise ArgumentError(f"{what}; unknown: {', '.join(unknown)}")
-    named = [name for name, value in given.items() if value is not None and value is not False]
+    named = [name for name, value in selectors.items() if value is not None and value is not False]
     if len(named) != 1:
         raise ArgumentError(f"{what}; given: {', '.join(named)}" if named else what)

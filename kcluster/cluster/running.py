@@ -25,7 +25,7 @@ from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import (
     ClusterFile,
-    locate,
+    cluster_directory,
     lock_holder_pid,
     read_cluster,
     security_dir,
@@ -64,7 +64,7 @@ class RunningCluster(ProcessBound):
         """Yield an object for the running cluster of this name, and close its connections."""
         self = cls.__new__(cls)
         self.name = name
-        self._use_directory(locate(name))
+        self._use_directory(cluster_directory(name))
         try:
             yield self
         finally:

@@ -7,7 +7,7 @@ import json
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kcluster.cluster.description import ClusterSpec
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import UsageError
 from kcluster.processes.launch import SupervisorProcess
 
@@ -33,7 +33,7 @@ def start(
     `on_line` gets the supervisor's lines, until one says that the cluster is up or was running
     already. `on_change` then gets a sentence about each change."""
     if (content := description.content) and description.is_new:
-        content.plan_for_empty(description.expected_state())
+        content.plan_for_empty_cluster(description.expected_cluster_file())
     launch.write(json.dumps(description.up_request()).encode())
     for line in read_supervisor_lines(launch):
         on_line(line)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound
 from kcluster.basics.model import TopicPartition, pluralize
-from kcluster.client_core.consumer_types import ConsumerRecord, From, Place
+from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import find_partition
 from kcluster.wire.records.batches import Header
@@ -85,7 +85,7 @@ class Topic(ProcessBound):
         deadline = clock.monotonic() + timeout
         records: list[ConsumerRecord] = []
         with self._cluster.consumer(timeouts=PATIENCE) as consumer:
-            consumer.assign(self.name, None, From(Place.START))
+            consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
             while not consumer.is_at_end or len(records) < (count or 0):
                 records += consumer.poll(POLL_MS, stops_at_end=len(records) >= (count or 0))
                 if clock.monotonic() > deadline:

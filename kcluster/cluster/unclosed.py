@@ -14,7 +14,7 @@ def caller_location() -> str:
     return f"{frame.f_code.co_filename}:{frame.f_lineno}"
 
 
-def warn(cluster: object, place: str) -> None:
-    """Emit a ResourceWarning for an unclosed cluster. `place` is where it was created."""
-    text = f"unclosed {cluster!r}, created at {place}; it runs until this process exits"
+def warn(cluster: object, created_at: str) -> None:
+    """Emit a ResourceWarning for an unclosed cluster. `created_at` is where it was created."""
+    text = f"unclosed {cluster!r}, created at {created_at}; it runs until this process exits"
     warnings.warn(text, ResourceWarning, stacklevel=3, source=cluster)

@@ -11,10 +11,10 @@ from kcluster.basics.model import (
     NO_LEADER,
     TopicPartition,
     deleted_unread_text,
-    join_first_names,
+    join_truncated,
     pluralize,
 )
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import roles
 from kcluster.cluster.clients import ClientMethods
@@ -123,7 +123,7 @@ class WaitingMethods(ClientMethods):
                 if is_known := is_known or self._has_records(tp, at or 0, end.offset):
                     behind.append(f"{tp} at {'no offset' if at is None else at} of {end.offset}")
             if behind:
-                return f"group {group} has lag: {join_first_names(behind, PARTITIONS_NAMED)}"
+                return f"group {group} has lag: {join_truncated(behind, PARTITIONS_NAMED)}"
             return described
 
         return self._poll_until(check_no_lag, timeout)
@@ -131,7 +131,7 @@ class WaitingMethods(ClientMethods):
     def _has_records(self, tp: TopicPartition, begin: int, end: int) -> bool:
         """Whether there are records between two offsets that are or may become committed."""
         with self.consumer(timeouts=PATIENCE, isolation_level="read_committed") as consumer:
-            consumer.assign(tp.topic, [tp.partition], From(Place.NEAREST, begin))
+            consumer.assign(tp.topic, [tp.partition], OffsetSpec(OffsetSpecType.NEAREST, begin))
             return begin > end or any(consumer.read_to_end()) or consumer.positions()[tp] < end
 
     def wait_for_records(self, topic: str, count: int, timeout: float | None = None) -> int:

@@ -5,7 +5,7 @@ Names, types, defaults and rules are those of Apache Kafka 4.4.
     values      the types of settings, and how a value is parsed
     definition  the description of one setting
     topics      the settings of topics
-    brokers     the settings of brokers; those without an effect in kcluster are in `unhonoured`
+    brokers     the settings of brokers; those without an effect in kcluster are in `unsupported`
     groups      the settings of groups and of client metrics
     dead_letters  which topics these settings allow for the dead letters of share groups
     settings    the values in a running server

@@ -1,14 +1,14 @@
 """The settings of brokers: all those of Apache Kafka 4.4, and a few of kcluster.
 
 Defaults are Kafka's, unless `doc` names another one as Kafka's. The settings that have no effect in
-kcluster are in `unhonoured.py`.
+kcluster are in `unsupported.py`.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from kcluster.config import unhonoured
+from kcluster.config import unsupported
 from kcluster.config.definition import Definition, index_by_name
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.config.topics import TOPIC_SETTINGS
@@ -339,8 +339,8 @@ BROKER_SETTINGS: Final = index_by_name(
     Definition("quota.window.size.seconds", _I, "1", low=1,
          doc="The length of each window of quota.window.num."),
     *_IDENTITY,
-    *unhonoured.ignored_settings(),
-    *unhonoured.refused_settings(),
+    *unsupported.ignored_settings(),
+    *unsupported.refused_settings(),
 )  # fmt: skip
 
 

@@ -57,9 +57,10 @@ class Definition(msgspec.Struct, frozen=True):
             return self._parse_choice(value)
         return value
 
-    def invalid_value_error(self, value: str, why: str) -> ApiError:
+    def invalid_value_error(self, value: str, reason: str) -> ApiError:
         return ApiError(
-            ErrorCode.INVALID_CONFIG, f"Invalid value {value} for configuration {self.name}: {why}"
+            ErrorCode.INVALID_CONFIG,
+            f"Invalid value {value} for configuration {self.name}: {reason}",
         )
 
     def _check_number(self, value: str) -> None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.definition import Definition, index_by_name
-from kcluster.config.unhonoured import ONLY_STICKY
+from kcluster.config.unsupported import ONLY_STICKY
 from kcluster.config.values import LONG_MAX, Kind, split_list
 from kcluster.errors import ApiError, ErrorCode
 
@@ -148,7 +148,7 @@ def reset_duration_ms(value: str) -> int | None:
     return duration_ns // 10**6
 
 
-def bound_settings(name: str) -> tuple[str, str]:
+def min_max_setting_names(name: str) -> tuple[str, str]:
     """Return the names of the broker settings that are the lower and the upper bound of a group
     setting. A name is "" if there is no such bound."""
     kind, _, rest = name.partition(".")
@@ -156,20 +156,20 @@ def bound_settings(name: str) -> tuple[str, str]:
     return low if low in BROKER_SETTINGS else "", high if high in BROKER_SETTINGS else ""
 
 
-def check_group_bounds(given: Mapping[str, str], of_broker: Callable[[str], int]) -> None:
+def check_group_bounds(overrides: Mapping[str, str], broker_value: Callable[[str], int]) -> None:
     """Check the settings of a group against those of the brokers (`GroupConfig.validate`).
 
-    `of_broker` returns the value of a broker setting. Raises ApiError INVALID_CONFIG."""
-    for name, value in sorted(given.items()):
-        low, high = bound_settings(name)
-        is_low = low and int(value) < of_broker(low)
-        if not is_low and not (high and int(value) > of_broker(high)):
+    `broker_value` returns the value of a broker setting. Raises ApiError INVALID_CONFIG."""
+    for name, value in sorted(overrides.items()):
+        low, high = min_max_setting_names(name)
+        is_low = low and int(value) < broker_value(low)
+        if not is_low and not (high and int(value) > broker_value(high)):
             continue
         if not low:
-            raise _out_of_range_error(name, f"less than or equal to {of_broker(high)}")
+            raise _out_of_range_error(name, f"less than or equal to {broker_value(high)}")
         if not high:
-            raise _out_of_range_error(name, f"greater than or equal to {of_broker(low)}")
-        allowed = f"in the range {of_broker(low)} to {of_broker(high)} inclusive."
+            raise _out_of_range_error(name, f"greater than or equal to {broker_value(low)}")
+        allowed = f"in the range {broker_value(low)} to {broker_value(high)} inclusive."
         if is_low and name == "share.record.lock.duration.ms":
             # Tests want short locks, so Kafka's message is followed by the way to get them.
             command = f"kcluster up -X {low}={value}"
@@ -177,10 +177,10 @@ def check_group_bounds(given: Mapping[str, str], of_broker: Callable[[str], int]
         raise _out_of_range_error(name, allowed)
     for kind in _KINDS:
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
-        if session not in given and heartbeat not in given:
+        if session not in overrides and heartbeat not in overrides:
             continue
-        session_ms = int(given.get(session) or of_broker(f"group.{session}"))
-        heartbeat_ms = int(given.get(heartbeat) or of_broker(f"group.{heartbeat}"))
+        session_ms = int(overrides.get(session) or broker_value(f"group.{session}"))
+        heartbeat_ms = int(overrides.get(heartbeat) or broker_value(f"group.{heartbeat}"))
         if session_ms <= heartbeat_ms:
             raise _out_of_range_error(session, f"greater than {heartbeat}")
 

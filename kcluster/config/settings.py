@@ -8,7 +8,7 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config.brokers import SYNONYMS
-from kcluster.config.groups import bound_settings
+from kcluster.config.groups import min_max_setting_names
 from kcluster.config.like_kafka import definitions_of
 from kcluster.config.releases import CAPS_MIN_ISR, LIKE_KAFKA, Release, is_before, parse_release
 from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
@@ -54,7 +54,7 @@ class Settings:
         in Kafka's `GroupConfig.evaluate`."""
         if name not in overrides:
             return self.int(f"group.{name}")
-        value, (low, high) = int(overrides[name]), bound_settings(name)
+        value, (low, high) = int(overrides[name]), min_max_setting_names(name)
         value = min(value, self.int(high)) if high else value
         return max(value, self.int(low)) if low else value
 

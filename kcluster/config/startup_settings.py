@@ -117,21 +117,21 @@ def validate_settings(given: Mapping[str, str], hint: str) -> StartupSettings:
     raise InvalidInput(f"{len(start.refused)} configs are not accepted", reasons, hint)
 
 
-def _add_setting(start: StartupSettings, name: str, value: str) -> str:
-    """Add a setting to `start`. Returns why it is refused, or "" if it is accepted. Raises ApiError
-    for a value that is not allowed."""
+def _add_setting(settings: StartupSettings, name: str, value: str) -> str:
+    """Add a setting to `settings`. Returns why it is refused, or "" if it is accepted. Raises
+    ApiError for a value that is not allowed."""
     if name in _REMOVED:
         return _REMOVED[name]
     definition = BROKER_SETTINGS.get(name)
     if definition is None:
-        return _add_other_setting(start, name)
+        return _add_other_setting(settings, name)
     try:
         parsed = definition.parse(value)
     except ApiError:
         if name not in ONCE_LOOSER:
             raise
         msgspec.structs.replace(definition, low=None, high=None, choices=()).parse(value)
-        start.no_effect[name] = definition.no_effect
+        settings.no_effect[name] = definition.no_effect
         return ""
     holds = parsed == (definition.default or "") and name not in _SET_ELSEWHERE
     if definition.refused and name not in BROKER_ID and not holds:
@@ -139,14 +139,14 @@ def _add_setting(start: StartupSettings, name: str, value: str) -> str:
     check_retention(name, parsed)
     if why := user_setting_problem(name, parsed):
         return why
-    start.options[name] = parsed
+    settings.options[name] = parsed
     if definition.no_effect:
-        start.no_effect[name] = definition.no_effect
+        settings.no_effect[name] = definition.no_effect
     return ""
 
 
-def _add_other_setting(start: StartupSettings, name: str) -> str:
-    """Add a setting of one listener or of another Kafka release to `start`. Returns why it is
+def _add_other_setting(settings: StartupSettings, name: str) -> str:
+    """Add a setting of one listener or of another Kafka release to `settings`. Returns why it is
     refused, as an unknown one is, or "" if it is accepted."""
     definition = listener_setting(name)
     if definition is None:
@@ -159,7 +159,7 @@ def _add_other_setting(start: StartupSettings, name: str) -> str:
         no_effect = definition.no_effect or FOR_ALL_LISTENERS
     if not no_effect:
         return _explain_unknown(name)
-    start.no_effect[name] = no_effect
+    settings.no_effect[name] = no_effect
     return ""
 
 
@@ -192,17 +192,17 @@ def _find_conflicts(options: dict[str, str]) -> list[RefusedSetting]:
     return refusals
 
 
-def merge_settings(lower: Mapping[str, str], higher: Mapping[str, str]) -> dict[str, str]:
-    """Merge two sets of settings. A setting in `higher` replaces the same setting in `lower` under
-    any of its names, as `log.retention.hours` replaces `log.retention.ms`."""
-    replaced = {*map(canonical_name, higher)}
-    kept = {name: value for name, value in lower.items() if canonical_name(name) not in replaced}
-    return {**kept, **higher}
+def merge_settings(base: Mapping[str, str], overrides: Mapping[str, str]) -> dict[str, str]:
+    """Merge two sets of settings. A setting in `overrides` replaces the same setting in `base`
+    under any of its names, as `log.retention.hours` replaces `log.retention.ms`."""
+    replaced = {*map(canonical_name, overrides)}
+    kept = {name: value for name, value in base.items() if canonical_name(name) not in replaced}
+    return {**kept, **overrides}
 
 
-def canonical_name(typed: str) -> str:
+def canonical_name(given_name: str) -> str:
     """Return the one name that stands for a setting and all its synonyms."""
-    name = kafka_name(typed)
+    name = kafka_name(given_name)
     return next((main for main, others in SYNONYMS.items() if name in others), name)
 
 
@@ -211,12 +211,12 @@ def weakens_security(name: str, old: str) -> bool:
     return name in _RESTRICTING and old != (BROKER_SETTINGS[name].default or "")
 
 
-def kafka_name(typed: str) -> str:
+def kafka_name(given_name: str) -> str:
     """Return Kafka's name of a setting that may have the form of an environment variable.
 
     These have the prefix `KAFKA_` or `KAFKA_CFG_`, and `_` for `.`, `__` for `_`, `___` for `-`."""
-    typed = typed.strip()
-    if not typed.startswith("KAFKA_"):
-        return typed
-    rest = typed.removeprefix("KAFKA_").removeprefix("CFG_").lower()
+    given_name = given_name.strip()
+    if not given_name.startswith("KAFKA_"):
+        return given_name
+    rest = given_name.removeprefix("KAFKA_").removeprefix("CFG_").lower()
     return rest.replace("___", "-").replace("__", "\0").replace("_", ".").replace("\0", "_")

@@ -48,14 +48,14 @@ class AccessFailureReporter:
         topic = name if resource == "TOPIC" else ""
         self._report_unless_repeated(Denied(topic, user, operation, resource, name, cause), turn)
 
-    def _report_unless_repeated(self, refusal: SignInFailed | Denied, turn: Turn) -> None:
-        reported_ms = self._recent.get(refusal)
+    def _report_unless_repeated(self, failure: SignInFailed | Denied, turn: Turn) -> None:
+        reported_ms = self._recent.get(failure)
         if reported_ms is not None and turn.now_ms - reported_ms < SAME_MS:
             return
         if not self._rate_limit.allows(turn.now_ms):
             return
-        self._recent.pop(refusal, None)
+        self._recent.pop(failure, None)
         if len(self._recent) >= RECENT_MAX:
             del self._recent[next(iter(self._recent))]
-        self._recent[refusal] = turn.now_ms
-        turn.trace(refusal)
+        self._recent[failure] = turn.now_ms
+        turn.trace(failure)

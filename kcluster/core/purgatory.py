@@ -31,7 +31,7 @@ _BUCKET_BITS: Final = 5
 """The width of a bucket is between 1/16 and 1/32 of the wait, and at least 1 ms."""
 
 
-class Expired(Timer, msgspec.Struct):
+class DeadlinesDue(Timer, msgspec.Struct):
     """The timer event for a bucket of deadlines, the first of which may have passed now."""
 
     due_ms: int
@@ -61,11 +61,11 @@ class DelayedCall(Waiter):
 class Deadlines:
     """All waiters of one kind, by deadline."""
 
-    def __init__(self, expired: Callable[[int], Timer] = Expired) -> None:
-        """Create an empty set of deadlines. `expired` makes the timer event for a bucket. Each
+    def __init__(self, make_timer: Callable[[int], Timer] = DeadlinesDue) -> None:
+        """Create an empty set of deadlines. `make_timer` makes the timer event for a bucket. Each
         `Deadlines` of a core needs a class of its own, so that the core can tell their events
         apart."""
-        self._expired = expired
+        self._expired = make_timer
         self._buckets: dict[int, dict[Waiter, int]] = {}
         """{beginning of the bucket: {waiter: its deadline}}, both in monotonic ms. Dicts keep the
         order of insertion, so that a simulated seed always takes the same course."""
@@ -111,9 +111,9 @@ class Deadlines:
             del bucket[waiter]
             self.count -= 1
 
-    def postpone(self, turn: Turn, least_ms: int) -> None:
-        """Move all deadlines within the next `least_ms` to `least_ms` from now."""
-        until_ms = turn.now_ms + least_ms
+    def postpone(self, turn: Turn, min_wait_ms: int) -> None:
+        """Move all deadlines within the next `min_wait_ms` to `min_wait_ms` from now."""
+        until_ms = turn.now_ms + min_wait_ms
         early = [(due_ms, bucket) for due_ms, bucket in self._buckets.items() if due_ms < until_ms]
         for due_ms, bucket in early:
             for waiter, deadline_ms in list(bucket.items()):
@@ -121,7 +121,7 @@ class Deadlines:
                     del bucket[waiter]
                     self._add_to_bucket(turn, until_ms, waiter)
 
-    def expire_due(self, event: Expired, turn: Turn) -> None:
+    def expire_due(self, event: DeadlinesDue, turn: Turn) -> None:
         if event.due_ms in self._armed:
             self._armed.remove(event.due_ms)
         for due_ms in sorted(due_ms for due_ms in self._buckets if due_ms <= turn.now_ms):

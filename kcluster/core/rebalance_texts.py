@@ -38,10 +38,10 @@ SHARE_CHANGES = MEMBER_CHANGES | {
 """The text for each `change` of a share group's trace, which has no `waited_ms`."""
 
 RETURNS = {
-    t.Returned.RELEASED: "released by {}",
-    t.Returned.REJECTED: "rejected by {}",
-    t.Returned.LOCK_EXPIRED: "the lock of {} expired",
-    t.Returned.SESSION_ENDED: "{} closed or lost its connection",
+    t.ReturnCause.RELEASED: "released by {}",
+    t.ReturnCause.REJECTED: "rejected by {}",
+    t.ReturnCause.LOCK_EXPIRED: "the lock of {} expired",
+    t.ReturnCause.SESSION_ENDED: "{} closed or lost its connection",
 }
 """The text for each `cause` of `RecordsReturned`. The member takes the place of the braces."""
 

@@ -333,9 +333,9 @@ class MemberChange:
 
 
 class MemberTrace(Trace, frozen=True):
-    """Base class of the traces that explain a rebalance. `core/coordinators/groups/handovers.py`
-    limits their number, and their strings are cut by `shorten_text`. Members have the names of
-    `member_name`."""
+    """Base class of the traces that explain a rebalance.
+    `core/coordinators/groups/rebalance_tracking.py` limits their number, and their strings are cut
+    by `shorten_text`. Members have the names of `member_name`."""
 
     group: str
 
@@ -466,7 +466,7 @@ class ShareGroupChanged(Trace, frozen=True):
     """What that member has done: JOINED, SUBSCRIBED, LEFT or SESSION_EXPIRED of `MemberChange`."""
 
 
-class Returned:
+class ReturnCause:
     """Why a member of a share group no longer holds records that it has not accepted. Journals
     contain these values, and tools read them, so they must not change."""
 
@@ -490,7 +490,7 @@ class RecordsReturned(PartitionTrace, frozen=True):
     member: str
     """The name of the member (`model.member_name`)."""
     cause: str
-    """A value of `Returned`."""
+    """A value of `ReturnCause`."""
     is_archived: bool
 
 

@@ -73,7 +73,7 @@ class Request(msgspec.Struct):
     origin: RequestOrigin = ON_THE_BUS
 
 
-class Disconnected(msgspec.Struct):
+class ConnectionClosed(msgspec.Struct):
     """The connection is closed. Replies to it are dropped from now on."""
 
     connection: int
@@ -87,7 +87,7 @@ class ConnectionFailed(msgspec.Struct):
     """What is wrong with the client, such as "it does not use TLS"."""
 
 
-class Received(msgspec.Struct):
+class MessageReceived(msgspec.Struct):
     """A message from another process. `payload` has the frames that follow it; they stay valid as
     long as there is a reference to them."""
 
@@ -98,7 +98,7 @@ class Received(msgspec.Struct):
     payload: Sequence[Buffer] = ()
 
 
-class Synced(msgspec.Struct):
+class SyncCompleted(msgspec.Struct):
     """A `Sync` has ended. If `errno` is 0, everything that was appended to `path` before the `Sync`
     is durable."""
 
@@ -122,7 +122,15 @@ class Timer:
     __slots__ = ()
 
 
-Event = Request | Disconnected | ConnectionFailed | Received | Synced | ProcessStalled | Timer
+Event = (
+    Request
+    | ConnectionClosed
+    | ConnectionFailed
+    | MessageReceived
+    | SyncCompleted
+    | ProcessStalled
+    | Timer
+)
 
 
 # --- output of a core ---------------------------------------------------------------------
@@ -131,9 +139,9 @@ Event = Request | Disconnected | ConnectionFailed | Received | Synced | ProcessS
 class AppendOwner(Protocol):
     """The object that made an `Append`. It is called with the result before any other code."""
 
-    def written(self, turn: Turn, append: Append) -> None: ...
+    def on_written(self, turn: Turn, append: Append) -> None: ...
 
-    def write_failed(self, turn: Turn, append: Append, errno: int) -> None: ...
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None: ...
 
 
 class Append(msgspec.Struct):
@@ -176,12 +184,12 @@ class Delete(msgspec.Struct):
     is_unhurried: bool = False
     """Nothing depends on this deletion, so the World may carry it out at any time after this turn.
     If the process exits before that, the next one deletes the path. Only a failure is reported, as
-    a `Synced` event with token 0."""
+    a `SyncCompleted` event with token 0."""
 
 
 class Sync(msgspec.Struct):
     """Make `path`, its name, and deletions in its directory durable. A later turn receives
-    `Synced(path, token)`. Only one sync of a file runs at a time; a second one waits."""
+    `SyncCompleted(path, token)`. Only one sync of a file runs at a time; a second one waits."""
 
     path: str
     token: int
@@ -367,7 +375,7 @@ class World(Protocol):
 
     def trace(self, traces: list[Any]) -> None: ...
 
-    def release(self) -> None:
+    def release_buffers(self) -> None:
         """End the turn, so that buffers without references may be reused."""
         ...
 
@@ -388,7 +396,7 @@ class Core(Protocol):
         """
         ...
 
-    def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
+    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         """Handle the failure of a disk operation other than an append."""
         ...
 
@@ -426,7 +434,7 @@ def run_turn(core: Core, events: Sequence[Event], turn: Turn, world: World) -> N
     if turn.timers:
         world.schedule(turn.timers)
         turn.timers.clear()
-    world.release()
+    world.release_buffers()
 
 
 def _perform_disk_operations(core: Core, turn: Turn, world: World) -> None:
@@ -436,8 +444,8 @@ def _perform_disk_operations(core: Core, turn: Turn, world: World) -> None:
         errno = world.perform(operation)
         if type(operation) is Append:
             if errno:
-                operation.owner.write_failed(turn, operation, errno)
+                operation.owner.on_write_failed(turn, operation, errno)
             else:
-                operation.owner.written(turn, operation)
+                operation.owner.on_written(turn, operation)
         elif errno:
-            core.disk_failed(turn, operation, errno)
+            core.on_disk_failure(turn, operation, errno)

@@ -164,7 +164,7 @@ def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterIma
     image of the brokers, or None if no process responds."""
     coordinator = [s for s in states if s.id == COORDINATOR and s.state == "running"]
     for group in (coordinator, running_brokers(states)):
-        responses = servers.ask(group, monitoring.DescribeImage, REQUEST_MS)
+        responses = servers.request_all(group, monitoring.DescribeImage, REQUEST_MS)
         images = [
             (message.metadata_offset, payload)
             for message, payload in responses.values()
@@ -190,10 +190,10 @@ def request_broker_reports(
     """Request the report of each running broker, by its id. Brokers that did not respond are left
     out."""
     running = running_brokers(states)
-    responses = servers.ask(running, monitoring.DescribeReplicas, REQUEST_MS)
+    responses = servers.request_all(running, monitoring.DescribeReplicas, REQUEST_MS)
     if late := [state for state in running if state.id not in responses]:
         # On a busy machine a response may take longer. A missing response is reported as a problem.
-        responses |= servers.ask(late, monitoring.DescribeReplicas, SECOND_REQUEST_MS)
+        responses |= servers.request_all(late, monitoring.DescribeReplicas, SECOND_REQUEST_MS)
     reports = {}
     for id, (message, _) in sorted(responses.items()):
         if isinstance(message, monitoring.Replicas):

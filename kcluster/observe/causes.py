@@ -30,7 +30,7 @@ from kcluster.observe.process_history import (
 )
 from kcluster.wire.bus.events import (
     ClusterEvent,
-    first_after_loss,
+    first_event_after_gap,
     format_isr,
     format_leader,
     format_replicas,
@@ -96,7 +96,7 @@ def empty_history(
 ) -> PartitionHistory:
     """Return a history of `tp` that has no changes, and only says when the journal begins and which
     processes exited before that. `events` are in journal order."""
-    first = first_after_loss(events)
+    first = first_event_after_gap(events)
     if first is None:
         return PartitionHistory(*tp, False, events[0].at_ms if events else 0, [], [])
     processes, ends = ProcessHistories(clock), {}

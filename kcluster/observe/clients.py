@@ -35,7 +35,9 @@ def connected_clients(
     in time is left out. Raises UsageError when the supervisor does not respond."""
     running = running_brokers(control.states())
     connections = {}
-    for id, (response, _) in sorted(servers.ask(running, monitoring.DescribeConnections).items()):
+    for id, (response, _) in sorted(
+        servers.request_all(running, monitoring.DescribeConnections).items()
+    ):
         assert isinstance(response, monitoring.Connections)
         connections[id] = response.connections
     return connections
@@ -49,7 +51,7 @@ def producer_connections(
     connection."""
     running = running_brokers(control.states())
     connections: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
-    responses = servers.ask(running, monitoring.DescribeConnections, PRODUCERS_MS)
+    responses = servers.request_all(running, monitoring.DescribeConnections, PRODUCERS_MS)
     for id, (response, _) in responses.items():
         assert isinstance(response, monitoring.Connections)
         every = response.connections + response.closed
@@ -57,11 +59,13 @@ def producer_connections(
     return connections
 
 
-def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[ClientRow, list[int]]:
+def client_rows(
+    connections_by_broker: dict[int, list[monitoring.ClientConnection]],
+) -> dict[ClientRow, list[int]]:
     """Group the result of `connected_clients` by client. Each row maps to the broker id of each of
     the client's connections."""
     clients: dict[ClientRow, list[tuple[int, monitoring.ClientConnection]]] = {}
-    for broker, connections in found.items():
+    for broker, connections in connections_by_broker.items():
         for client in connections:
             library = f"{client.software} {client.software_version}".strip()
             row = ClientRow(client.user, client.client_id, library, client.address)

@@ -16,33 +16,33 @@ from kcluster.core.traces import AnyTrace, Trace
 from kcluster.wire.bus.events import ClusterEvent
 
 
-class Action(msgspec.Struct, frozen=True):
+class SupervisorTrace(msgspec.Struct, frozen=True):
     """Something that the supervisor did or saw. `ClusterEvent.broker` names the process."""
 
 
-class Started(Action, frozen=True):
+class Started(SupervisorTrace, frozen=True):
     """A process was created."""
 
 
-class Ready(Action, frozen=True):
+class Ready(SupervisorTrace, frozen=True):
     """A process has begun to serve."""
 
 
-class Asked(Action, frozen=True):
+class Asked(SupervisorTrace, frozen=True):
     """A command has asked a process to stop."""
 
     is_repair: bool = False
     """Whether the end of a fault restarts the broker, because its logs have failed."""
 
 
-class Signalled(Action, frozen=True):
+class Signalled(SupervisorTrace, frozen=True):
     """`kill-broker` has sent a signal to a process."""
 
     signal: str
     power_loss: bool = False
 
 
-class Died(Action, frozen=True):
+class Died(SupervisorTrace, frozen=True):
     how: str = ""
     """Such as "SIGKILL by command"."""
     reason: str = ""
@@ -53,23 +53,23 @@ class Died(Action, frozen=True):
     """Whether the other processes were not told."""
 
 
-class PowerLost(Action, frozen=True):
+class PowerLost(SupervisorTrace, frozen=True):
     """The unsynced data of a killed process were removed."""
 
 
-class Paused(Action, frozen=True):
+class Paused(SupervisorTrace, frozen=True):
     """A process has received SIGSTOP."""
 
 
-class Resumed(Action, frozen=True):
+class Resumed(SupervisorTrace, frozen=True):
     """A paused process has received SIGCONT."""
 
 
-class Removed(Action, frozen=True):
+class Removed(SupervisorTrace, frozen=True):
     """A broker was removed from the cluster."""
 
 
-class FaultSet(Action, frozen=True):
+class FaultSet(SupervisorTrace, frozen=True):
     fault: int
     """The number of the fault."""
     kind: str
@@ -84,26 +84,26 @@ class FaultSet(Action, frozen=True):
         return f"{self.kind} {self.target} {self.effect}"
 
 
-class FaultHealed(Action, frozen=True):
+class FaultHealed(SupervisorTrace, frozen=True):
     """A command has ended a fault."""
 
     fault: int
 
 
-class FaultEnded(Action, frozen=True):
+class FaultEnded(SupervisorTrace, frozen=True):
     """A fault has ended without a command, for example because its duration has expired."""
 
     fault: int
 
 
-CLASSES: Final[dict[str, type[Trace | Action]]] = {
-    cls.__name__: cls for cls in (*get_args(AnyTrace), *Action.__subclasses__())
+CLASSES: Final[dict[str, type[Trace | SupervisorTrace]]] = {
+    cls.__name__: cls for cls in (*get_args(AnyTrace), *SupervisorTrace.__subclasses__())
 }
 
-T = TypeVar("T", bound=Trace | Action)
+T = TypeVar("T", bound=Trace | SupervisorTrace)
 
 
-def trace_of(event: ClusterEvent) -> Trace | Action | None:
+def trace_of(event: ClusterEvent) -> Trace | SupervisorTrace | None:
     """Convert a journal event to the typed struct of its kind. Fields that an older release did not
     write have their defaults. Return None if the event has no class here, or its fields do not fit
     the class."""

@@ -11,12 +11,12 @@ import msgspec
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
 from kcluster.observe.event_traces import (
-    Action,
     Died,
     FaultEnded,
     FaultHealed,
     FaultSet,
     Started,
+    SupervisorTrace,
 )
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault, parse_disks, parse_link
@@ -37,16 +37,16 @@ class FaultSpan(msgspec.Struct):
 
 
 class FaultHistory:
-    def __init__(self, clock: Callable[[int], str]) -> None:
-        """`clock` formats a wall clock time in ms."""
-        self._clock = clock
+    def __init__(self, format_time: Callable[[int], str]) -> None:
+        """`format_time` formats a wall clock time in ms."""
+        self._clock = format_time
         self._active: dict[int, FaultSpan] = {}
         """The spans of the active faults, by their numbers."""
         self.spans: list[FaultSpan] = []
         """The spans of all faults, the newest last."""
         self._coordinator_runs = False
 
-    def apply(self, event: ClusterEvent, action: Action) -> None:
+    def apply(self, event: ClusterEvent, action: SupervisorTrace) -> None:
         match action:
             case FaultSet(number, kind, target):
                 fault = parse_fault(kind, target)
@@ -62,7 +62,9 @@ class FaultHistory:
             case Died() if event.broker == COORDINATOR:
                 self._coordinator_runs = False
 
-    def describe_between(self, one: int, other: int, until: ClusterEvent, within_ms: int) -> str:
+    def describe_delaying_faults(
+        self, one: int, other: int, until: ClusterEvent, within_ms: int
+    ) -> str:
         """Describes all faults that may have kept `one` from responding to `other` in the
         `within_ms` before `until`. Empty when there was none."""
         return "; ".join(
@@ -77,7 +79,7 @@ class FaultHistory:
         there was none."""
         for span in reversed(self.spans):
             is_over = span.ended is not None and span.ended.seq < at.seq
-            if isinstance(span.fault, DiskFault) and span.fault.is_for(id) and not is_over:
+            if isinstance(span.fault, DiskFault) and span.fault.is_applied_by(id) and not is_over:
                 return [self._describe(span)]
         return []
 
@@ -96,7 +98,7 @@ def can_delay_messages(
     disk delays its messages."""
     if isinstance(fault, LinkFault):
         return fault.affects(one, other) or fault.affects(other, one)
-    return fault is not None and is_slow_disk and fault.is_for(one)
+    return fault is not None and is_slow_disk and fault.is_applied_by(one)
 
 
 def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:

@@ -51,7 +51,7 @@ class ClusterCollector:
     def __init__(self, cluster: str) -> None:
         self._target = Target(cluster=cluster)
         self._watch = watch(cluster, interval_ms=SNAPSHOT_MS)
-        self._snapshot: ClusterSnapshot = self._watch.look().snapshot
+        self._snapshot: ClusterSnapshot = self._watch.next_update().snapshot
         self._groups: list[Group] = []
         self._ended = threading.Event()
         self._problem: KclusterError | None = None
@@ -85,7 +85,7 @@ class ClusterCollector:
     def _refresh_snapshots(self) -> None:
         try:
             while not self._ended.is_set():
-                self._snapshot = self._watch.look().snapshot
+                self._snapshot = self._watch.next_update().snapshot
         except KclusterError as problem:
             self._problem = problem
             self._ended.set()

@@ -10,7 +10,7 @@ from typing import Final
 
 from kcluster.basics.model import COORDINATOR, duration_text, join_with_and, pluralize
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
-from kcluster.observe.outages import FirstWrite, Outage, PartitionSpans
+from kcluster.observe.outages import FirstWriteAfterElection, Outage, PartitionSpans
 
 WIDTH: Final = 110
 """Facts that would make a sentence longer than this are left out, the least important first."""
@@ -79,7 +79,7 @@ def _effect_texts(outage: Outage) -> Iterator[str]:
     if moved:
         moved_ns = max(moved.values()) - begun_ns
         yield f"{pluralize(len(moved), 'leader')} moved {after} {format_duration_ns(moved_ns)}"
-    if write := outage.slowest_write:
+    if write := outage.latest_first_write:
         yield from _describe_write_gap(outage, write)
     if outage.cut_records:
         yield f"{pluralize(outage.cut_records, 'record')} cut off"
@@ -90,7 +90,7 @@ def _effect_texts(outage: Outage) -> Iterator[str]:
     yield _describe_recovery(outage)
 
 
-def _describe_write_gap(outage: Outage, write: FirstWrite) -> list[str]:
+def _describe_write_gap(outage: Outage, write: FirstWriteAfterElection) -> list[str]:
     """Return phrases that say how long writes stopped, and what they waited for after the election.
 
     No event says what producers do. But a leader with enough replicas in sync commits a record at

@@ -21,7 +21,7 @@ from kcluster.observe import event_traces as e
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import parse_fault
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.observe.timeline import Timeline, Victim
+from kcluster.observe.timeline import KilledProcess, Timeline
 from kcluster.wire.bus.control import ProcessEvent
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -87,7 +87,7 @@ class PartitionSpans:
         return since_ns is not None
 
 
-class FirstWrite(NamedTuple):
+class FirstWriteAfterElection(NamedTuple):
     """The first record that was committed under the new leader of a partition. Times are in ns."""
 
     at_ns: int
@@ -111,7 +111,7 @@ class Outage:
         self._last = begun
         self.timelines: dict[int, Timeline] = {}
         """By the id of a process that was hit."""
-        self.victims: dict[int, Victim] = {}
+        self.victims: dict[int, KilledProcess] = {}
         """The times of the steps of each process that was hit, by its id."""
         self.away: set[int] = set()
         """The ids of the processes that were hit and are not back yet."""
@@ -175,12 +175,12 @@ class Outage:
         return max(times_ns, default=0)
 
     @property
-    def slowest_write(self) -> FirstWrite | None:
+    def latest_first_write(self) -> FirstWriteAfterElection | None:
         """For each partition whose leader changed there is a first committed record; return the
         latest of them. Return None if no event reports one."""
         within_ns = GUESSED_NS if self.written is None else WRITES_NS
         writes = [
-            FirstWrite(at, tp, victim.led.get(tp, 0), victim.registered)
+            FirstWriteAfterElection(at, tp, victim.led.get(tp, 0), victim.registered)
             for victim in self.victims.values()
             for tp, at in victim.writes.items()
             if self.written is None or tp in self.written
@@ -297,7 +297,9 @@ class OutageTracker:
         timeline.add_kill(ProcessEvent(name, id, incarnation, at) for name in names)
         outage.away.add(id)
 
-    def _on_process_event(self, event: ClusterEvent, trace: t.Trace | e.Action | None) -> None:
+    def _on_process_event(
+        self, event: ClusterEvent, trace: t.Trace | e.SupervisorTrace | None
+    ) -> None:
         id = event.broker
         outage = self._of.get(id)
         # Without an event about a command, the supervisor ends a process to stop the cluster, or
@@ -322,7 +324,7 @@ class OutageTracker:
             case t.BrokerFenced(_, cause, silent_ms):
                 self._fenced.add(id)
                 if outage is None and cause == Cause.SESSION_EXPIRED:
-                    outage = self._fault_for(id)
+                    outage = self._newest_fault_outage(id)
                     if outage is None:
                         begun_ns = event.monotonic_ns - max(silent_ms, 0) * 10**6
                         if begun_ns > self._first_ns:  # earlier events may have the cause
@@ -403,7 +405,7 @@ class OutageTracker:
         for id in brokers:
             self._track_process(outage, id, 0, event.monotonic_ns, has_ended=True)
 
-    def _fault_for(self, id: int) -> Outage | None:
+    def _newest_fault_outage(self, id: int) -> Outage | None:
         """The newest fault that can have an effect on the broker."""
         faults = [fault for fault in self._faults.values() if id in fault.timelines]
         return faults[-1] if faults else None
@@ -476,7 +478,7 @@ class OutageTracker:
         """The outage for which the broker loses a leadership or its place in an ISR."""
         if cause not in REMOVALS:
             return None
-        return self._of.get(id) or (self._fault_for(id) if cause in OF_FAULTS else None)
+        return self._of.get(id) or (self._newest_fault_outage(id) if cause in OF_FAULTS else None)
 
     def _add_to_timelines(self, outage: Outage, event: ClusterEvent, ids: Iterable[int]) -> None:
         for id in [*ids]:

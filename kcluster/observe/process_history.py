@@ -12,13 +12,13 @@ from collections.abc import Callable
 from kcluster.basics.model import COORDINATOR, duration_text
 from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause, Trace
 from kcluster.observe.event_traces import (
-    Action,
     Asked,
     Died,
     Paused,
     Ready,
     Resumed,
     Signalled,
+    SupervisorTrace,
     convert_event,
     trace_of,
 )
@@ -57,13 +57,13 @@ class ProcessHistories:
             return  # there are many of groups and transactions
         trace = trace_of(event)
         self._last[event.broker, type(trace)] = event
-        if isinstance(trace, Action):
+        if isinstance(trace, SupervisorTrace):
             self.faults.apply(event, trace)
         elif isinstance(trace, BrokerFenced):
             self.first_fenced.setdefault(decision_key(event), event.broker)
 
     def last_event(
-        self, id: int, kind: type[Trace | Action], after: ClusterEvent | None = None
+        self, id: int, kind: type[Trace | SupervisorTrace], after: ClusterEvent | None = None
     ) -> ClusterEvent | None:
         """The last event of this kind about the process. With `after`, it has to come later in the
         journal than that event."""
@@ -144,7 +144,7 @@ class ProcessHistories:
             elapsed = format_elapsed(died, until)
             return [f"its process had exited {elapsed} earlier", self.exit_cause(id)]
         pause = self.describe_pause(id, until, within_ms)
-        faults = self.faults.describe_between(id, other, until, within_ms)
+        faults = self.faults.describe_delaying_faults(id, other, until, within_ms)
         return ["; ".join(filter(None, (pause, faults)))] if pause or faults else []
 
     def describe_pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:

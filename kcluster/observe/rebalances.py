@@ -33,7 +33,7 @@ from kcluster.observe.causes import PartitionChange, explain_partition
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.process_history import Clock
 from kcluster.observe.redeliveries import ReturnedRecords, returned_records
-from kcluster.wire.bus.events import ClusterEvent, first_after_loss
+from kcluster.wire.bus.events import ClusterEvent, first_event_after_gap
 
 TYPES: Final = frozenset({"group", "member", "share"})
 """The types of the events about groups."""
@@ -134,7 +134,7 @@ def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> G
             reader.on_coordinator_change(item)
         else:
             reader.apply(item, traces[item.seq])
-    first = first_after_loss(events)
+    first = first_event_after_gap(events)
     begins_ms = first.at_ms if first else events[0].at_ms if events else 0
     returned = returned_records(event for event, _ in traced)
     return GroupHistory(group, first is None, begins_ms, reader.entries, returned)

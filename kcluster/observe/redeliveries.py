@@ -43,7 +43,7 @@ class FailedDelivery(msgspec.Struct, frozen=True):
     count: int
     member: str
     cause: str
-    """A value of `traces.Returned`."""
+    """A value of `traces.ReturnCause`."""
 
 
 class DeadLetterEvent(t.DeadLettersWritten, frozen=True, tag=False):
@@ -123,7 +123,7 @@ def redelivery_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | 
         count = f"after delivery {span.last.count} of {span.delivery_limit}"
         yield span.last.at_ms, "head", printable(f"{what} in group {span.group}: {end} {count}")
         for delivery in span.deliveries:
-            kind = "late" if delivery.cause == t.Returned.LOCK_EXPIRED else "step"
+            kind = "late" if delivery.cause == t.ReturnCause.LOCK_EXPIRED else "step"
             cause = describe_return_cause(delivery.cause, delivery.member)
             yield delivery.at_ms, kind, printable(f"delivery {delivery.count}: {cause}")
         for letters in span.dead_letters:

@@ -30,7 +30,7 @@ def request_in_flight(
     not respond.
     """
     running = running_brokers(control.states())
-    responses = servers.ask(running, lambda number: DescribeShares(number, group))
+    responses = servers.request_all(running, lambda number: DescribeShares(number, group))
     reports = [response for response, _ in responses.values() if isinstance(response, Shares)]
     return newest_states(state for report in reports for state in report.partitions)
 
@@ -54,9 +54,9 @@ def unfinished_ranges(state: SharePartitionState) -> list[ShareRange]:
     return [span for span in state.ranges if span.state in (ACQUIRED, AVAILABLE, ARCHIVING)]
 
 
-def lock_holder(held: ShareRange) -> str:
+def lock_holder(share_range: ShareRange) -> str:
     """The name of the member that holds the lock; empty if there is no lock."""
-    return member_name(held.member_id, held.client_id, None)
+    return member_name(share_range.member_id, share_range.client_id, None)
 
 
 def describe_most_redelivered(states: Iterable[SharePartitionState]) -> str:

@@ -54,7 +54,7 @@ class FailoverStep(msgspec.Struct, frozen=True):
     """For `detected`: how long the controller had waited, if the broker's session has expired."""
 
 
-class Victim:
+class KilledProcess:
     """One process that is killed. Times are in ns, and 0 for what has not happened yet."""
 
     def __init__(self, id: int) -> None:
@@ -102,8 +102,8 @@ class Victim:
         return is_elected and bool(self.registered and self.unfenced) and not self.out
 
     @property
-    def recovered(self) -> int:
-        """When the process had recovered. Valid once `is_reached("recovered")`."""
+    def recovered_at_ns(self) -> int:
+        """When the process had recovered. Valid once `is_reached("recovered_at_ns")`."""
         if self.id == COORDINATOR:
             return self.served
         return max(self.unfenced, *self.back.values(), *self.led.values(), 0)
@@ -115,7 +115,7 @@ class Timeline:
     def __init__(self, victims: Sequence[int], before: ClusterImage | None) -> None:
         """`before` is the metadata image shortly before the kill. Changes between the two follow
         from the events. Without an image, the events alone say which partitions the victims led."""
-        self.victims = {id: Victim(id) for id in victims}
+        self.victims = {id: KilledProcess(id) for id in victims}
         self._epochs: dict[TopicPartition, int] = {}
         """Leader epochs at the time of the kill. A higher epoch shows that another broker leads."""
         self._has_no_image = before is None
@@ -179,7 +179,7 @@ class Timeline:
             if victim.id != COORDINATOR and victim.died:
                 self._add_broker_state(victim, image, now_ns)
 
-    def _add_broker_state(self, victim: Victim, image: ClusterImage, now_ns: int) -> None:
+    def _add_broker_state(self, victim: KilledProcess, image: ClusterImage, now_ns: int) -> None:
         broker = image.brokers.get(victim.id)
         is_next = broker is not None and broker.broker_epoch != victim.broker_epoch
         if broker is None or broker.is_fenced or is_next:
@@ -204,18 +204,18 @@ class Timeline:
                 victim.back[tp] = now_ns
                 victim.late |= {"in_sync", "recovered"}
 
-    def _record_missed_step(self, victim: Victim, name: str, step: str, now_ns: int) -> None:
+    def _record_missed_step(self, victim: KilledProcess, name: str, step: str, now_ns: int) -> None:
         if not getattr(victim, name):
             setattr(victim, name, now_ns)
             victim.late.add(step)
 
-    def _record_death(self, victim: Victim, at: int) -> None:
+    def _record_death(self, victim: KilledProcess, at: int) -> None:
         if not victim.died:
             victim.died = at
             if victim.was_fenced:
                 victim.detected = at
 
-    def _on_victim_event(self, victim: Victim, event: ClusterEvent) -> None:
+    def _on_victim_event(self, victim: KilledProcess, event: ClusterEvent) -> None:
         at, trace = event.monotonic_ns, trace_of(event)
         if at < victim.signalled:
             if isinstance(trace, t.BrokerFenced | t.BrokerUnfenced):
@@ -262,7 +262,9 @@ class Timeline:
                 for tp in [tp for tp in partitions if tp.topic == event.topic]:
                     self._forget_partition(tp)
 
-    def _on_elected(self, victim: Victim, tp: TopicPartition, trace: t.Elected, at: int) -> None:
+    def _on_elected(
+        self, victim: KilledProcess, tp: TopicPartition, trace: t.Elected, at: int
+    ) -> None:
         leader = trace.leader
         has_ended = 0 < victim.died <= at and at >= victim.signalled
         if leader == victim.id and (not has_ended or (victim.is_silent and not victim.detected)):
@@ -336,7 +338,7 @@ def _summarize_partitions(partitions: list[str]) -> str:
     return f"{len(partitions)} partitions, such as {partitions[0]}"
 
 
-def _victim_steps(victim: Victim, begin: int) -> list[FailoverStep]:
+def _victim_steps(victim: KilledProcess, begin: int) -> list[FailoverStep]:
     """The steps of one victim, in the order of cause and effect."""
 
     def ms_since_signal(at: int) -> float:
@@ -372,5 +374,5 @@ def _victim_steps(victim: Victim, begin: int) -> list[FailoverStep]:
     if victim.back and not victim.out:
         steps.append(make_partitions_step("in_sync", victim.back))
     if victim.is_reached("recovered"):
-        steps.append(make_step("recovered", victim.recovered))
+        steps.append(make_step("recovered", victim.recovered_at_ns))
     return steps

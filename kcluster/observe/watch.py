@@ -59,10 +59,10 @@ IMAGE_AGAIN_S = 1.0
 """How often brokers are asked for the metadata image while the coordinator is down."""
 
 
-class Update(NamedTuple):
+class ClusterUpdate(NamedTuple):
     snapshot: ClusterSnapshot
     events: list[ClusterEvent]
-    """The events since the previous `Update`, in their order."""
+    """The events since the previous `ClusterUpdate`, in their order."""
 
 
 class _WatchedProcess:
@@ -120,7 +120,7 @@ class ClusterWatch(ZmqClient):
         self._events: list[ClusterEvent] = []
         self._seen_s = 0.0
 
-    def look(self) -> Update:
+    def next_update(self) -> ClusterUpdate:
         """Return the next snapshot and events, one interval after the previous call, or at once
         when the state of a process has changed. Raises NotRunning when the supervisor does not
         run, or has sent nothing for SILENT_S."""
@@ -140,7 +140,7 @@ class ClusterWatch(ZmqClient):
         events, self._events = self._events, []
         assert self._description is not None
         snapshot = build_snapshot(self._description, self._image, self._reports, self._partitions)
-        return Update(snapshot, events)
+        return ClusterUpdate(snapshot, events)
 
     def _is_supervisor_gone(self, now_s: float) -> bool:
         """Whether the supervisor has ended or is stopped. A running one sends something each

@@ -13,7 +13,7 @@ network/       the ports, listeners and unix sockets of a cluster
 launch         starts a supervisor process
 __main__       the entry point of that process
 programs       runs the programs of users
-parent_state   undoes what a process inherits from the program that has started the cluster
+inherited_state  undoes what a process inherits from the program that has started the cluster
 fast_startup   makes each process import less, and so start faster
 worker         calls a function in a child process, such as a load or a scenario
 check_machine  the checks of this machine in `kcluster doctor`

@@ -12,7 +12,7 @@ import sys
 
 from kcluster.processes import (
     fast_startup,  # noqa: F401 - before anything imports asyncio
-    parent_state,
+    inherited_state,
 )
 from kcluster.processes.servers.zygote import ENTRIES
 from kcluster.processes.supervisor.spawner import Spawner
@@ -22,11 +22,11 @@ from kcluster.world import platform
 def main() -> int:
     platform.name_process("kc-supervisor")
     platform.new_session()  # for systems on which `SupervisorProcess` cannot request it
-    parent_state.reset_signals()
-    parent_state.close_files()
-    parent_state.raise_resource_limits()
+    inherited_state.reset_signals()
+    inherited_state.close_files()
+    inherited_state.raise_resource_limits()
     is_portable = bool(os.environ.get("KCLUSTER_PORTABLE"))
-    spawner = Spawner.fork(list(ENTRIES.values()), is_portable=is_portable)
+    spawner = Spawner.with_zygote(list(ENTRIES.values()), is_portable=is_portable)
     # Import the supervisor's own code now, while the zygote imports that of the servers.
     from kcluster.processes.supervisor.startup import serve  # noqa: PLC0415
 

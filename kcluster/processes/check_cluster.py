@@ -21,11 +21,11 @@ from kcluster.processes.network.sockets import find_legacy_sockets
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import (
     ClusterFile,
+    cluster_directory,
     connect,
     data_missing_error,
     is_data_missing,
     list_clusters,
-    locate,
     lock_holder_pid,
     read_cluster,
     security_dir,
@@ -35,7 +35,7 @@ from kcluster.supervisor_client.find import (
 def check_cluster(name: str) -> Iterator[DoctorFinding]:
     what = f"cluster {name}"
     pid = None
-    directory = locate(name)
+    directory = cluster_directory(name)
     try:
         stored = read_cluster(directory)
     except UsageError as error:

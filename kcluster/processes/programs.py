@@ -105,7 +105,7 @@ class ProgramRunner:
 
     def signal(self, process: subprocess.Popen[bytes], number: int) -> None:
         """Send a signal to a program and its descendants."""
-        _signal_marked(self._marks[process], self._signal_targets(process), number)
+        _signal_marked_processes(self._marks[process], self._signal_targets(process), number)
 
     def is_running(self, process: subprocess.Popen[bytes]) -> bool:
         """Whether a program, or one of its descendants, still runs."""
@@ -193,7 +193,7 @@ def _find_marked_processes(mark: str) -> list[psutil.Process]:
     return [process for process, value in marks if value and value.startswith(mark)]
 
 
-def _signal_marked(mark: str, targets: Collection[int], number: int) -> bool:
+def _signal_marked_processes(mark: str, targets: Collection[int], number: int) -> bool:
     """Send a signal to the pids and process groups in `targets`, and to all other processes whose
     variable KCLUSTER_PROGRAM begins with `mark`. Returns whether a process with that mark was
     running."""
@@ -209,7 +209,7 @@ def _signal_marked(mark: str, targets: Collection[int], number: int) -> bool:
 
 def _kill_marked_processes(mark: str, targets: Collection[int]) -> None:
     for _ in range(ROUNDS_MAX):
-        if not _signal_marked(mark, targets, signal.SIGKILL):
+        if not _signal_marked_processes(mark, targets, signal.SIGKILL):
             return
 
 

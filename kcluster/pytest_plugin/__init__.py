@@ -21,7 +21,7 @@ import pytest
 
 if TYPE_CHECKING:
     from kcluster.cluster import AsyncCluster, Cluster
-    from kcluster.pytest_plugin.clusters import Clusters
+    from kcluster.pytest_plugin.clusters import ClusterPool
 
 
 class ClientLeftConnected(UserWarning):
@@ -89,20 +89,20 @@ def pytest_report_header(config: pytest.Config) -> str | None:
 
 
 @pytest.fixture(scope="session")
-def _kcluster_clusters(request: pytest.FixtureRequest) -> Iterator[Clusters]:
+def _kcluster_clusters(request: pytest.FixtureRequest) -> Iterator[ClusterPool]:
     """The clusters of this pytest process."""
-    from kcluster.pytest_plugin.clusters import Clusters  # noqa: PLC0415 - see above
+    from kcluster.pytest_plugin.clusters import ClusterPool  # noqa: PLC0415 - see above
 
     tmp_paths = request.getfixturevalue("tmp_path_factory")
-    with Clusters(request.config, tmp_paths, ClientLeftConnected) as clusters:
+    with ClusterPool(request.config, tmp_paths, ClientLeftConnected) as clusters:
         yield clusters
 
 
 @pytest.fixture
-def kcluster(request: pytest.FixtureRequest, _kcluster_clusters: Clusters) -> Iterator[Cluster]:
+def kcluster(request: pytest.FixtureRequest, _kcluster_clusters: ClusterPool) -> Iterator[Cluster]:
     """A running Kafka cluster (kcluster.Cluster), shared by all tests, and empty at the start of
     each."""
-    with _kcluster_clusters.shared(request.node) as cluster:
+    with _kcluster_clusters.shared_cluster(request.node) as cluster:
         yield cluster
 
 
@@ -123,32 +123,32 @@ def kcluster_bootstrap(kcluster: Cluster) -> str:
 
 @pytest.fixture
 def kcluster_fresh(
-    request: pytest.FixtureRequest, _kcluster_clusters: Clusters
+    request: pytest.FixtureRequest, _kcluster_clusters: ClusterPool
 ) -> Iterator[Cluster]:
     """A new Kafka cluster (kcluster.Cluster) for this test only."""
-    with _kcluster_clusters.fresh(request.node) as cluster:
+    with _kcluster_clusters.fresh_cluster(request.node) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def kcluster_factory(_kcluster_clusters: Clusters) -> Iterator[Callable[..., Cluster]]:
+def kcluster_factory(_kcluster_clusters: ClusterPool) -> Iterator[Callable[..., Cluster]]:
     """Starts further Kafka clusters for this test. Takes the arguments of kcluster.Cluster."""
     with _kcluster_clusters.factory() as start:
         yield start
 
 
 @pytest.fixture(scope="session")
-def kcluster_session(_kcluster_clusters: Clusters) -> Iterator[Cluster]:
+def kcluster_session(_kcluster_clusters: ClusterPool) -> Iterator[Cluster]:
     """One Kafka cluster (kcluster.Cluster) for all tests, and for fixtures of any scope. Before
     each test that has it as an argument, also through another fixture, it is repaired, and keeps
     its topics, records and groups."""
-    with _kcluster_clusters.kept() as cluster:
+    with _kcluster_clusters.session_cluster() as cluster:
         yield cluster
 
 
 @pytest.fixture
 def _kcluster_repaired(
-    request: pytest.FixtureRequest, kcluster_session: Cluster, _kcluster_clusters: Clusters
+    request: pytest.FixtureRequest, kcluster_session: Cluster, _kcluster_clusters: ClusterPool
 ) -> Iterator[None]:
     with _kcluster_clusters.repair_for_test(request.node):
         yield

@@ -48,7 +48,7 @@ Arguments = dict[str, Any]
 """Arguments of `Cluster` by their names."""
 
 
-class Clusters:
+class ClusterPool:
     """The clusters of one pytest process. With pytest-xdist, each worker has its own."""
 
     def __init__(
@@ -95,7 +95,7 @@ class Clusters:
             self._existing.close()
 
     @contextmanager
-    def shared(self, test: pytest.Item) -> Iterator[Cluster]:
+    def shared_cluster(self, test: pytest.Item) -> Iterator[Cluster]:
         """Yield a shared cluster that has the arguments of this test, reset to the state of a new
         one."""
         marked = _mark_arguments(test)
@@ -147,7 +147,7 @@ class Clusters:
             _fail_test("the test cannot use the cluster of `kcluster run`", error)
 
     @contextmanager
-    def kept(self) -> Iterator[Cluster]:
+    def session_cluster(self) -> Iterator[Cluster]:
         """Yield the cluster for the whole session. Under `kcluster run`, it is that command's
         cluster."""
         with ExitStack() as stack:
@@ -181,7 +181,7 @@ class Clusters:
                 yield
 
     @contextmanager
-    def fresh(self, test: pytest.Item) -> Iterator[Cluster]:
+    def fresh_cluster(self, test: pytest.Item) -> Iterator[Cluster]:
         """Yield a new cluster with the arguments of this test."""
         with self.factory() as start:
             yield start(**_merge_arguments(*_mark_arguments(test)))
@@ -212,9 +212,9 @@ class Clusters:
         except UsageError as error:
             _fail_test("the cluster for this test was not started", error)
 
-    def _close_idle(self, kept: int = 0) -> None:
-        """Close the idle clusters, except for the `kept` ones that were used last."""
-        while len(self._idle) > kept:
+    def _close_idle(self, keep_count: int = 0) -> None:
+        """Close the idle clusters, except for the `keep_count` ones that were used last."""
+        while len(self._idle) > keep_count:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
 
@@ -247,7 +247,7 @@ def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:
     """Raises UsageError unless the running cluster has these broker configs, which the ini option
     `kcluster_config` sets for all tests."""
     admin = cluster.own_admin
-    present = {c.name: c.value for c in admin.configs(str(min(admin.ids())), "broker")}
+    present = {c.name: c.value for c in admin.configs(str(min(admin.broker_ids())), "broker")}
     hint = "kcluster up -X num.partitions=3"
     options = validate_settings(stringify_configs(wanted), hint).options
     missing = [f"{name}={value}" for name, value in options.items() if present.get(name) != value]
@@ -270,7 +270,7 @@ def _connect_to_existing(config: pytest.Config) -> ExistingKafka | None:
     path = config.invocation_params.dir / Path(file).expanduser() if file else None
     try:
         kafka = ExistingKafka(bootstrap, path, config.getoption("kcluster_schema_registry") or "")
-        kafka.own_admin.ids()
+        kafka.own_admin.broker_ids()
     except UsageError as error:
         if file:
             _fail_test("--kcluster-client-config", error)
@@ -302,19 +302,23 @@ def _mark_arguments(test: pytest.Item) -> list[Arguments]:
     return [_as_keyword_arguments(mark.args, mark.kwargs) for mark in reversed(marks)]
 
 
-def _wants_only_registry(marked: Sequence[Arguments]) -> bool:
-    return all(mark == {"schema_registry": True} for mark in marked)
+def _wants_only_registry(mark_arguments: Sequence[Arguments]) -> bool:
+    return all(mark == {"schema_registry": True} for mark in mark_arguments)
 
 
-def _as_keyword_arguments(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
-    return dict(zip(("brokers", "config"), given, strict=False)) | dict(named)
+def _as_keyword_arguments(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Arguments:
+    return dict(zip(("brokers", "config"), args, strict=False)) | dict(kwargs)
 
 
-def _merge_arguments(*all_: Arguments) -> Arguments:
+def _merge_arguments(*argument_sets: Arguments) -> Arguments:
     """Merge arguments of `Cluster`. Later ones replace earlier ones, and broker configs are merged
     by name."""
-    config = {name: value for args in all_ for name, value in (args.get("config") or {}).items()}
-    combined = {name: value for args in all_ for name, value in args.items()} | {"config": config}
+    config = {
+        name: value for args in argument_sets for name, value in (args.get("config") or {}).items()
+    }
+    combined = {name: value for args in argument_sets for name, value in args.items()} | {
+        "config": config
+    }
     if combined.get("schema_registry") is False:
         combined.pop("schemas", None)
     return combined

@@ -179,7 +179,7 @@ class ExistingKafka(Cluster):
         return image
 
     def _running_ids(self) -> list[int]:
-        return self.own_admin.ids()
+        return self.own_admin.broker_ids()
 
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
         return ClusterTimeout(f"after {timeout:g} s, {what}", f"the Kafka is at {self.bootstrap}")

@@ -5,7 +5,7 @@ formats/        the schemas and values of Avro, JSON Schema and Protobuf
 The server
 subjects        the state, which changes only by replaying records: begin here
 records         the keys and values in the topic `_schemas`
-parsed          parses schemas with their references, and keeps the latest results
+parsed_schemas  parses schemas with their references, and keeps the latest results
 changes         decides which records a request writes
 routes          the response to each request
 request         reads the path, the parameters and the body of a request

@@ -23,18 +23,18 @@ from typing import Final, TypeVar
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.client.admin import Admin
-from kcluster.client.security.access import ConnectionSecurity, secure_socket
+from kcluster.client.security.connection_security import ConnectionSecurity, secure_socket
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client_core.authentication import SaslExchange
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
-from kcluster.client_core.mechanisms import SaslRefused
+from kcluster.client_core.sasl_mechanisms import SaslRefused
 from kcluster.client_core.security_operations import describe_acls_at
 from kcluster.config.principal_rules import parse_rules, user_of_subject
 from kcluster.config.settings import Settings
 from kcluster.core.metadata.acls import Acls, AclSubject, Authorizer
 from kcluster.core.sasl.tokens import user_of_token
 from kcluster.errors import KclusterError, UsageError
-from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.topic import TOPIC
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, security_dir
@@ -170,7 +170,9 @@ class RegistryAccessControl:
                     return ask(info)
                 except (OSError, KclusterError) as error:
                     why = f"broker {info.state.id}: {error}"
-        raise RegistryError(Code.STORE_FAILED, f"The caller's permissions cannot be checked: {why}")
+        raise RegistryError(
+            RegistryErrorCode.STORE_FAILED, f"The caller's permissions cannot be checked: {why}"
+        )
 
     # --- what the caller may do -----------------------------------------------------------
 
@@ -182,7 +184,9 @@ class RegistryAccessControl:
         acls = self._ask_any_broker(self._fetch_acls)
         if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
             permission = f"the permission {operation.name} on the topic {TOPIC}"
-            raise RegistryError(Code.NOT_PERMITTED, f"User {client.user} needs {permission}.")
+            raise RegistryError(
+                RegistryErrorCode.NOT_PERMITTED, f"User {client.user} needs {permission}."
+            )
 
     def _fetch_acls(self, broker: ProcessInfo) -> Acls:
         """Fetch from a broker the ACLs that apply to the topic `_schemas`, whether that exists or
@@ -210,4 +214,4 @@ def _parse_basic_auth(value: str) -> tuple[str, str]:
 
 
 def _authentication_error(why: str) -> RegistryError:
-    return RegistryError(Code.NOT_AUTHENTICATED, why)
+    return RegistryError(RegistryErrorCode.NOT_AUTHENTICATED, why)

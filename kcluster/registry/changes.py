@@ -16,9 +16,9 @@ from msgspec import DecodeError, json
 from msgspec.structs import replace
 
 from kcluster.registry import records as r
-from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType
-from kcluster.registry.parsed import describe_version
+from kcluster.registry.parsed_schemas import describe_version
 from kcluster.registry.records import RawRecord, SchemaVersion, SubjectConfig, encode_record
 from kcluster.registry.subjects import LATEST, LEVELS, MODES, Subjects
 
@@ -27,7 +27,7 @@ NOT_GIVEN: Final = -1
 
 _CANONICAL: Final = attrgetter("text")
 _NORMALIZED: Final = methodcaller("normalized")
-_IDENTITY: Final = methodcaller("identity")
+_IDENTITY: Final = methodcaller("equivalence_key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,13 +220,15 @@ def _ensure_valid_next_version(
     if given.version not in (NOT_GIVEN, number):
         raise InvalidSchema(f"it has the version {given.version}, but the next one is {number}")
     for ref in given.references or ():
-        target = subjects.version_at(ref.place)
+        target = subjects.version_at(ref.subject_version)
         if target is None or target.deleted:
-            raise InvalidSchema(f"it refers to {describe_version(ref.place)}, which is deleted")
+            raise InvalidSchema(
+                f"it refers to {describe_version(ref.subject_version)}, which is deleted"
+            )
     if reasons := incompatibilities(subjects, new, live):
         level = subjects.config(given.subject).compatibility_level
         raise RegistryError(
-            Code.INCOMPATIBLE,
+            RegistryErrorCode.INCOMPATIBLE,
             "Schema being registered is incompatible with an earlier schema for subject"
             f' "{given.subject}", whose level is {level}. {" ".join(reasons)}',
         )
@@ -266,10 +268,10 @@ def delete_version(
     name = f"Subject '{subject}' Version {version.version}"
     if version.deleted and not permanent:
         message = f"{name} was soft deleted. Set permanent=true to delete permanently."
-        raise RegistryError(Code.VERSION_SOFT_DELETED, message)
+        raise RegistryError(RegistryErrorCode.VERSION_SOFT_DELETED, message)
     if permanent and not version.deleted:
         message = f"{name} was not deleted first before being permanently deleted."
-        raise RegistryError(Code.VERSION_NOT_SOFT_DELETED, message)
+        raise RegistryError(RegistryErrorCode.VERSION_NOT_SOFT_DELETED, message)
     _ensure_deletable(subjects, [version], permanent=permanent)
     if permanent:
         return _hard_delete_records(subjects, [version]), version.version
@@ -282,10 +284,10 @@ def delete_subject(
     versions, live = subjects.require_versions(subject, deleted=True), subjects.versions(subject)
     if not live and not permanent:
         message = f"Subject '{subject}' was soft deleted. Set permanent=true to delete permanently."
-        raise RegistryError(Code.SUBJECT_SOFT_DELETED, message)
+        raise RegistryError(RegistryErrorCode.SUBJECT_SOFT_DELETED, message)
     if live and permanent:
         message = f"Subject '{subject}' was not deleted first before being permanently deleted."
-        raise RegistryError(Code.SUBJECT_NOT_SOFT_DELETED, message)
+        raise RegistryError(RegistryErrorCode.SUBJECT_NOT_SOFT_DELETED, message)
     _ensure_deletable(subjects, live or versions, permanent=permanent)
     if permanent:
         return _hard_delete_records(subjects, versions), [v.version for v in versions]
@@ -299,12 +301,12 @@ def _ensure_deletable(
     """Raise RegistryError if the subject is read-only, or another schema refers to one of these
     versions. A soft-deleted schema is still read by its id, so its references must stay stored."""
     _ensure_writable(subjects, versions[0].subject)
-    places = {version.place for version in versions}
+    places = {version.subject_version for version in versions}
     for version in versions:
         for referrer in subjects.referrers(version, deleted=permanent):
-            if referrer.place not in places:
+            if referrer.subject_version not in places:
                 raise RegistryError(
-                    Code.STILL_REFERENCED,
+                    RegistryErrorCode.STILL_REFERENCED,
                     f"One or more references exist to version {version.version} of"
                     f" '{version.subject}', such as from version {referrer.version} of"
                     f" '{referrer.subject}'.",
@@ -336,7 +338,7 @@ def set_config(subjects: Subjects, wanted: SubjectConfig) -> list[RawRecord]:
     subject, level = wanted.subject, wanted.compatibility_level
     if level not in LEVELS and (level is not None or wanted.normalize is None):
         message = f"Invalid compatibility level. Valid values are {', '.join(LEVELS)}."
-        raise RegistryError(Code.INVALID_LEVEL, message)
+        raise RegistryError(RegistryErrorCode.INVALID_LEVEL, message)
     _ensure_writable(subjects, subject)
     # karapace cannot read a record without a level.
     level = level or subjects.config(subject).compatibility_level
@@ -347,7 +349,9 @@ def set_config(subjects: Subjects, wanted: SubjectConfig) -> list[RawRecord]:
 
 def delete_config(subjects: Subjects, subject: str | None) -> list[RawRecord]:
     if subject is not None and subject not in subjects.configs:
-        raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' has no level of its own.")
+        raise RegistryError(
+            RegistryErrorCode.NO_SUBJECT, f"Subject '{subject}' has no level of its own."
+        )
     _ensure_writable(subjects, subject)
     return subjects.tombstones("CONFIG", subject)
 
@@ -355,7 +359,7 @@ def delete_config(subjects: Subjects, subject: str | None) -> list[RawRecord]:
 def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool) -> list[RawRecord]:
     if mode not in MODES:
         message = f"Invalid mode. Valid values are {', '.join(MODES)}."
-        raise RegistryError(Code.INVALID_MODE, message)
+        raise RegistryError(RegistryErrorCode.INVALID_MODE, message)
     begins_import = mode == "IMPORT" and subjects.mode(subject) != mode and not force
     if begins_import and (subjects.names() if subject is None else subjects.versions(subject)):
         message = "Cannot import since found existing subjects. Set force=true to allow it."
@@ -365,7 +369,9 @@ def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool)
 
 def delete_mode(subjects: Subjects, subject: str | None) -> list[RawRecord]:
     if subject is not None and subject not in subjects.modes:
-        raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' has no mode of its own.")
+        raise RegistryError(
+            RegistryErrorCode.NO_SUBJECT, f"Subject '{subject}' has no mode of its own."
+        )
     return subjects.tombstones("MODE", subject)
 
 
@@ -376,4 +382,4 @@ def _ensure_writable(subjects: Subjects, subject: str | None) -> None:
 
 
 def _forbidden_error(message: str) -> RegistryError:
-    return RegistryError(Code.FORBIDDEN_BY_MODE, message)
+    return RegistryError(RegistryErrorCode.FORBIDDEN_BY_MODE, message)

@@ -27,7 +27,7 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.model import printable
-from kcluster.client.security import access
+from kcluster.client.security import connection_security
 from kcluster.client.security.local_user import local_security
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import (
@@ -39,7 +39,7 @@ from kcluster.errors import (
 )
 from kcluster.registry import retries
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
-from kcluster.supervisor_client.find import locate, running_cluster, security_dir
+from kcluster.supervisor_client.find import cluster_directory, running_cluster, security_dir
 from kcluster.supervisor_client.passwords import registry_token_file
 from kcluster.wire.security import Security
 
@@ -99,7 +99,8 @@ class RequestFailed(UsageError):
 
 
 class RegistryRefused(RequestFailed):
-    """The registry has responded with an error. `code` is an `errors.Code`, or an HTTP status."""
+    """The registry has responded with an error. `code` is an `errors.RegistryErrorCode`, or an HTTP
+    status."""
 
     status = 0
     code = 0
@@ -171,7 +172,7 @@ class RegistryClient:
         self._path = parts.path
         connection_type: Callable[[str], http.client.HTTPConnection] = http.client.HTTPConnection
         if parts.scheme == "https":
-            context = access.tls_context(options)
+            context = connection_security.tls_context(options)
             connection_type = functools.partial(http.client.HTTPSConnection, context=context)
         self._new_connection = functools.partial(connection_type, parts.netloc)
         self._connections = [self._new_connection()]
@@ -411,7 +412,7 @@ class RegistryClient:
     def _request_headers(self) -> dict[str, str]:
         headers = {"Accept": f"{MEDIA_TYPE}, application/json", "Content-Type": MEDIA_TYPE}
         if self._token_file:
-            token = access.read_file_or_pem(self._token_file, "the token").strip()
+            token = connection_security.read_file_or_pem(self._token_file, "the token").strip()
             if re.search("[^!-~]", token):
                 why = "it is not one word in ASCII"
                 raise UsageError(f"cannot read the token in {self._token_file}", why)
@@ -426,8 +427,12 @@ class RegistryClient:
         if isinstance(error, TimeoutError):
             why = f"it has not responded in {self.timeout_s:g} s"
         elif isinstance(error, ssl.SSLError):
-            why = access.explain_tls_error(error)
-            hint = ConnectionOptions("--registry-ca FILE") if access.is_unknown_ca(error) else ""
+            why = connection_security.explain_tls_error(error)
+            hint = (
+                ConnectionOptions("--registry-ca FILE")
+                if connection_security.is_unknown_ca(error)
+                else ""
+            )
         elif isinstance(error, ConnectionResetError | http.client.HTTPException):
             is_plain = self.url.startswith("http:")
             why = "it has not responded in HTTP" + "; it may need https://" * is_plain
@@ -483,7 +488,7 @@ def local_registry(cluster: str, user: str | None = None) -> RegistryClient | No
         return None
     if user is not None or stored.security == Security():
         return RegistryClient(stored.registry_url, local_security(cluster, user)[1])
-    files = security_dir(locate(cluster))
+    files = security_dir(cluster_directory(cluster))
     ca = str(files / "ca.pem") if stored.security.has_tls else ""
     owner = ClientSecurity(ca=ca, token_file=str(registry_token_file(files)))
     return RegistryClient(stored.registry_url, owner)

@@ -7,7 +7,7 @@ import enum
 from kcluster.errors import KclusterError
 
 
-class Code(enum.IntEnum):
+class RegistryErrorCode(enum.IntEnum):
     """The error codes of the registry's REST interface. The first three digits of a code are the
     HTTP status."""
 
@@ -36,7 +36,7 @@ class Code(enum.IntEnum):
 
 
 class RegistryError(KclusterError):
-    """A registry refuses a request. `code` is a `Code`, or a bare HTTP status."""
+    """A registry refuses a request. `code` is a `RegistryErrorCode`, or a bare HTTP status."""
 
     def __init__(self, code: int, message: str) -> None:
         super().__init__(message)

@@ -26,7 +26,7 @@ from kcluster.registry.schema_files import (
 )
 
 
-class CheckedFiles(SchemaFiles):
+class SchemaFilesWithTypeSearch(SchemaFiles):
     def subjects_sharing_types(self, subject: str) -> dict[str, list[str]]:
         """Find the other subjects whose latest version defines a type that the file of `subject`
         also defines, and return the names of these types by subject. Subjects that the user may not

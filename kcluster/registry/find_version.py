@@ -6,7 +6,7 @@ from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import printable, similar_names
 from kcluster.errors import NotFound
 from kcluster.registry.client import RegistryClient, RegistryRefused, SchemaEntry
-from kcluster.registry.errors import Code
+from kcluster.registry.errors import RegistryErrorCode
 
 
 def find_version(client: RegistryClient, subject: str, version: int | None = None) -> SchemaEntry:
@@ -15,11 +15,11 @@ def find_version(client: RegistryClient, subject: str, version: int | None = Non
     try:
         return client.version(subject, version)
     except RegistryRefused as refusal:
-        if refusal.code == Code.NO_VERSION and version is not None:
+        if refusal.code == RegistryErrorCode.NO_VERSION and version is not None:
             what = f"subject {subject} has no version {version}"
             why = f"its versions are {', '.join(map(str, client.versions(subject)))}"
             hint = command_with_name("schema show", subject)
-        elif refusal.code == Code.NO_SUBJECT:
+        elif refusal.code == RegistryErrorCode.NO_SUBJECT:
             similar = ", ".join(similar_names(subject, client.subjects()))
             what, hint = f"there is no subject {subject}", "kcluster schema ls"
             why = similar and f"similar names: {similar}"

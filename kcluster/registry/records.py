@@ -50,7 +50,7 @@ class StoredReference(msgspec.Struct, frozen=True, gc=False):
     version: Number
 
     @property
-    def place(self) -> Place:
+    def subject_version(self) -> Place:
         return self.subject, self.version
 
 
@@ -74,7 +74,7 @@ class SchemaVersion(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
         return self.schema_type or "AVRO"
 
     @property
-    def place(self) -> Place:
+    def subject_version(self) -> Place:
         return self.subject, self.version
 
     def global_id(self) -> str:

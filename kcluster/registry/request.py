@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl, unquote
 import msgspec
 
 from kcluster.registry.changes import NOT_GIVEN
-from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.records import (
     NUMBER_MAX,
     Number,
@@ -101,7 +101,7 @@ class RestRequest:
             names.append(f"format={form}")
         return names
 
-    def page(self, items: list[T]) -> list[T]:
+    def paginate(self, items: list[T]) -> list[T]:
         """Return the part of a list that the parameters `offset` and `limit` select. A limit below
         1 means no limit."""
         try:
@@ -123,7 +123,7 @@ class RestRequest:
         return _strip_default_context(self.named["subject"])
 
     @property
-    def scope(self) -> str | None:
+    def optional_subject(self) -> str | None:
         """The subject to which a config or mode request applies; None for the whole registry."""
         return self._validated_subject() if "subject" in self.named and self.subject else None
 
@@ -135,7 +135,7 @@ class RestRequest:
         if number := _parse_id_or_version(text):
             return number
         raise RegistryError(
-            Code.INVALID_VERSION,
+            RegistryErrorCode.INVALID_VERSION,
             f"The specified version '{text}' is not a valid version id. Allowed values are between"
             ' [1, 2^31-1] and the string "latest".',
         )
@@ -153,7 +153,9 @@ class RestRequest:
         if any((body.metadata or {}).values()):
             raise unsupported_error("metadata of schemas")
         if not body.schema:
-            raise RegistryError(Code.INVALID_SCHEMA, "Empty schema: the field `schema` is missing.")
+            raise RegistryError(
+                RegistryErrorCode.INVALID_SCHEMA, "Empty schema: the field `schema` is missing."
+            )
         kind = (body.schema_type or "AVRO").upper()
         return SchemaVersion(
             subject=self._validated_subject(),
@@ -176,7 +178,7 @@ class RestRequest:
             if value and name in _REFUSED_SETTINGS:
                 raise unsupported_error(f"the setting {name}")
         level = body.compatibility
-        return SubjectConfig(self.scope, level and level.upper(), body.normalize)
+        return SubjectConfig(self.optional_subject, level and level.upper(), body.normalize)
 
     def mode(self) -> str:
         return (self._decode_body(_ModeBody).mode or "").upper()
@@ -185,7 +187,7 @@ class RestRequest:
         subject = self.subject
         if not 0 < len(subject) <= SUBJECT_CHARACTERS_MAX or re.search("[\0-\x1f\x7f]", subject):
             rule = f"1 to {SUBJECT_CHARACTERS_MAX:,} characters, and no control characters"
-            raise RegistryError(Code.INVALID_SUBJECT, f"A subject has {rule}.")
+            raise RegistryError(RegistryErrorCode.INVALID_SUBJECT, f"A subject has {rule}.")
         return subject
 
     def _decode_body(self, kind: type[T]) -> T:

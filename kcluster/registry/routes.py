@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from kcluster.errors import UsageError
 from kcluster.registry import changes
-from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.formats.schema import InvalidSchema, SchemaType
 from kcluster.registry.records import RawRecord, SchemaVersion
 from kcluster.registry.request import RULES, RestRequest, unsupported_error
@@ -56,10 +56,12 @@ class RestRoute:
         try:
             result = self.handler(subjects, request)
         except InvalidSchema as error:
-            raise RegistryError(Code.INVALID_SCHEMA, f"Invalid schema: {error}") from None
+            raise RegistryError(
+                RegistryErrorCode.INVALID_SCHEMA, f"Invalid schema: {error}"
+            ) from None
         except UsageError as error:
             message = f"The registry cannot read it: {error.what}. Try: {error.hint}"
-            raise RegistryError(Code.INVALID_SCHEMA, message) from None
+            raise RegistryError(RegistryErrorCode.INVALID_SCHEMA, message) from None
         return result if isinstance(result, RouteResult) else RouteResult((), result)
 
 
@@ -112,7 +114,7 @@ def _schema_text(subjects: Subjects, request: RestRequest, version: SchemaVersio
     if request.query.get("format") == "serialized" and version.type == SchemaType.PROTOBUF:
         return subjects.parsed.text_in_form(version, lambda schema: schema.serialized())
     if request.query.get("format") == "resolved" and version.type == SchemaType.AVRO:
-        return subjects.parsed.text_in_form(version, lambda schema: schema.resolved())
+        return subjects.parsed.text_in_form(version, lambda schema: schema.resolved_text())
     return version.schema
 
 
@@ -146,7 +148,7 @@ def _find_version_by_id(subjects: Subjects, request: RestRequest) -> SchemaVersi
     schema_id = request.id
     if schema_id is not None and (version := subjects.version_with_id(schema_id)):
         return version
-    raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['id']} not found")
+    raise RegistryError(RegistryErrorCode.NO_SCHEMA, f"Schema {request.named['id']} not found")
 
 
 @_route("GET", TopicAccess.KNOWN, "/schemas/ids/{id}")
@@ -164,21 +166,21 @@ def _get_schema_text_by_id(subjects: Subjects, request: RestRequest) -> object:
 def _get_schema_by_guid(subjects: Subjects, request: RestRequest) -> object:
     if versions := subjects.versions_with_guid(request.named["guid"].lower()):
         return _schema_fields(subjects, request, versions[0])
-    raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['guid']} not found")
+    raise RegistryError(RegistryErrorCode.NO_SCHEMA, f"Schema {request.named['guid']} not found")
 
 
 @_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/versions")
 def _list_versions_of_id(subjects: Subjects, request: RestRequest) -> object:
     schema_id = _find_version_by_id(subjects, request).id
     users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
-    return request.page([{"subject": v.subject, "version": v.version} for v in users])
+    return request.paginate([{"subject": v.subject, "version": v.version} for v in users])
 
 
 @_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/subjects")
 def _list_subjects_of_id(subjects: Subjects, request: RestRequest) -> object:
     schema_id = _find_version_by_id(subjects, request).id
     users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
-    return request.page(sorted({v.subject for v in users}))
+    return request.paginate(sorted({v.subject for v in users}))
 
 
 @_route("GET", TopicAccess.CURRENT, "/schemas")
@@ -187,7 +189,7 @@ def _list_schemas(subjects: Subjects, request: RestRequest) -> object:
     first = -1 if request.has_flag("latestOnly") else 0
     names = [name for name in subjects.names(deleted=deleted) if name.startswith(prefix)]
     versions = [v for name in names for v in subjects.versions(name, deleted=deleted)[first:]]
-    return [_version_fields(subjects, request, v) for v in request.page(versions)]
+    return [_version_fields(subjects, request, v) for v in request.paginate(versions)]
 
 
 # --- subjects ---------------------------------------------------------------------------------
@@ -208,7 +210,7 @@ def _list_subjects(subjects: Subjects, request: RestRequest) -> object:
     names = subjects.names(deleted=only_deleted or request.has_flag("deleted"))
     if only_deleted:
         names = [name for name in names if not subjects.versions(name)]
-    return request.page([name for name in names if name.startswith(prefix)])
+    return request.paginate([name for name in names if name.startswith(prefix)])
 
 
 @_route("GET", TopicAccess.CURRENT, "/subjects/{subject}/versions")
@@ -216,7 +218,7 @@ def _list_versions(subjects: Subjects, request: RestRequest) -> object:
     only_deleted = request.has_flag("deletedOnly")
     deleted = only_deleted or request.has_flag("deleted")
     versions = subjects.require_versions(request.subject, deleted=deleted)
-    return request.page([v.version for v in versions if v.deleted or not only_deleted])
+    return request.paginate([v.version for v in versions if v.deleted or not only_deleted])
 
 
 @_route("GET", TopicAccess.KNOWN, "/subjects/{subject}/versions/{version}")
@@ -232,7 +234,7 @@ def _get_version_text(subjects: Subjects, request: RestRequest) -> object:
 @_route("GET", TopicAccess.CURRENT, "/subjects/{subject}/versions/{version}/referencedby")
 def _list_referrers(subjects: Subjects, request: RestRequest) -> object:
     version = subjects.version(request.subject, request.version, deleted=request.version != LATEST)
-    return request.page(sorted({v.id for v in subjects.referrers(version)}))
+    return request.paginate(sorted({v.id for v in subjects.referrers(version)}))
 
 
 @_route("POST", TopicAccess.CURRENT, "/subjects/{subject}")
@@ -243,7 +245,7 @@ def _look_up_schema(subjects: Subjects, request: RestRequest) -> object:
         new = _parse_request_schema(subjects, request)
         if (version := changes.find_matching_version(subjects, new, versions)) is None:
             new.ensure_strictly_valid()
-            raise RegistryError(Code.NO_SCHEMA, "Schema not found")
+            raise RegistryError(RegistryErrorCode.NO_SCHEMA, "Schema not found")
     return _version_fields(subjects, request, version)
 
 
@@ -280,7 +282,7 @@ def _check_compatibility(subjects: Subjects, request: RestRequest) -> object:
         number = request.version
         earlier = earlier[-1:] if number == LATEST else [e for e in earlier if e.version == number]
         if not earlier and number != LATEST:
-            raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
+            raise RegistryError(RegistryErrorCode.NO_VERSION, f"Version {number} not found.")
     try:
         new = _parse_request_schema(subjects, request)
         reasons = changes.incompatibilities(subjects, new, earlier)
@@ -300,11 +302,11 @@ _MODE: Final = ("/mode", "/mode/{subject}")
 
 @_route("GET", TopicAccess.CURRENT, *_CONFIG)
 def _get_config(subjects: Subjects, request: RestRequest) -> object:
-    scope = request.scope
+    scope = request.optional_subject
     if scope is None or scope in subjects.configs or request.has_flag("defaultToGlobal"):
         return subjects.config(scope)
     message = f"Subject '{scope}' does not have subject-level compatibility configured"
-    raise RegistryError(Code.NO_LEVEL, message)
+    raise RegistryError(RegistryErrorCode.NO_LEVEL, message)
 
 
 @_route("PUT", TopicAccess.WRITE, *_CONFIG)
@@ -317,26 +319,28 @@ def _set_config(subjects: Subjects, request: RestRequest) -> object:
 
 @_route("DELETE", TopicAccess.WRITE, *_CONFIG)
 def _delete_config(subjects: Subjects, request: RestRequest) -> object:
-    scope = request.scope
+    scope = request.optional_subject
     return RouteResult(changes.delete_config(subjects, scope), subjects.config(scope))
 
 
 @_route("GET", TopicAccess.CURRENT, *_MODE)
 def _get_mode(subjects: Subjects, request: RestRequest) -> object:
-    scope = request.scope
+    scope = request.optional_subject
     if scope is None or scope in subjects.modes or request.has_flag("defaultToGlobal"):
         return {"mode": subjects.mode(scope)}
     message = f"Subject '{scope}' does not have subject-level mode configured"
-    raise RegistryError(Code.NO_MODE, message)
+    raise RegistryError(RegistryErrorCode.NO_MODE, message)
 
 
 @_route("PUT", TopicAccess.WRITE, *_MODE)
 def _set_mode(subjects: Subjects, request: RestRequest) -> object:
     mode, force = request.mode(), request.has_flag("force")
-    return RouteResult(changes.set_mode(subjects, request.scope, mode, force=force), {"mode": mode})
+    return RouteResult(
+        changes.set_mode(subjects, request.optional_subject, mode, force=force), {"mode": mode}
+    )
 
 
 @_route("DELETE", TopicAccess.WRITE, *_MODE)
 def _delete_mode(subjects: Subjects, request: RestRequest) -> object:
-    scope = request.scope
+    scope = request.optional_subject
     return RouteResult(changes.delete_mode(subjects, scope), {"mode": subjects.mode(scope)})

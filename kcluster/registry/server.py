@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 import msgspec
 
 from kcluster.client.runners.runner import Deadline
-from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.formats.schema import TEXT_BYTES_MAX
 from kcluster.registry.request import RestRequest
 from kcluster.registry.routes import TopicAccess, find_route
@@ -212,7 +212,7 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
         if self._may_be_dns_rebinding():
             raise RegistryError(
-                Code.NOT_PERMITTED,
+                RegistryErrorCode.NOT_PERMITTED,
                 "A browser cannot use the registry under this host name. Use localhost, or start"
                 " the cluster with -X schema.registry.allowed.hosts=NAME.",
             )
@@ -226,7 +226,7 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
         # origin is foreign, also one with the name in Host, which DNS rebinding can arrange.
         if is_write and "Origin" in self.headers:
             message = "A web page cannot change the registry, and this request has an Origin."
-            raise RegistryError(Code.NOT_PERMITTED, message)
+            raise RegistryError(RegistryErrorCode.NOT_PERMITTED, message)
         if self._server.check is not None:
             self._server.check(self.headers.get("Authorization"), is_write, self._socket)
         for name in set(request.ignored_parameters()) - self._server.logged:

@@ -24,7 +24,7 @@ from kcluster.client_core.admin import Operation
 from kcluster.client_core.exchange import Timeouts
 from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError
 from kcluster.registry import topic
-from kcluster.registry.errors import Code, RegistryError
+from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.records import RawRecord
 from kcluster.registry.routes import RouteResult, TopicAccess
 from kcluster.registry.subjects import Subjects
@@ -212,5 +212,5 @@ def _timeout_error() -> RegistryError:
 
 
 def _store_error(why: str, *, is_late: bool = False) -> RegistryError:
-    code = Code.STORE_TIMED_OUT if is_late else Code.STORE_FAILED
+    code = RegistryErrorCode.STORE_TIMED_OUT if is_late else RegistryErrorCode.STORE_FAILED
     return RegistryError(code, f"The registry cannot use its topic {TOPIC}: {why}")

@@ -14,8 +14,8 @@ import msgspec
 from msgspec.json import decode
 
 from kcluster.registry import records as r
-from kcluster.registry.errors import Code, RegistryError
-from kcluster.registry.parsed import ParsedSchemas, Unlocked
+from kcluster.registry.errors import RegistryError, RegistryErrorCode
+from kcluster.registry.parsed_schemas import ParsedSchemas, Unlocked
 from kcluster.registry.records import Place, RawRecord, SchemaVersion, SubjectConfig
 
 LATEST: Final = -1
@@ -75,7 +75,7 @@ class Subjects:
                 self._remove_version((subject or "", key.version or 0))
             case "SCHEMA" if value:
                 version = decode(value, type=SchemaVersion)
-                if version.place != (subject, key.version):
+                if version.subject_version != (subject, key.version):
                     raise ValueError("its key and its value name different versions")
                 # Redpanda leaves the record of a writer that lost a race in the topic. A copy of
                 # the topic has other offsets too, so the offset alone does not prove a loss.
@@ -120,17 +120,17 @@ class Subjects:
         return [RawRecord(key, None) for key in (*sorted(self._spellings.get(ours, ())), ours)]
 
     def _conflicts_with_stored(self, new: SchemaVersion) -> bool:
-        known = self.version_at(new.place) or self.version_with_id(new.id)
+        known = self.version_at(new.subject_version) or self.version_with_id(new.id)
         return known is not None and (known.id, known.schema) != (new.id, new.schema)
 
     def _put_version(self, new: SchemaVersion) -> None:
-        old = self.version_at(new.place)
+        old = self.version_at(new.subject_version)
         if old is None or msgspec.structs.replace(old, deleted=new.deleted) != new:
-            self._remove_version(new.place)
-            self._by_id.setdefault(new.id, {})[new.place] = None
-            self._by_guid.setdefault(new.global_id(), {})[new.place] = None
+            self._remove_version(new.subject_version)
+            self._by_id.setdefault(new.id, {})[new.subject_version] = None
+            self._by_guid.setdefault(new.global_id(), {})[new.subject_version] = None
             for ref in new.references or ():
-                self._referrers.setdefault(ref.place, {})[new.place] = None
+                self._referrers.setdefault(ref.subject_version, {})[new.subject_version] = None
         self._subjects.setdefault(new.subject, {})[new.version] = new
         self.highest_id = max(self.highest_id, new.id)
 
@@ -142,7 +142,7 @@ class Subjects:
         _discard_from_index(self._by_id, old.id, place)
         _discard_from_index(self._by_guid, old.global_id(), place)
         for ref in old.references or ():
-            _discard_from_index(self._referrers, ref.place, place)
+            _discard_from_index(self._referrers, ref.subject_version, place)
 
     # --- queries
 
@@ -163,7 +163,7 @@ class Subjects:
         """Return the same as `versions`, but raise RegistryError if there is no version."""
         if versions := self.versions(subject, deleted=deleted):
             return versions
-        raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' not found.")
+        raise RegistryError(RegistryErrorCode.NO_SUBJECT, f"Subject '{subject}' not found.")
 
     def version(self, subject: str, number: int, *, deleted: bool = False) -> SchemaVersion:
         """Return a version of a subject, or the newest for LATEST. Raises RegistryError if the
@@ -174,7 +174,7 @@ class Subjects:
         versions = self.require_versions(subject, deleted=deleted)
         if number == LATEST:
             return versions[-1]
-        raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
+        raise RegistryError(RegistryErrorCode.NO_VERSION, f"Version {number} not found.")
 
     def version_at(self, place: Place) -> SchemaVersion | None:
         subject, number = place
@@ -191,7 +191,7 @@ class Subjects:
         return self._versions_at(self._by_id.get(schema_id, ()), deleted)
 
     def referrers(self, version: SchemaVersion, *, deleted: bool = False) -> list[SchemaVersion]:
-        return self._versions_at(self._referrers.get(version.place, ()), deleted)
+        return self._versions_at(self._referrers.get(version.subject_version, ()), deleted)
 
     def _versions_at(self, places: Iterable[Place], deleted: bool) -> list[SchemaVersion]:
         versions = (self._subjects[subject][number] for subject, number in sorted(places))

@@ -15,8 +15,8 @@ from typing import Final
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core import operations as ops
-from kcluster.client_core.admin import Ask, Operation
-from kcluster.client_core.batch_reader import BatchReader, Fetched, FetchPosition
+from kcluster.client_core.admin import Operation, SendRequest
+from kcluster.client_core.batch_reader import BatchReader, FetchPosition, PartitionFetchResult
 from kcluster.client_core.exchange import ASK_AGAIN
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.registry.records import RawRecord
@@ -68,32 +68,40 @@ class SchemasTopic:
     def __init__(self) -> None:
         self._reader = BatchReader(is_committed=True, request_ms=REQUEST_MS)
 
-    def read(self, at: TopicPosition) -> Operation[ReadResult]:
+    def read(self, reader_position: TopicPosition) -> Operation[ReadResult]:
         """Return the next records. While the leader stays the same, this takes one request."""
-        reader, topic_id = self._reader, at.topic_id or ZERO_TOPIC_ID
-        position = FetchPosition(PARTITION, at.offset, at.leader_epoch, topic_id=topic_id)
+        reader, topic_id = self._reader, reader_position.topic_id or ZERO_TOPIC_ID
+        position = FetchPosition(
+            PARTITION, reader_position.offset, reader_position.leader_epoch, topic_id=topic_id
+        )
         fetched = yield from reader.read(position)
         if reader.topic_id is None:
-            return ReadResult(TopicPosition(), is_at_end=True, starts_again=at.topic_id is not None)
-        if reader.topic_id != at.topic_id or fetched.error or fetched.has_diverged:
+            return ReadResult(
+                TopicPosition(), is_at_end=True, starts_again=reader_position.topic_id is not None
+            )
+        if reader.topic_id != reader_position.topic_id or fetched.error or fetched.has_diverged:
             starts = yield from ops.offsets([PARTITION], ops.EARLIEST)
             start = TopicPosition(reader.topic_id, starts[PARTITION].offset)
             return ReadResult(start, starts_again=True)
         if not fetched.batches:
-            ops.raise_for_error(fetched.unreadable, about=f"the batch at offset {at.offset}")
-        return _decode_batches(at, fetched, max(fetched.last_stable_offset, reader.end_offset))
+            ops.raise_for_error(
+                fetched.unreadable, about=f"the batch at offset {reader_position.offset}"
+            )
+        return _decode_batches(
+            reader_position, fetched, max(fetched.last_stable_offset, reader.end_offset)
+        )
 
     def append(
-        self, at: TopicPosition, entries: Sequence[RawRecord], wall_ms: int
+        self, position: TopicPosition, entries: Sequence[RawRecord], wall_ms: int
     ) -> Operation[int | None]:
-        """Append one batch to `_schemas` with the sequence number of `at`, and wait for all in-sync
-        replicas. Return the offset of the batch that has this sequence number, which may be another
-        writer's. Return None if the log has changed in another way since `at`."""
+        """Append one batch to `_schemas` with the sequence number of `position`, and wait for all
+        in-sync replicas. Return the offset of the batch that has this sequence number, which may be
+        another writer's. Return None if the log has changed in another way since `position`."""
         records = [Record(value, key, timestamp=wall_ms) for key, value in entries]
         batch = build_batch(
-            records, producer_id=PRODUCER_ID, producer_epoch=0, base_sequence=at.sequence
+            records, producer_id=PRODUCER_ID, producer_epoch=0, base_sequence=position.sequence
         )
-        topic_id = at.topic_id or ZERO_TOPIC_ID
+        topic_id = position.topic_id or ZERO_TOPIC_ID
         data = p.PartitionProduceData(index=0, records=bytes(batch))
         request = p.ProduceRequest(
             acks=-1,
@@ -107,7 +115,7 @@ class SchemasTopic:
             while True:
                 code = ErrorCode.REQUEST_TIMED_OUT
                 if leader != NO_LEADER:
-                    response = yield Ask(leader, request, version, REQUEST_MS + 500)
+                    response = yield SendRequest(leader, request, version, REQUEST_MS + 500)
                     if response is not None:
                         [part] = response.responses[0].partition_responses
                         code = part.error_code
@@ -144,7 +152,9 @@ def ensure_compacted() -> Operation[None]:
         yield from ops.alter_configs(TOPIC, {"cleanup.policy": "compact"})
 
 
-def _decode_batches(at: TopicPosition, fetched: Fetched, end_offset: int) -> ReadResult:
+def _decode_batches(
+    at: TopicPosition, fetched: PartitionFetchResult, end_offset: int
+) -> ReadResult:
     records, damage = [], []
     offset, leader_epoch, sequence = at.offset, at.leader_epoch, at.sequence
     for batch in fetched.batches:

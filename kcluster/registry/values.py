@@ -95,7 +95,7 @@ class DecodedValue:
     def with_value(self, value: object) -> bytes:
         """Encode `value` as a replacement for this key or value, with the same schema and message
         type, for a record that keeps its headers. Raises InvalidValue."""
-        data = self.schema.encode(value, like=self._data)
+        data = self.schema.encode(value, original=self._data)
         if self._path:
             # Only the path of the first type has two forms, of which `encode` writes 1 byte.
             return data[len(self._path) if data.startswith(self._path) else 1 :]

@@ -5,7 +5,7 @@ simulator.
 
 The simulated cluster
     cluster                     processes, network and supervisor, all driven by one seed
-    cores, process, world       creates the real state machines, and carries out their turns
+    state_machines, process, world  creates the real state machines, and carries out their turns
     network, disk, scheduler    what replaces ZeroMQ, the disk and the clock
     compactors                  the compactor processes
 

@@ -41,7 +41,7 @@ from kcluster.sim.clients.admin import (
     throttle_replication,
 )
 from kcluster.sim.clients.consumer import SimConsumer
-from kcluster.sim.clients.raw import ClientFactory, SimClient, SimProducer, Sleep, Step, Task
+from kcluster.sim.clients.sim_client import ClientFactory, SimClient, SimProducer, Sleep, Step, Task
 from kcluster.wire.security import ANONYMOUS
 
 BRIEF: Final = "brief"
@@ -119,7 +119,7 @@ class AdminChanges:
 
     # --- topics ---------------------------------------------------------------------------
 
-    def recreate_topic(self, client: SimClient) -> Task:
+    def recreate_brief_topic(self, client: SimClient) -> Task:
         tp = TopicPartition(BRIEF, 0)
         while not client.is_stopped:
             label = TopicPartition(f"{BRIEF}#{len(self.labels)}", 0)
@@ -198,14 +198,14 @@ class AdminChanges:
     # --- permanent topics -------------------------------------------------------------------
 
     def add_partitions(
-        self, client: SimClient, topic: str, count: int, after_ms: int, grown: Callable[[], None]
+        self, client: SimClient, topic: str, count: int, after_ms: int, on_added: Callable[[], None]
     ) -> Task:
-        """Add partitions until the topic has `count`, then call `grown`."""
+        """Add partitions until the topic has `count`, then call `on_added`."""
         yield Sleep(after_ms)
         if client.is_stopped:
             return
         yield from grow_topic(client, topic, count)
-        grown()
+        on_added()
 
     def change_topic_configs(self, client: SimClient, topic: str) -> Task:
         while not client.is_stopped:

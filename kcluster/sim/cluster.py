@@ -24,7 +24,7 @@ from random import Random
 from typing import Any, Protocol
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.core.turn import Core, Disconnected, Event, Files
+from kcluster.core.turn import ConnectionClosed, Core, Event, Files
 from kcluster.sim.compactors import SimCompactorPool
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage, NetworkConditions, SimNetwork
@@ -366,7 +366,7 @@ class SimCluster:
         for hook in self.ending_hooks:
             hook(process, state)
         process.end_incarnation(state, restart)
-        self.compactors.reap(id)
+        self.compactors.on_broker_exit(id)
         self.connections.close_all_of_broker(id)
         for hook in self.ended_hooks:
             hook(process, reason)
@@ -460,17 +460,17 @@ class SimConnections:
 
         self._cluster.scheduler.at(arrival, deliver_request)
 
-    def hang_up(self, connection: int) -> None:
+    def close_from_client(self, connection: int) -> None:
         """Close a connection on the client's side."""
         link = self._open.pop(connection, None)
         if link is not None:
-            link.process.post(Disconnected(connection))
+            link.process.post(ConnectionClosed(connection))
 
     def break_random_connections(self, id: int, random: Random) -> None:
         """Close some connections of a broker on both sides. Frames that are under way are lost."""
         for link in list(self._open.values()):
             if link.process.id == id and random.random() < 0.5:
-                link.process.post(Disconnected(link.id))
+                link.process.post(ConnectionClosed(link.id))
                 link.is_broken = True
                 self.close(link.id)
 

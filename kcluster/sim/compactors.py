@@ -63,7 +63,7 @@ class SimCompactorPool:
             self.note(f"compactor {id} starts on {number}")
             self._schedule_operation(compactor)
 
-    def reap(self, id: int) -> None:
+    def on_broker_exit(self, id: int) -> None:
         """Remove the compactor of a broker that has exited, because a compactor exits with its
         broker."""
         self.running.pop(id, None)

@@ -138,8 +138,8 @@ class SimFaultInjector:
 
     # --- processes ------------------------------------------------------------------------
 
-    def _start_later(self, back_ms: int, id: int) -> None:
-        self._schedule(back_ms, lambda: self.cluster.start(id))
+    def _start_later(self, delay_ms: int, id: int) -> None:
+        self._schedule(delay_ms, lambda: self.cluster.start(id))
 
     def do_kill(self, random: Random, id: int, back_ms: int) -> None:
         self.cluster.kill(id)
@@ -184,7 +184,7 @@ class SimFaultInjector:
 
     # --- the network ----------------------------------------------------------------------
 
-    def _cut_links(self, links: Sequence[tuple[int, int]], back_ms: int) -> None:
+    def _cut_links(self, links: Sequence[tuple[int, int]], duration_ms: int) -> None:
         for source, target in links:
             self.cluster.cut_link(source, target)
 
@@ -192,7 +192,7 @@ class SimFaultInjector:
             self.cluster.log_fault(f"mend {len(links)} links")
             self.cluster.network.cuts.difference_update(links)
 
-        self._schedule(back_ms, restore_links)
+        self._schedule(duration_ms, restore_links)
 
     def do_cut(self, random: Random, id: int, back_ms: int) -> None:
         source, target = random.sample([COORDINATOR, *self.cluster.broker_ids], 2)
@@ -269,9 +269,9 @@ class SimFaultInjector:
         self.cluster.processes[id].disk.fail_kind[operation] = errno.EIO
         self._repair_later(back_ms, id)
 
-    def _repair_later(self, back_ms: int, id: int) -> None:
+    def _repair_later(self, delay_ms: int, id: int) -> None:
         self._failed_disks.add(id)
-        self._schedule(back_ms + 500, lambda: self._repair_disk(id))
+        self._schedule(delay_ms + 500, lambda: self._repair_disk(id))
 
     def _repair_disk(self, id: int) -> None:
         """Repair a failed disk, and restart its process, whose logs are offline until then."""

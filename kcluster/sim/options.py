@@ -16,11 +16,11 @@ from typing import Final
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.sim.clients.group_members import GROUP_SETTINGS
 from kcluster.sim.cluster import seeded_random
-from kcluster.sim.cores import SELECTOR
 from kcluster.sim.disk_faults import CORRUPT, POWER
 from kcluster.sim.faults import KILL_COMPACTOR, KINDS
 from kcluster.sim.network import NetworkConditions
 from kcluster.sim.role_faults import ON_ROLES
+from kcluster.sim.state_machines import SELECTOR
 
 SETTINGS: Final = {
     "min.insync.replicas": "2",
@@ -151,10 +151,10 @@ class SimOptions:
         return "; ".join(part for part in parts if part)
 
 
-def _format_network_conditions(weather: NetworkConditions) -> str:
+def _format_network_conditions(conditions: NetworkConditions) -> str:
     rates = ("drop", "duplicate", "reorder", "slow", "garble")
-    others = [f"{name} {rate}" for name in rates if (rate := getattr(weather, name))]
-    return " ".join([f"{weather.delay_us[0]}-{weather.delay_us[1]} us", *others])
+    others = [f"{name} {rate}" for name in rates if (rate := getattr(conditions, name))]
+    return " ".join([f"{conditions.delay_us[0]}-{conditions.delay_us[1]} us", *others])
 
 
 def draw_options(seed: int) -> SimOptions:

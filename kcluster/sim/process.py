@@ -68,8 +68,8 @@ class _FirstTurnAdapter:
     def settle(self, turn: Turn) -> None:
         self.core.settle(turn)
 
-    def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
-        self.core.disk_failed(turn, operation, errno)
+    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
+        self.core.on_disk_failure(turn, operation, errno)
 
 
 @dataclass(slots=True)
@@ -162,9 +162,9 @@ class SimProcess:
         if self._is_first:
             # The first turn has no events: the state machine opens its logs and sends messages.
             self._is_first = False
-            self.run([])
+            self.handle_events([])
         if events and self.is_alive:
-            self.run(events)
+            self.handle_events(events)
 
     def _to_event(self, arrival: Arrival) -> Event | None:
         assert self.world is not None
@@ -172,10 +172,10 @@ class SimProcess:
             return self.world.receive(arrival)
         if isinstance(arrival, ClientFrame):
             self.asked_since_gap.add(identify_request(arrival.connection, arrival.frame))
-            return self.world.request(arrival.connection, arrival.frame)
+            return self.world.make_request_event(arrival.connection, arrival.frame)
         return arrival
 
-    def run(self, events: list[Event]) -> None:
+    def handle_events(self, events: list[Event]) -> None:
         """Let the state machine handle one batch of events (a turn), and carry out its output. A
         `DiskError` terminates the process, as in reality. Any other exception is a bug and is
         raised."""

@@ -26,7 +26,7 @@ from kcluster.basics.model import (
     TopicPartition,
 )
 from kcluster.check.history import ClientHistory
-from kcluster.sim.clients.raw import SimClient, SimRequest
+from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.network import MessageLoss
 from kcluster.wire.messages.elect_leaders import ElectLeadersRequest
@@ -102,10 +102,10 @@ class RoleFaults(msgspec.Struct, eq=False):
         elif (tp := self._random_partition(random)) is not None:
             self._run_sequence(self._fault_sequence(kind, random, tp))
 
-    def _run_sequence(self, wait: Wait) -> None:
-        delay_ms = next(wait, None)
+    def _run_sequence(self, sequence: Wait) -> None:
+        delay_ms = next(sequence, None)
         if delay_ms is not None:
-            self._later(delay_ms, lambda: self._run_sequence(wait))
+            self._later(delay_ms, lambda: self._run_sequence(sequence))
 
     def _fault_sequence(self, kind: str, random: Random, tp: TopicPartition) -> Wait:
         match kind:
@@ -228,7 +228,9 @@ class RoleFaults(msgspec.Struct, eq=False):
         self.cluster.log_fault("preferred election")
 
         request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000)
-        elector.call(SimRequest(elector.random_broker(), request, 2, 2000), lambda response: None)
+        elector.send_request(
+            SimRequest(elector.random_broker(), request, 2, 2000), lambda response: None
+        )
 
     def _replace_leaders(self, random: Random, tp: TopicPartition, *, is_replicated: bool) -> Wait:
         """Force several leader changes of a partition in a row. Unless `is_replicated`, some
@@ -302,10 +304,10 @@ class RoleFaults(msgspec.Struct, eq=False):
         """Wait until a broker leads in a newer epoch than `epoch`."""
         return _wait_until(lambda: self._epoch_and_leader(tp)[0] > epoch, DEPOSED_WITHIN_MS)
 
-    def _depose_leader(self, way: str, leader: int) -> Callable[[], None]:
+    def _depose_leader(self, method: str, leader: int) -> Callable[[], None]:
         """Make another broker the leader. Returns a function that ends the fault."""
         cluster = self.cluster
-        match way:
+        match method:
             case "kill":
                 cluster.kill(leader)
                 return lambda: cluster.start(leader)

@@ -62,9 +62,9 @@ def shrink(
     run: Callable[[SimTrial], TrialOutcome],
     *,
     runs_max: int,
-    tell: Callable[[ShrinkAttempt], None] = lambda attempt: None,
+    on_attempt: Callable[[ShrinkAttempt], None] = lambda attempt: None,
 ) -> ShrinkResult:
-    """Search for the shortest trial that still fails. `tell` is called after each run.
+    """Search for the shortest trial that still fails. `on_attempt` is called after each run.
 
     Raises UsageError when the trial does not fail. One run in addition to `runs_max` confirms the
     result."""
@@ -76,9 +76,9 @@ def shrink(
         why = f"its simulation {first.failure.kinds[0]}, so its faults are not known"
         raise UsageError(f"seed {trial.seed} cannot be shrunk", why, trial.command("--trace"))
     kept = [fault.number for fault in first.fault_reports]
-    tell(ShrinkAttempt(1, trial, len(kept), True))
-    search = _ShrinkSearch(trial, run, runs_max, tell, first.failure, trial.fault_ms, kept)
-    return search.result(first)
+    on_attempt(ShrinkAttempt(1, trial, len(kept), True))
+    search = _ShrinkSearch(trial, run, runs_max, on_attempt, first.failure, trial.fault_ms, kept)
+    return search.search(first)
 
 
 @dataclass
@@ -96,7 +96,7 @@ class _ShrinkSearch:
     """For each run, by (fault phase, kept faults): the faults until the failure. None when the run
     did not fail in the same way."""
 
-    def result(self, first: TrialOutcome) -> ShrinkResult:
+    def search(self, first: TrialOutcome) -> ShrinkResult:
         is_done = False
         while self.fault_ms > FAULT_GRAIN_MS and self._still_fails(self.fault_ms // 2, self.kept):
             pass

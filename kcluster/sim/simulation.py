@@ -30,26 +30,26 @@ from kcluster.check.anomalies import Anomalies, find_anomalies
 from kcluster.check.history import ClientHistory
 from kcluster.sim import options as drawing
 from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, WIDE, AdminChanges
+from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.checks.final_checks import FinalChecks
-from kcluster.sim.checks.rare_states import RareStates
+from kcluster.sim.checks.rare_states import RareStateCounter
 from kcluster.sim.checks.transactional_offsets import check_processed_once
-from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.clients.consumer_groups import start_consumer_group
 from kcluster.sim.clients.group_members import GroupLoad, GroupPlan
-from kcluster.sim.clients.raw import SimClient, SimProducer
 from kcluster.sim.clients.session_consumer import read_in_sessions
 from kcluster.sim.clients.share_groups import ShareLoad
+from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.clients.streams_groups import STREAMS_SETTINGS, StreamsLoad
 from kcluster.sim.clients.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
 from kcluster.sim.clients.writer import SimTopicWriter
 from kcluster.sim.cluster import CoreArguments, SimCluster, seeded_random
-from kcluster.sim.cores import RACKS, SELECTOR, make_broker, make_controller
 from kcluster.sim.faults import SimFaultInjector
 from kcluster.sim.options import SimOptions
 from kcluster.sim.scheduler import MS
+from kcluster.sim.state_machines import RACKS, SELECTOR, make_broker, make_controller
 
 START_BOUND_MS = 20_000
 CONVERGE_BOUND_MS = 60_000
@@ -143,7 +143,7 @@ class Simulation:
         cluster.compactors.operation_us = options.compactor_us
         cluster.network.weather = options.weather
         self.watch = ClusterObserver(cluster)
-        self.rare = RareStates(cluster, self.watch)
+        self.rare = RareStateCounter(cluster, self.watch)
         self.watch.response_hooks.append(self.rare.count_response)
         self.history = ClientHistory()
         self.verdict = FinalChecks(cluster, self.watch, self.history)
@@ -194,7 +194,7 @@ class Simulation:
         """Whether __consumer_offsets is created before the faults begin."""
 
     @property
-    def reached(self) -> Counter[str]:
+    def rare_state_counts(self) -> Counter[str]:
         """How often each rare state has been reached so far."""
         return self.rare.summary()
 
@@ -225,7 +225,7 @@ class Simulation:
         cluster.run_until(lambda: admin.running == 0, START_BOUND_MS, "the topics are created")
         for tp in self.partitions():
             self._start_partition_load(tp)
-        self.transactions.start_producers(self._producing_client, self.groups.coordinators)
+        self.transactions.start_producers(self._new_load_client, self.groups.coordinators)
         for tp in self.transactions.partitions:
             client = self._new_checked_client(f"c/{tp}")
             self._start_consumer(SimConsumer(client, tp, is_committed=True))
@@ -240,11 +240,11 @@ class Simulation:
         if self.shares.plans:
             self._start_share_groups()
         for load in self.streams:
-            client = self._producing_client(f"{load.groups[0]}/admin")
+            client = self._new_load_client(f"{load.groups[0]}/admin")
             client.run_task(load.run(client, dict(self.topics), self._new_unchecked_client))
             client.run_task(load.poll_committed_offsets(client))
         if self.groups.groups:
-            observer = self._producing_client("observer")  # It stops with the producers.
+            observer = self._new_load_client("observer")  # It stops with the producers.
             observer.run_task(self.groups.poll_committed_offsets(observer))
         if self._groups_come_first:
             cluster.run_until(
@@ -261,7 +261,7 @@ class Simulation:
         self._is_loaded = True
         for client in (*self.producers, *self.changes.clients):
             client.is_stopped = True
-        self.transactions.commit_final_transactions(self._producing_client)
+        self.transactions.commit_final_transactions(self._new_load_client)
         self._await_recovery()
         converged_ms = cluster.now_ms - healed_ms
         while self.verdict.read_damaged_logs():
@@ -285,7 +285,7 @@ class Simulation:
             cluster.now_ms,
             converged_ms,
             Counter(fault.kind for fault in self.faults.done),
-            self.reached,
+            self.rare_state_counts,
         )
 
     def partitions(self) -> list[TopicPartition]:
@@ -307,24 +307,24 @@ class Simulation:
         self.clients.append(client)
         return client
 
-    def _producing_client(self, name: str) -> SimClient:
+    def _new_load_client(self, name: str) -> SimClient:
         client = self._new_checked_client(name)
         self.producers.append(client)
         return client
 
     def _start_partition_load(self, tp: TopicPartition) -> None:
         choice, keys = self._choice, self.options.keys
-        client = self._producing_client(f"writer/{tp}")
+        client = self._new_load_client(f"writer/{tp}")
         client.run_task(SimTopicWriter(client, tp, keys).task())
         if choice.random() < 0.5:
-            client = self._producing_client(f"p/{tp}")
+            client = self._new_load_client(f"p/{tp}")
             producer = SimProducer(client, tp, keys=keys)
             producer.in_flight = choice.choice([1, 5])
             producer.version = choice.choice([9, 12, 13])
             producer.pause_ms = choice.choice([(5, 60), (0, 300), (100, 500)])
             client.run_task(producer.task())
         if choice.random() < 0.5:
-            client = self._producing_client(f"plain/{tp}")
+            client = self._new_load_client(f"plain/{tp}")
             producer = SimProducer(client, tp, is_idempotent=False, pause_ms=(20, 200), keys=keys)
             producer.acks = choice.choice([-1, -1, 1, 1, 0])
             client.run_task(producer.task())
@@ -370,7 +370,7 @@ class Simulation:
         deleted = {"topic": BRIEF, "churn": CHURN}
         topics |= {topic for change, topic in deleted.items() if change in self.options.changes}
         self.clients += self.shares.start_members(
-            self.watch, self.rare, sorted(topics), partitions, self._producing_client
+            self.watch, self.rare, sorted(topics), partitions, self._new_load_client
         )
 
     def _deleted_below_offset(self, tp: TopicPartition) -> int:
@@ -380,7 +380,7 @@ class Simulation:
     def _start_admin_changes(self) -> None:
         wanted, changes = self.options.changes, self.changes
         if "topic" in wanted:
-            changes.start(BRIEF, changes.recreate_topic)
+            changes.start(BRIEF, changes.recreate_brief_topic)
         if "churn" in wanted:
             changes.start(CHURN, changes.recreate_under_load)
         if drawing.BATCHES in wanted:

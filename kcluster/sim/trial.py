@@ -120,9 +120,11 @@ class TrialOutcome(msgspec.Struct, frozen=True):
     """After a failure, the faults that were carried out before it."""
 
 
-def run(trial: SimTrial, tell: Callable[[list[str]], None] = lambda journal: None) -> TrialOutcome:
-    """Run a trial in this process. `tell` gets the journal at the end, also after a failure. Raises
-    UsageError when the trial has invalid values."""
+def run(
+    trial: SimTrial, on_journal: Callable[[list[str]], None] = lambda journal: None
+) -> TrialOutcome:
+    """Run a trial in this process. `on_journal` gets the journal at the end, also after a failure.
+    Raises UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
     skipped = NumberRanges.parse(trial.without)
     options = mutant.load._asdict() | {"has_silent_kills": False} if mutant is not None else {}
@@ -138,7 +140,7 @@ def run(trial: SimTrial, tell: Callable[[list[str]], None] = lambda journal: Non
     except Exception as error:
         failure = _failure_from_error(error)
     finally:
-        tell(simulation.cluster.journal if simulation is not None else [])
+        on_journal(simulation.cluster.journal if simulation is not None else [])
     if simulation is None:
         return TrialOutcome(trial.seed, failure=failure)
     if result is not None and not result.has_passed:
@@ -156,7 +158,7 @@ def run(trial: SimTrial, tell: Callable[[list[str]], None] = lambda journal: Non
         simulated_ms=cluster.now_ms,
         converged_ms=result.converged_ms if result is not None else 0,
         faults=dict(Counter(fault.kind for fault in done)),
-        reached=dict(simulation.reached),
+        reached=dict(simulation.rare_state_counts),
         failure=failure,
         fault_reports=reports if failure is not None else [],
     )

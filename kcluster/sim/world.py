@@ -21,13 +21,13 @@ from kcluster.core.turn import (
     DiskOperation,
     Event,
     FileSpan,
-    Received,
+    MessageReceived,
     Rename,
     Reply,
     Request,
     Send,
     Sync,
-    Synced,
+    SyncCompleted,
     Timer,
 )
 from kcluster.sim.disk import PendingSync, SimDisk
@@ -135,7 +135,7 @@ class SimWorld:
             self._start_sync(waiting.popleft())
         else:
             del self._syncing[sync.path]
-        self.post(Synced(sync.path, sync.token, code))
+        self.post(SyncCompleted(sync.path, sync.token, code))
 
     def send(self, sends: Sequence[Send]) -> None:
         for send in sends:
@@ -182,14 +182,14 @@ class SimWorld:
         for trace in traces:
             self.tell(trace)
 
-    def release(self) -> None:
+    def release_buffers(self) -> None:
         for frame in self._scribble:
             frame[:] = b"\xdb" * len(frame)
         self._scribble.clear()
 
     # --- messages and requests for this process -------------------------------------------
 
-    def receive(self, frames: EncodedMessage) -> Received | None:
+    def receive(self, frames: EncodedMessage) -> MessageReceived | None:
         """Decode a message. Returns None when it is for another incarnation, or from an old one."""
         envelope = bus.decode(frames.envelope)
         if not bus.accepts_envelope(envelope, self.id, self.incarnation, self.known):
@@ -200,9 +200,9 @@ class SimWorld:
                 newest = max(process.incarnation, self.known.get(process.id, 0))
                 self.known[process.id] = newest
         payload = tuple(memoryview(frame) for frame in frames.payload)
-        return Received(envelope.source, envelope.source_epoch, envelope.message, payload)
+        return MessageReceived(envelope.source, envelope.source_epoch, envelope.message, payload)
 
-    def request(self, connection: int, frame: bytes) -> Request:
+    def make_request_event(self, connection: int, frame: bytes) -> Request:
         view = memoryview(bytearray(frame))
         self._scribble.append(view)
         return Request(connection, view)

@@ -10,6 +10,6 @@ mechanisms        parses the mechanisms with which Kafka clients authenticate
 like_kafka        checks the release of Apache Kafka that a cluster is to be like
 option_names      names the start options in errors, for `up`, `run` and `Cluster`
 client_settings   what clients of other libraries need to connect as a user
-pasted_settings   writes those settings in the language of the user's program
+settings_snippets  writes those settings in the language of the user's program
 passwords         the files with the passwords of a cluster's users
 """

@@ -66,7 +66,9 @@ def clean_up_logs(
     while True:
         running = running_brokers(control.states())
         left_ms = max(int((deadline - clock.monotonic()) * 1000), 1)
-        responses = servers.ask(running, lambda number: CleanUp(number, list(topics)), left_ms)
+        responses = servers.request_all(
+            running, lambda number: CleanUp(number, list(topics)), left_ms
+        )
         logs: dict[int, dict[TopicPartition, CleanedLog]] = {}
         for id, (response, _) in responses.items():
             assert isinstance(response, CleanedUp)

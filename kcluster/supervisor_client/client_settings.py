@@ -2,7 +2,7 @@
 
     client_settings(directory, cluster, "alice").librdkafka
 
-`supervisor_client/pasted_settings.py` writes them in the languages of the clients.
+`supervisor_client/settings_snippets.py` writes them in the languages of the clients.
 """
 
 from __future__ import annotations

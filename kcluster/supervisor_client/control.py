@@ -115,13 +115,13 @@ class ControlClient(ZmqClient):
         endpoint: str,
         name: str = "",
         supervisor_pid: int | None = None,
-        holder: Callable[[], int | None] | None = None,
+        lock_holder: Callable[[], int | None] | None = None,
     ) -> None:
         """Create a client for the supervisor at the ZeroMQ address `endpoint`. With
         `supervisor_pid`, the client notices at once when that process is stopped (SIGSTOP). The
-        function `holder` returns None when the supervisor has exited; requests then raise
+        function `lock_holder` returns None when the supervisor has exited; requests then raise
         SupervisorEnded."""
-        self._holder = holder
+        self._holder = lock_holder
         self.name = name
         self._pid = supervisor_pid or 0
         self._endpoint = endpoint
@@ -317,14 +317,14 @@ class BusClient(ZmqClient):
         self._context = ClientContext()
         self._sockets = {}
 
-    def hang_up(self, process: bus.ProcessState) -> None:
+    def disconnect(self, process: bus.ProcessState) -> None:
         """Close the connection to a process. The next request opens a new one, whose responses do
         not wait for those to earlier requests."""
         socket = self._sockets.pop((process.id, process.incarnation), None)
         if socket is not None:
             socket.close(linger=0)
 
-    def ask(
+    def request_all(
         self,
         processes: Sequence[bus.ProcessState],
         make_request: Callable[[int], bus.Message],

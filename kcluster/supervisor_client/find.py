@@ -179,7 +179,7 @@ def fallback_home() -> Path | None:
     return home if is_ours and not status.st_mode & 0o022 else None
 
 
-def locate(name: str) -> Path:
+def cluster_directory(name: str) -> Path:
     """Return the directory of the cluster with this name, whether it exists or not. Follows the
     links that `--dir` creates."""
     default = data_home() / check_cluster_name(name)
@@ -252,7 +252,7 @@ def is_same_directory(one: Path, other: Path) -> bool:
 def is_data_missing(name: str) -> bool:
     """Whether a link leads to the data of this cluster, but the data is missing there: a disk is
     not mounted, or the directory was moved or deleted."""
-    directory = locate(name)
+    directory = cluster_directory(name)
     is_linked = directory != data_home() / name
     if not is_linked or has_cluster(directory) or is_ephemeral_directory(directory):
         return False
@@ -264,11 +264,11 @@ def is_data_missing(name: str) -> bool:
 def is_ephemeral_directory(directory: Path) -> bool:
     """Whether `up --ephemeral` has created the directory, so that its data may be missing."""
     has_such_name = _EPHEMERAL.fullmatch(directory.name) is not None
-    return has_such_name and any(map(directory.is_relative_to, ephemeral_bases()))
+    return has_such_name and any(map(directory.is_relative_to, ephemeral_parent_dirs()))
 
 
-def ephemeral_bases() -> list[str]:
-    """Return the directories in which `processes/datadir/temporary.py` creates the directories of
+def ephemeral_parent_dirs() -> list[str]:
+    """Return the directories in which `processes/datadir/ephemeral.py` creates the directories of
     ephemeral clusters."""
     import tempfile  # noqa: PLC0415 - takes 10 ms, and few commands need it
 
@@ -278,7 +278,7 @@ def ephemeral_bases() -> list[str]:
 def data_missing_error(name: str, hint: str = "") -> UsageError:
     """Build the error for a cluster whose data directory is missing (see `is_data_missing`)."""
     return NotRunning(
-        f"cluster {name}: its data in {locate(name)} is not there",
+        f"cluster {name}: its data in {cluster_directory(name)} is not there",
         "mount its disk or move the directory back; if the data is lost, forget the cluster",
         hint or f"kcluster forget -c {name}",
     )
@@ -298,7 +298,7 @@ def list_recorded_clusters() -> list[tuple[str, Path]]:
             if not is_valid_cluster_name(entry.name):
                 continue
             with contextlib.suppress(OSError):
-                directory = locate(entry.name)
+                directory = cluster_directory(entry.name)
                 if has_cluster(directory) or is_data_missing(entry.name):
                     directories[entry.name] = directory
                 elif (
@@ -337,7 +337,7 @@ def lock_holder_pid(directory: Path) -> int | None:
 def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     """Return the directory and the content of cluster.json, whether the cluster runs or not. Raises
     NotRunning when there is no cluster with this name."""
-    directory = locate(name)
+    directory = cluster_directory(name)
     if (cluster := read_cluster(directory)) is not None:
         return directory, cluster
     if is_data_missing(name):

@@ -84,10 +84,10 @@ CONFIG_EXAMPLE: Final = OptionSpelling(
 
 
 @contextmanager
-def option_spelling_for(reader: Reader) -> Iterator[None]:
+def option_spelling_for(front_end: Reader) -> Iterator[None]:
     """Make errors in the block spell options as `up`, `run` or Python does. Outside of such a
     block, they are spelled for `kcluster up`."""
-    before = _reader.set(reader)
+    before = _reader.set(front_end)
     try:
         yield
     finally:

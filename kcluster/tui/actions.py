@@ -80,7 +80,7 @@ def _process_name(id: int) -> str:
     return f"broker {id}" if id != COORDINATOR else "coordinator"
 
 
-def on_processes(view: View, command: ProcessCommand) -> Action:
+def process_action(view: View, command: ProcessCommand) -> Action:
     """Return the action that kills, pauses, resumes, starts, restarts or stops processes."""
     verb, names = VERBS[type(command)], ", ".join(map(_process_name, command.ids))
     match command:
@@ -98,12 +98,12 @@ def on_processes(view: View, command: ProcessCommand) -> Action:
     return _supervisor_action(view, command, words, doing, done, broker=command.ids[0])
 
 
-def add_broker(view: View) -> Action:
+def add_broker_action(view: View) -> Action:
     doing, done = "adding a broker", "a broker was added"
     return _supervisor_action(view, c.AddBroker(), "add-broker", doing, done)
 
 
-def isolate(view: View, id: int) -> Action:
+def isolate_action(view: View, id: int) -> Action:
     side = str(id) if id != COORDINATOR else "coordinator"
     return Action(
         _command_line(view, f"fault link {side}-all"), id, f"isolating {_process_name(id)}",
@@ -112,7 +112,7 @@ def isolate(view: View, id: int) -> Action:
     )  # fmt: skip
 
 
-def heal(view: View, number: int | None = None) -> Action:
+def heal_action(view: View, number: int | None = None) -> Action:
     """Return the action that ends the fault with this number, or all faults."""
     if number is None:
         return _supervisor_action(view, c.Heal(), "heal", "ending all faults", "no fault is active")
@@ -120,18 +120,18 @@ def heal(view: View, number: int | None = None) -> Action:
     return _supervisor_action(view, c.Heal([number]), f"heal {number}", doing, done)
 
 
-def end_outage(view: View, outage: Outage) -> Action:
+def end_outage_action(view: View, outage: Outage) -> Action:
     """Return the action that ends an outage: it heals the fault, or resumes or starts the
     processes."""
     if outage.kind == "fault":
-        return heal(view, convert_event(outage.begun, FaultSet).fault)
+        return heal_action(view, convert_event(outage.begun, FaultSet).fault)
     ids = sorted(outage.away)
     repairs: dict[str, ProcessCommand] = {"paused": c.Resume(ids), "silent": c.Restart(ids)}
-    action = on_processes(view, repairs.get(outage.kind, c.Start(ids)))
+    action = process_action(view, repairs.get(outage.kind, c.Start(ids)))
     return replace(action, done=f"{', '.join(map(_process_name, ids))}: running")
 
 
-def elect_leaders(view: View) -> Action:
+def elect_leaders_action(view: View) -> Action:
     def elect() -> None:
         with view.admin(TIMEOUT_MS) as admin:
             admin.elect_leaders()
@@ -142,7 +142,7 @@ def elect_leaders(view: View) -> Action:
     )  # fmt: skip
 
 
-def lose_records(view: View, partition: PartitionStatus) -> Action:
+def kill_leader_ahead_action(view: View, partition: PartitionStatus) -> Action:
     """Return the action that kills the leader while it has records that no follower has copied.
     These records were already acknowledged to producers with acks=1."""
     name = str(partition.tp)
@@ -167,32 +167,39 @@ def load_command(view: View) -> str:
 
 def pause_or_resume(view: View) -> Action:
     ids = [view.selected]
-    return on_processes(view, c.Resume(ids) if view.selected_state == "paused" else c.Pause(ids))
+    return process_action(view, c.Resume(ids) if view.selected_state == "paused" else c.Pause(ids))
 
 
 def restart_or_start(view: View) -> Action:
     ids, state = [view.selected], view.selected_state
     if state == "paused":
-        return on_processes(view, c.Resume(ids))
-    return on_processes(view, c.Restart(ids) if state in ("running", "starting") else c.Start(ids))
+        return process_action(view, c.Resume(ids))
+    return process_action(
+        view, c.Restart(ids) if state in ("running", "starting") else c.Start(ids)
+    )
 
 
 Do = Callable[[Action], object]
 """A callback that performs the action that was chosen in a menu."""
 
 
-def kill_menu(view: View, do: Do) -> Menu:
+def kill_menu(view: View, perform_action: Do) -> Menu:
     ids = [view.selected]
     choices = [
-        MenuChoice(key, sent.name, partial(do, on_processes(view, c.Kill(ids, sent.value))), digit)
+        MenuChoice(
+            key,
+            sent.name,
+            partial(perform_action, process_action(view, c.Kill(ids, sent.value))),
+            digit,
+        )
         for key, (sent, digit) in SIGNALS.items()
     ]
     if view.selected != COORDINATOR:
-        silently = on_processes(view, c.Kill(ids, is_silent=True))
-        choices.append(MenuChoice("s", "SIGKILL, silently", partial(do, silently)))
+        silently = process_action(view, c.Kill(ids, is_silent=True))
+        choices.append(MenuChoice("s", "SIGKILL, silently", partial(perform_action, silently)))
     return Menu(
-        f"kill {view.selected_name} with", choices, digits=view.digits,
-        again=lambda key: kill_menu(view, do) if _select_by_key(view, key) else None,
+        f"kill {view.selected_name} with", choices, digits=view.broker_key_range,
+        again=lambda key: kill_menu(view, perform_action) if _select_by_key(view, key) else None,
     )  # fmt: skip
 
 
@@ -204,34 +211,36 @@ def _select_by_key(view: View, key: str) -> bool:
     return len(key) == 1 and key in "0123456789" and view.select(int(key))
 
 
-def faults_menu(view: View, partition: PartitionStatus | None, do: Do) -> Menu:
+def faults_menu(view: View, partition: PartitionStatus | None, perform_action: Do) -> Menu:
     """Return the menu of faults for the selected process and for the leader of `partition`."""
     id, name = view.selected, view.selected_name
     seconds, restart_s = PAUSE_MS // 1000, RESTART_AFTER_MS // 1000
     choices: list[MenuChoice] = []
 
     def add_choice(key: str, text: str, action: Action) -> None:
-        choices.append(MenuChoice(key, text, lambda: do(action)))
+        choices.append(MenuChoice(key, text, lambda: perform_action(action)))
 
     active = view.snapshot.faults if view.snapshot is not None else []
     if active:
-        add_choice("h", "end all faults", heal(view))
+        add_choice("h", "end all faults", heal_action(view))
     add_choice("k", f"kill {name}, start it again after {restart_s} s",
-        on_processes(view, c.Kill([id], restart_after_ms=RESTART_AFTER_MS)))  # fmt: skip
-    add_choice("p", f"pause {name} for {seconds} s", on_processes(view, c.Pause([id], PAUSE_MS)))
-    add_choice("i", f"isolate {name} from all other processes", isolate(view, id))
+        process_action(view, c.Kill([id], restart_after_ms=RESTART_AFTER_MS)))  # fmt: skip
+    add_choice("p", f"pause {name} for {seconds} s", process_action(view, c.Pause([id], PAUSE_MS)))
+    add_choice("i", f"isolate {name} from all other processes", isolate_action(view, id))
     if partition is not None and not partition.is_offline:
         text = f"kill broker {partition.leader}, which leads {partition.tp}"
-        add_choice("l", text, on_processes(view, c.Kill([partition.leader])))
+        add_choice("l", text, process_action(view, c.Kill([partition.leader])))
         if len(partition.isr) > 1:
             add_choice("g", "the same while its followers lack records: those of acks=1 are gone",
-                lose_records(view, partition))  # fmt: skip
+                kill_leader_ahead_action(view, partition))  # fmt: skip
     if id != COORDINATOR:
-        add_choice("c", "kill the coordinator", on_processes(view, c.Kill([COORDINATOR])))
-    add_choice("e", "elect preferred leaders", elect_leaders(view))
-    add_choice("a", "add a broker", add_broker(view))
+        add_choice("c", "kill the coordinator", process_action(view, c.Kill([COORDINATOR])))
+    add_choice("e", "elect preferred leaders", elect_leaders_action(view))
+    add_choice("a", "add a broker", add_broker_action(view))
     return Menu(
-        "faults", choices, digits=view.digits,
-        again=lambda key: faults_menu(view, partition, do) if _select_by_key(view, key) else None,
+        "faults", choices, digits=view.broker_key_range,
+        again=lambda key: (
+            faults_menu(view, partition, perform_action) if _select_by_key(view, key) else None
+        ),
         facts=[f"fault {fault.number}: {fault.text}" for fault in active[-FAULTS_SHOWN:]],
     )  # fmt: skip

@@ -16,7 +16,7 @@ from textual.message import Message
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui import actions, keys
 from kcluster.tui.feeds import LoadFeed, PageFeed, run_in_thread, start_action
 from kcluster.tui.frame import BROKERS_LINE, Frame
@@ -66,25 +66,25 @@ class Top(App[str]):
         view: View,
         watch: WatchFeed | None = None,
         *,
-        first: str = "Overview",
+        first_page: str = "Overview",
         is_drawn: bool = False,
-        ending: TuiShutdownGuard | None = None,
+        shutdown_guard: TuiShutdownGuard | None = None,
     ) -> None:
-        """Create the application. `watch` must have been started. `first` is the name of the page
-        that is shown first. `is_drawn` says whether `FirstPicture` is on the terminal. Only a test
-        has no `ending`."""
-        has_terminal = ending is not None and not ending.is_tab
+        """Create the application. `watch` must have been started. `first_page` is the name of the
+        page that is shown first. `is_drawn` says whether `FirstPicture` is on the terminal. Only a
+        test has no `shutdown_guard`."""
+        has_terminal = shutdown_guard is not None and not shutdown_guard.is_tab
         super().__init__(ansi_color=True, driver_class=TerminalDriver if has_terminal else None)
         self.is_drawn = is_drawn
-        self.ending = ending
-        self._kills = [] if ending is None else ending.kills
+        self.ending = shutdown_guard
+        self._kills = [] if shutdown_guard is None else shutdown_guard.kills
         self.title = f"kcluster top: {view.name}"
         self.view = view
         self._at_end: list[Callable[[], object]] = []
         self._of_bar: dict[type[Page], Page] = {}
         """The pages of the top bar that have been opened before. They are reused, so that they keep
         their cursor and filter."""
-        self.pages: list[Page] = [self._top_level_page(import_page(first))]
+        self.pages: list[Page] = [self._top_level_page(import_page(first_page))]
         """The open pages. The first is a page of the bar, and the last one is shown."""
         self.dialog: Dialog | None = None
         self._leave_menu: Dialog | None = None
@@ -113,7 +113,9 @@ class Top(App[str]):
             self._watch.on_found = lambda: self.post_message(self.Found())
             self.on_top_found()
         if self.ending is not None:
-            self.ending.listen(lambda: self.do_soon(self._exit_without_asking))
+            self.ending.set_exit_callback(
+                lambda: self.call_in_event_loop(self._exit_without_asking)
+            )
         self._show_pages(self.pages)
 
     def _exit_without_asking(self) -> None:
@@ -130,9 +132,9 @@ class Top(App[str]):
         for do in self._at_end:
             do()
 
-    def do_soon(self, do: Callable[[], object]) -> None:
-        """Run `do` in the event loop and then draw. May be called from any thread."""
-        self.post_message(self.Call(do))
+    def call_in_event_loop(self, callback: Callable[[], object]) -> None:
+        """Run `callback` in the event loop and then draw. May be called from any thread."""
+        self.post_message(self.Call(callback))
 
     def on_top_found(self) -> None:
         while self._watch is not None and not self._watch.found.empty():
@@ -143,7 +145,7 @@ class Top(App[str]):
                 case update:
                     self.update(update)
 
-    def update(self, update: Update) -> None:
+    def update(self, update: ClusterUpdate) -> None:
         """Show a new state of the cluster."""
         self.view.update(update)
         if not self.view.is_frozen:
@@ -166,7 +168,9 @@ class Top(App[str]):
         """Return whether the terminal has a large backlog of output. If so, the application draws
         again once the terminal has read all of it."""
         ending = self.ending
-        return ending is not None and ending.outbox.is_behind(lambda: self.do_soon(lambda: None))
+        return ending is not None and ending.outbox.is_behind(
+            lambda: self.call_in_event_loop(lambda: None)
+        )
 
     # --- what pages use -------------------------------------------------------------------
 
@@ -189,8 +193,8 @@ class Top(App[str]):
 
         self.open(RecordsPage(self, topic, partition))
 
-    def switch_to(self, kind: type[Page]) -> None:
-        page = self._top_level_page(kind)
+    def switch_to(self, page_class: type[Page]) -> None:
+        page = self._top_level_page(page_class)
         if page is not self.page:
             self._show_pages([page])
 
@@ -203,7 +207,7 @@ class Top(App[str]):
             self._page_feed = None
         self.pages = pages
         if self.page.every_s:
-            self._page_feed = PageFeed(self.page, self.do_soon)
+            self._page_feed = PageFeed(self.page, self.call_in_event_loop)
             self._page_feed.start()
         self.page.update()
         self.draw()
@@ -211,14 +215,18 @@ class Top(App[str]):
     def show_dialog(self, dialog: Dialog) -> None:
         self.dialog = dialog
 
-    def run_in_thread(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
-        run_in_thread(function, then, partial(self.view.show_note, style="bad"), self.do_soon)
+    def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
+        run_in_thread(
+            function, on_result, partial(self.view.show_note, style="bad"), self.call_in_event_loop
+        )
 
-    def at_exit(self, do: Callable[[], object], kill: Callable[[], object] = lambda: None) -> None:
-        self._at_end.append(do)
+    def at_exit(
+        self, callback: Callable[[], object], kill: Callable[[], object] = lambda: None
+    ) -> None:
+        self._at_end.append(callback)
         self._kills.append(kill)
 
-    def may_change(self) -> bool:
+    def may_change_cluster(self) -> bool:
         if self.view.is_read_only:
             how = "without --allow-changes" if self.view.is_external else "with --read-only"
             self.view.show_note(f"not possible: this TUI was started {how}", "warn")
@@ -236,7 +244,9 @@ class Top(App[str]):
             text = f"{view.name}: {text}" if view.is_external else text
             view.show_note(text, "bad" if problem else "good")
 
-        start_action(action, lambda *outcome: self.do_soon(lambda: show_outcome(*outcome)))
+        start_action(
+            action, lambda *outcome: self.call_in_event_loop(lambda: show_outcome(*outcome))
+        )
 
     # --- keys and clicks ------------------------------------------------------------------
 
@@ -275,7 +285,7 @@ class Top(App[str]):
         for target, entries in ((self.page, self.page.active_keys()), (self, keys.KEYS)):
             for entry in self.view.available_keys(entries):
                 if key in entry.keys.split(","):
-                    if not entry.breaks or self.may_change():
+                    if not entry.breaks or self.may_change_cluster():
                         self._call_key_handler(target, entry, key)
                     return True
         return False
@@ -311,7 +321,7 @@ class Top(App[str]):
             if (not is_inside or not dialog.is_open) and self.dialog is dialog:
                 self.dialog = None
         elif y == 0:
-            name = self._frame.bar(self.pages[0].name).value_at(x)
+            name = self._frame.page_bar(self.pages[0].name).value_at(x)
             if name is not None:
                 self.press(name[0], name[0])
         elif self.view.snapshot is not None and y >= self._frame.page_top:
@@ -343,10 +353,10 @@ class Top(App[str]):
         self.page.move(by[key])
 
     def action_enter(self) -> None:
-        self.page.enter()
+        self.page.open_selected()
 
     def action_escape(self) -> None:
-        if not self.page.undo():
+        if not self.page.handle_escape():
             self.back()
 
     def action_level(self) -> None:
@@ -423,7 +433,7 @@ class Top(App[str]):
             note = "the coordinator cannot be stopped alone; k kills it, r starts it again"
             self.view.show_note(note, "warn")
         else:
-            self.perform_action(actions.on_processes(self.view, Stop([self.view.selected])))
+            self.perform_action(actions.process_action(self.view, Stop([self.view.selected])))
 
     def action_faults(self) -> None:
         self.show_dialog(actions.faults_menu(self.view, self.page.partition(), self.perform_action))
@@ -444,8 +454,8 @@ class Top(App[str]):
         view.add_command_event(state.command)
         self._load_feed = LoadFeed(
             view.name,
-            lambda latest: self.do_soon(lambda: state.update(latest)),
-            lambda problem: self.do_soon(lambda: state.fail(problem)),
+            lambda latest: self.call_in_event_loop(lambda: state.update(latest)),
+            lambda problem: self.call_in_event_loop(lambda: state.fail(problem)),
         )
         self._kills.append(self._load_feed.kill)
         view.other_loads.own.add(self._load_feed.pid)
@@ -482,6 +492,6 @@ class Top(App[str]):
         if feed is None or not waits_for_load:
             leave()
             return
-        from kcluster.tui.pages.verdict import LoadResultPage  # noqa: PLC0415 - slow
+        from kcluster.tui.pages.load_result import LoadResultPage  # noqa: PLC0415 - slow
 
         self.open(LoadResultPage(self, leave))

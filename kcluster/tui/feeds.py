@@ -33,14 +33,16 @@ FIGURES_S: Final = 0.4
 """The minimum time between two updates of the load's figures, so that its rate does not flicker."""
 
 
-def start_action(action: Action, ended: Callable[[str, str], object]) -> None:
-    """Run the action in a thread, and then call `ended` with the error message and the action's
-    result. Each is "" if there was no error, or if the result is not a string."""
+def start_action(action: Action, on_finished: Callable[[str, str], object]) -> None:
+    """Run the action in a thread, and then call `on_finished` with the error message and the
+    action's result. Each is "" if there was no error, or if the result is not a string."""
 
     def on_success(result: object) -> None:
-        ended("", result if isinstance(result, str) else "")
+        on_finished("", result if isinstance(result, str) else "")
 
-    run_in_thread(action.carry_out, on_success, lambda problem: ended(problem, ""), lambda do: do())
+    run_in_thread(
+        action.carry_out, on_success, lambda problem: on_finished(problem, ""), lambda do: do()
+    )
 
 
 class PageFeed(threading.Thread):
@@ -66,24 +68,24 @@ class PageFeed(threading.Thread):
             if not self._stops.is_set():
                 self._do_soon(show_result)
             self._stops.wait(page.every_s)
-        page.end_fetch()
+        page.close_connections()
 
 
 def run_in_thread(
     function: Callable[[], T],
-    then: Callable[[T], object],
-    failed: Callable[[str], object],
+    on_result: Callable[[T], object],
+    on_error: Callable[[str], object],
     do_soon: Callable[[Callable[[], object]], object],
 ) -> None:
-    """Call `function` in a thread, and `then` or `failed` in the event loop."""
+    """Call `function` in a thread, and `on_result` or `on_error` in the event loop."""
 
     def call_and_report() -> None:
         try:
             result = function()
         except (KclusterError, OSError) as problem:
-            do_soon(functools.partial(failed, error_text(problem)))
+            do_soon(functools.partial(on_error, error_text(problem)))
         else:
-            do_soon(functools.partial(then, result))
+            do_soon(functools.partial(on_result, result))
 
     threading.Thread(target=call_and_report, name="work", daemon=True).start()
 

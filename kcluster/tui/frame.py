@@ -45,7 +45,7 @@ class Frame:
         self.dialog_at = None
         if width < WIDTH_MIN or height < HEIGHT_MIN:
             return _too_small_notice(width, height)
-        lines = [self.bar(pages[0].name).line(width), panels.health_line(view, width)]
+        lines = [self.page_bar(pages[0].name).line(width), panels.health_line(view, width)]
         shown: object = pages[-1]
         below = []
         if view.companion is not None and view.companion is not shown:
@@ -72,7 +72,7 @@ class Frame:
             lines = [tuple((to_ascii(text), style) for text, style in line) for line in lines]
         return lines
 
-    def bar(self, shown: str) -> ClickableRow[str]:
+    def page_bar(self, shown: str) -> ClickableRow[str]:
         """Return the top bar with the names of the pages. The capital letter of each name is its
         key."""
         row: ClickableRow[str] = ClickableRow()
@@ -103,18 +103,18 @@ class Frame:
             if width - row.width < KEYS_WIDTH_MIN:
                 return row.line(width)
         text = keys.footer_text(
-            width - row.width, view.digits, view.available_keys(keys.KEYS),
+            width - row.width, view.broker_key_range, view.available_keys(keys.KEYS),
             view.available_keys(page.active_keys()), view.selected_state,
             is_read_only=view.is_read_only,
         )  # fmt: skip
         return row.add(text, "dim").line(width)
 
-    def _draw_overlay(self, lines: list[Line], over: Sequence[Line], width: int) -> None:
-        """Draw `over` in the middle of the TUI, on top of `lines`."""
-        wide = width_of(plain_text(over[0]))
-        at_x, at_y = (width - wide) // 2, max(2, (len(lines) - len(over)) // 2)
-        self.dialog_at = (at_x, at_y, at_x + wide, at_y + len(over))
-        for place, line in enumerate(over, at_y):
+    def _draw_overlay(self, lines: list[Line], overlay: Sequence[Line], width: int) -> None:
+        """Draw `overlay` in the middle of the TUI, on top of `lines`."""
+        wide = width_of(plain_text(overlay[0]))
+        at_x, at_y = (width - wide) // 2, max(2, (len(lines) - len(overlay)) // 2)
+        self.dialog_at = (at_x, at_y, at_x + wide, at_y + len(overlay))
+        for place, line in enumerate(overlay, at_y):
             behind = split_at_column(lines[place], at_x + wide, is_rest=True)
             lines[place] = (*split_at_column(lines[place], at_x), *line, *behind)
 

@@ -70,16 +70,18 @@ def text_block(
 # --- the parts of a lesson ------------------------------------------------------------------
 
 
-def guess_lines(course: LessonCourse, at: int, width: int, symbols: Symbols) -> list[Line]:
+def guess_lines(
+    course: LessonCourse, cursor_index: int, width: int, symbols: Symbols
+) -> list[Line]:
     """Draw the opening of a lesson: what it will show, and the question whose answer the user
-    guesses. `at` is the index of the choice under the cursor."""
+    guesses. `cursor_index` is the index of the choice under the cursor."""
     assert course.open is not None
     lesson = course.open.lesson
     question = text_block(lesson.guess.question, width, "title")
     lines = [*text_block(lesson.see, width), EMPTY, *question, EMPTY]
     for place, choice in enumerate(lesson.guess.choices):
-        mark = symbols.cursor if place == at else ""
-        lines += text_block(choice, width, "cursor" if place == at else "", mark, "focus")
+        mark = symbols.cursor if place == cursor_index else ""
+        lines += text_block(choice, width, "cursor" if place == cursor_index else "", mark, "focus")
     return lines
 
 

@@ -42,7 +42,7 @@ class ListPage(Page, Generic[R]):
         """Return the key that identifies a row while its values change."""
         raise NotImplementedError
 
-    def text_of(self, row: R) -> str:
+    def filter_text_of(self, row: R) -> str:
         """Return the text of a row that the filter searches."""
         raise NotImplementedError
 
@@ -64,7 +64,9 @@ class ListPage(Page, Generic[R]):
         words = self.filter.lower().split()
         if not words:
             return list(self.rows())
-        return [row for row in self.rows() if all(w in self.text_of(row).lower() for w in words)]
+        return [
+            row for row in self.rows() if all(w in self.filter_text_of(row).lower() for w in words)
+        ]
 
     def selected_row(self) -> R | None:
         """Return the row under the cursor, or None if the list is empty."""
@@ -97,7 +99,7 @@ class ListPage(Page, Generic[R]):
         if not self._top <= y < self._top + self.room or at >= len(rows):
             return
         if at == self._cursor_index(rows):
-            self.enter()
+            self.open_selected()
         else:
             self.move(at - self._cursor_index(rows))
 
@@ -107,7 +109,7 @@ class ListPage(Page, Generic[R]):
 
         self.host.show_dialog(filter_prompt(self.filter, set_filter))
 
-    def undo(self) -> bool:
+    def handle_escape(self) -> bool:
         had, self.filter = bool(self.filter), ""
         return had
 

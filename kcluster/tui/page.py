@@ -36,7 +36,7 @@ class PageHost(Protocol):
     def open_records(self, topic: str, partition: int | None = None) -> None:
         """Open the records of a topic, or of one partition."""
 
-    def switch_to(self, kind: type[Page]) -> None:
+    def switch_to(self, page_class: type[Page]) -> None:
         """Close all open pages, and show a page of the top bar."""
 
     def back(self) -> None:
@@ -48,18 +48,18 @@ class PageHost(Protocol):
     def perform_action(self, action: Action) -> None:
         """Carry out a command on the cluster, and show it as an event."""
 
-    def run_in_thread(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
-        """Call `function` in a thread, and `then` with its result in the event loop. An error of
-        kcluster is shown in the last line."""
+    def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
+        """Call `function` in a thread, and `on_result` with its result in the event loop. An error
+        of kcluster is shown in the last line."""
 
-    def at_exit(self, do: Callable[[], object], kill: Callable[[], object] = ...) -> None:
-        """Call `do` when the TUI exits, for example to stop a child process. `kill` is called
-        last, from any thread and also if there was no time for `do`. It must not wait."""
+    def at_exit(self, callback: Callable[[], object], kill: Callable[[], object] = ...) -> None:
+        """Call `callback` when the TUI exits, for example to stop a child process. `kill` is called
+        last, from any thread and also if there was no time for `callback`. It must not wait."""
 
     def copy_to_clipboard(self, text: str) -> None:
         """Ask the terminal to put the text into the clipboard (OSC 52). Some do not do it."""
 
-    def may_change(self) -> bool:
+    def may_change_cluster(self) -> bool:
         """Whether this TUI may change the cluster. If not, the last line says why."""
 
 
@@ -104,10 +104,10 @@ class Page:
     def move(self, by: int) -> None:
         """Move the cursor or scroll by this number of rows."""
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         """Open the item under the cursor."""
 
-    def undo(self) -> bool:
+    def handle_escape(self) -> bool:
         """Handle Escape within the page, for example by clearing a filter. Return False if there is
         nothing to undo, so that Escape leaves the page."""
         return False
@@ -133,13 +133,13 @@ class Page:
     def fetch(self) -> Any:
         """Fetch data in the thread of this page, which may wait for servers."""
 
-    def apply_fetched(self, found: Any) -> None:
+    def apply_fetched(self, fetched: Any) -> None:
         """Store the result of `fetch`. This runs in the event loop."""
 
     def show_fetch_error(self, problem: str) -> None:
         """Show that `fetch` has raised an error of kcluster or of the operating system."""
         self.view.show_note(problem, "warn")
 
-    def end_fetch(self) -> None:
+    def close_connections(self) -> None:
         """Close what `fetch` has opened, because the page is covered or closed. This runs in the
         thread of `fetch`, and a later `fetch` opens it again."""

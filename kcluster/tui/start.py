@@ -36,7 +36,7 @@ class TuiLauncher:
         self._view = View(watch.cluster, symbols, is_read_only, palette, watch.external, registry)
         self._view.add_history(watch.before)
 
-    def draw(self, picture: FirstPicture) -> None:
+    def draw_first_picture(self, picture: FirstPicture) -> None:
         """Show the Overview, unless the cluster does not respond soon."""
         try:
             update = self._watch.found.get(timeout=FIRST_S)
@@ -50,13 +50,19 @@ class TuiLauncher:
 
     def create_app(
         self,
-        first: str = "Overview",
+        first_page: str = "Overview",
         *,
         is_drawn: bool = False,
-        ending: TuiShutdownGuard | None = None,
+        shutdown_guard: TuiShutdownGuard | None = None,
     ) -> Top:
-        """Import and create the Textual application. `first` is the name of the page that is shown
-        first, and `is_drawn` says whether there is a first picture."""
+        """Import and create the Textual application. `first_page` is the name of the page that is
+        shown first, and `is_drawn` says whether there is a first picture."""
         from kcluster.tui.app import Top  # noqa: PLC0415 - it imports Textual
 
-        return Top(self._view, self._watch, first=first, is_drawn=is_drawn, ending=ending)
+        return Top(
+            self._view,
+            self._watch,
+            first_page=first_page,
+            is_drawn=is_drawn,
+            shutdown_guard=shutdown_guard,
+        )

@@ -21,7 +21,7 @@ from kcluster.observe.snapshot import (
     ExternalStatus,
     PartitionStatus,
 )
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.load_figures import LoadState, OtherLoads
 from kcluster.tui.overview.traffic_history import TrafficHistory
@@ -76,7 +76,7 @@ class UserAction(NamedTuple):
 class BackgroundPage(Protocol):
     """A page that stays active while others are shown, such as the open lesson."""
 
-    def follow(self, update: Update) -> None:
+    def follow(self, update: ClusterUpdate) -> None:
         """Handle a new state of the cluster."""
 
     def banner(self, width: int, *, is_x_taken: bool) -> list[Line]:
@@ -130,7 +130,7 @@ class View:
         return self.external is not None
 
     @property
-    def kind(self) -> str:
+    def cluster_kind(self) -> str:
         """Either "external" or "local": whether the cluster is known only through Kafka's requests,
         or is run by kcluster on this machine. `KeyBinding.only` uses the same values."""
         return "external" if self.is_external else "local"
@@ -154,7 +154,7 @@ class View:
 
     def available_keys(self, keys: Iterable[KeyBinding]) -> list[KeyBinding]:
         """Return the keys that are offered for this kind of cluster."""
-        return [key for key in keys if key.only in (None, self.kind)]
+        return [key for key in keys if key.only in (None, self.cluster_kind)]
 
     @property
     def target(self) -> Target:
@@ -193,7 +193,7 @@ class View:
 
     # --- updates --------------------------------------------------------------------------
 
-    def update(self, update: Update) -> None:
+    def update(self, update: ClusterUpdate) -> None:
         self.problem = ""
         if self.companion is not None:
             self.companion.follow(update)
@@ -296,7 +296,7 @@ class View:
         return self.snapshot.coordinator.state if self.snapshot is not None else ""
 
     @property
-    def digits(self) -> str:
+    def broker_key_range(self) -> str:
         """The digits that select a broker: 1-3, or 1 where there is one broker."""
         ids = [broker.id for broker in self.brokers if broker.id < 10]
         return f"{ids[0]}-{ids[-1]}" if len(ids) > 1 else "".join(map(str, ids))

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from kcluster.basics.command_hints import rewrite_commands
 from kcluster.errors import KclusterError, UsageError
-from kcluster.observe.watch import Update, watch
+from kcluster.observe.watch import ClusterUpdate, watch
 from kcluster.processes.datadir.journal import last_events
 from kcluster.supervisor_client.control import ControlTimeout
-from kcluster.supervisor_client.find import locate, running_cluster
+from kcluster.supervisor_client.find import cluster_directory, running_cluster
 from kcluster.wire.bus.events import ClusterEvent
 
 if TYPE_CHECKING:
@@ -44,8 +44,8 @@ class WatchFeed(threading.Thread):
             self._watch = kafka.ExternalWatch(external, name)
         else:
             running_cluster(name)
-            self.before = last_events(locate(name) / "logs", EVENTS_BEFORE)
-        self.found: queue.SimpleQueue[Update | str] = queue.SimpleQueue()
+            self.before = last_events(cluster_directory(name) / "logs", EVENTS_BEFORE)
+        self.found: queue.SimpleQueue[ClusterUpdate | str] = queue.SimpleQueue()
         """Updates, and texts that say why there are none."""
         self.on_found: Callable[[], object] = lambda: None
         """Called after something was put into `found`."""
@@ -73,7 +73,7 @@ class WatchFeed(threading.Thread):
         with watched:
             while not self._stops.is_set():
                 try:
-                    self._publish(watched.look())
+                    self._publish(watched.next_update())
                 except UsageError as problem:
                     self._publish(f"{problem.what}: {problem.why}")
                     self._stops.wait(AGAIN_S)
@@ -84,7 +84,7 @@ class WatchFeed(threading.Thread):
             try:
                 with watch(self.cluster, interval_ms=self._interval_ms, after=after) as watched:
                     while not self._stops.is_set():
-                        update = watched.look()
+                        update = watched.next_update()
                         if update.events:
                             after = update.events[-1].seq
                         self._publish(update)
@@ -92,7 +92,7 @@ class WatchFeed(threading.Thread):
                 self._publish(error_text(problem))
                 self._stops.wait(AGAIN_S)
 
-    def _publish(self, update: Update | str) -> None:
+    def _publish(self, update: ClusterUpdate | str) -> None:
         self.found.put(update)
         self.on_found()
 

@@ -211,15 +211,15 @@ def acl_from_request(creation: AclCreation) -> Acl:
     return acl
 
 
-def filter_from_request(asked: DescribeAclsRequest | DeleteAclsFilter) -> AclFilter:
+def filter_from_request(request: DescribeAclsRequest | DeleteAclsFilter) -> AclFilter:
     """Convert the filter of a DescribeAcls or DeleteAcls request to an `AclFilter`. Raise
     ValueError for an unknown code."""
     return AclFilter(
-        Resource(asked.resource_type_filter),
-        Pattern(asked.pattern_type_filter),
-        asked.resource_name_filter,
-        asked.principal_filter,
-        asked.host_filter,
-        Operation(asked.operation),
-        Permission(asked.permission_type),
+        Resource(request.resource_type_filter),
+        Pattern(request.pattern_type_filter),
+        request.resource_name_filter,
+        request.principal_filter,
+        request.host_filter,
+        Operation(request.operation),
+        Permission(request.permission_type),
     )

@@ -67,22 +67,27 @@ def error_response(
     return response
 
 
-def _build_error_struct(cls: Any, asked: Any, error: int, why: str | None, version: int) -> Any:
-    """Build a response struct of class `cls` with the error for everything that `asked` names.
-    `asked` is a part of the request, or a plain value if the request has a list of names or
-    numbers."""
+def _build_error_struct(
+    cls: Any, request_part: Any, error: int, why: str | None, version: int
+) -> Any:
+    """Build a response struct of class `cls` with the error for everything that `request_part`
+    names. `request_part` is a part of the request, or a plain value if the request has a list of
+    names or numbers."""
     response = cls()
     known = {}
     # Only elements of lists have the names of what they are about.
-    if isinstance(asked, Struct) and not issubclass(cls, Message):
-        known = {_SAME.get(name, name): getattr(asked, name) for name in asked.__struct_fields__}
+    if isinstance(request_part, Struct) and not issubclass(cls, Message):
+        known = {
+            _SAME.get(name, name): getattr(request_part, name)
+            for name in request_part.__struct_fields__
+        }
     for field in fields_of(cls):
         name = field.name
         value: Any
         if name in _ERRORS:
             value = error
         elif field.is_array and _has_error_field(field.type):
-            named = _matching_entries(field.type, asked)
+            named = _matching_entries(field.type, request_part)
             value = [_build_error_struct(field.type, entry, error, why, version) for entry in named]
         elif name == "error_message":
             value = why
@@ -90,8 +95,8 @@ def _build_error_struct(cls: Any, asked: Any, error: int, why: str | None, versi
             value = _BESIDE_AN_ERROR[name]
         elif not field.is_array or name == "entity":
             value = known.get(_SAME.get(name, name))
-            if not known and type(asked) is type(field.default):
-                value, asked = asked, None
+            if not known and type(request_part) is type(field.default):
+                value, request_part = request_part, None
         else:
             continue
         if value is not None or (version in field.nullable and _SAME.get(name, name) in known):
@@ -99,29 +104,29 @@ def _build_error_struct(cls: Any, asked: Any, error: int, why: str | None, versi
     return response
 
 
-def _matching_entries(cls: Any, asked: Any) -> list[Any]:
+def _matching_entries(cls: Any, request_part: Any) -> list[Any]:
     """Return the entries in the request's lists that are answered by response structs of class
     `cls`."""
-    if not isinstance(asked, Struct):
+    if not isinstance(request_part, Struct):
         return []
-    lists = [field for field in fields_of(type(asked)) if field.is_array]
+    lists = [field for field in fields_of(type(request_part)) if field.is_array]
     entries: list[Any] = []
     wanted = _identifying_fields(cls)
     for field in lists:
         is_plain = not isinstance(field.type, type)
         if is_plain or not wanted or _identifying_fields(field.type) & wanted:
-            entries += getattr(asked, field.name) or ()
+            entries += getattr(request_part, field.name) or ()
     # AlterReplicaLogDirs names topics within directories, and gets a response for each topic.
     return entries or [
         entry
         for field in lists
-        for thing in getattr(asked, field.name) or ()
+        for thing in getattr(request_part, field.name) or ()
         for entry in _matching_entries(cls, thing)
         if isinstance(entry, Struct)
     ]
 
 
-def put_error(
+def replace_with_error(
     api_key: int,
     response: Message,
     error: int,
@@ -222,7 +227,7 @@ def split_request(
     return selected, others if has_others else None
 
 
-def split_entries(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
+def split_entries(struct: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
     """Split one list of a struct. Return two copies of the struct: the first has only the selected
     entries in that list, and the second only the others.
 
@@ -230,8 +235,8 @@ def split_entries(named: S, path: str, is_selected: Callable[[Any], bool]) -> tu
     `groups.topics`, and then the first copy has only those groups in which something is selected. A
     list that is null stays so in the second copy."""
     name, _, inner = path.partition(".")
-    selected, others = copy.copy(named), copy.copy(named)
-    things = getattr(named, name)
+    selected, others = copy.copy(struct), copy.copy(struct)
+    things = getattr(struct, name)
     if inner:
         parts = [split_entries(thing, inner, is_selected) for thing in things]
         setattr(selected, name, [part for part, _ in parts if getattr(part, inner)])
@@ -245,11 +250,11 @@ def split_entries(named: S, path: str, is_selected: Callable[[Any], bool]) -> tu
     return selected, others
 
 
-def entries_at(named: Struct, path: str) -> list[Any]:
+def entries_at(struct: Struct, path: str) -> list[Any]:
     """Return the entries of the list at `path`, which is written as for `split_entries`. A null
     list has none."""
     name, _, inner = path.partition(".")
-    things = getattr(named, name) or []
+    things = getattr(struct, name) or []
     return [entry for thing in things for entry in entries_at(thing, inner)] if inner else things
 
 
@@ -261,7 +266,7 @@ def merge_responses(response: Message, more: Message) -> None:
             setattr(response, field.name, responses)
 
 
-def join_partitions(response: Message, more: Message, is_selected: IsSelected) -> None:
+def merge_partition_responses(response: Message, more: Message, is_selected: IsSelected) -> None:
     """Merge the responses to the two halves that `split_request` has made. The selected topic
     appears only once in the result, because some clients keep only its last entry."""
     topic = next(filter(is_selected, topics_of(response)), None)
@@ -283,13 +288,13 @@ def request_order(request: Message) -> dict[str | bytes, int]:
     return places
 
 
-def sort_results(response: M, places: Mapping[str | bytes, int]) -> M:
-    """Sort the results in a response into the order of the request's entries. `places` is the
+def sort_results(response: M, order: Mapping[str | bytes, int]) -> M:
+    """Sort the results in a response into the order of the request's entries. `order` is the
     result of `request_order`."""
 
     def position_in_request(result: Any) -> int:
-        positions = (places[key] for key in _entry_keys(result) if key in places)
-        return min(positions, default=len(places))
+        positions = (order[key] for key in _entry_keys(result) if key in order)
+        return min(positions, default=len(order))
 
     for field in fields_of(type(response)):
         if field.is_array and _has_error_field(field.type):
@@ -298,18 +303,18 @@ def sort_results(response: M, places: Mapping[str | bytes, int]) -> M:
     return response
 
 
-def _entry_keys(thing: Any) -> list[str | bytes]:
+def _entry_keys(entry: Any) -> list[str | bytes]:
     """Return the name and the topic id of a list entry, as far as it has them."""
-    return [key for key in (name_of(thing), getattr(thing, "topic_id", b"")) if key and any(key)]
+    return [key for key in (name_of(entry), getattr(entry, "topic_id", b"")) if key and any(key)]
 
 
-def name_of(thing: Any) -> str:
+def name_of(entry: Any) -> str:
     """Return the name of the topic, group or other resource in one list entry of a request or a
     response. It is empty for a topic that has only an id."""
-    if isinstance(thing, str):
-        return thing
+    if isinstance(entry, str):
+        return entry
     for field in _NAMES:
-        name: str = getattr(thing, field, "")
+        name: str = getattr(entry, field, "")
         if name:
             return name
     return ""

@@ -28,18 +28,18 @@ def error_code(text: str) -> int:
     return _find_code("error", text, codes)
 
 
-def code_of(kind: type[E], what: str, text: str, example: str) -> E:
+def parse_enum_member(kind: type[E], noun: str, text: str, example: str) -> E:
     """The member of an enumeration that a user names: DESCRIBE_CONFIGS, `describe-configs`,
-    `DescribeConfigs` or 10. Raises UsageError for any other text. `what` is what the members are,
+    `DescribeConfigs` or 10. Raises UsageError for any other text. `noun` is what the members are,
     and `example` is a command line with one."""
-    return kind(_find_code(what, text, {member.name: int(member) for member in kind}, example))
+    return kind(_find_code(noun, text, {member.name: int(member) for member in kind}, example))
 
 
 def _normalize_name(text: str) -> str:
     return re.sub(r"[\W_]|exception$", "", text.strip().lower())
 
 
-def _find_code(what: str, text: str, by_name: Mapping[str, int], example: str = EXAMPLE) -> int:
+def _find_code(noun: str, text: str, by_name: Mapping[str, int], example: str = EXAMPLE) -> int:
     codes = {_normalize_name(name): code for name, code in by_name.items()}
     plain = _normalize_name(text)
     numbers = {str(number): number for number in codes.values()}
@@ -47,6 +47,6 @@ def _find_code(what: str, text: str, by_name: Mapping[str, int], example: str = 
     if number is None:
         similar = difflib.get_close_matches(plain, codes, 3, 0.6)
         near = [name for name in by_name if _normalize_name(name) in similar]
-        why = f"similar names: {', '.join(near)}" if near else f"no {what} has a similar name"
-        raise InvalidInput(f"{text!r} is no {what} of Kafka's protocol", why, example)
+        why = f"similar names: {', '.join(near)}" if near else f"no {noun} has a similar name"
+        raise InvalidInput(f"{text!r} is no {noun} of Kafka's protocol", why, example)
     return number

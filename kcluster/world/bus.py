@@ -40,7 +40,7 @@ from zmq.backend import zmq_poll
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.core.turn import Buffer, Event, Received, Send
+from kcluster.core.turn import Buffer, Event, MessageReceived, Send
 from kcluster.wire.bus.faults import ClientFault, LinkFault, SetFaults
 from kcluster.wire.bus.servers import (
     CLIENT_REQUESTS,
@@ -276,7 +276,9 @@ class Bus:
             if target == self.id:
                 # A broker also sends requests to the partitions that it leads itself.
                 if self._post is not None:
-                    self._post(Received(target, self.incarnation, send.message, send.payload))
+                    self._post(
+                        MessageReceived(target, self.incarnation, send.message, send.payload)
+                    )
                 continue
             peer = self._peers.get(target)
             if peer is not None and peer.dealer is not None:
@@ -356,7 +358,7 @@ class Bus:
             self._send_frames(*message, {})
             self.poll_missed_messages()
 
-    def _receive_delayed(self, request: Received) -> None:
+    def _receive_delayed(self, request: MessageReceived) -> None:
         if self._post is not None:
             self._post(request)
 
@@ -428,7 +430,7 @@ class Bus:
 
     def _decode_envelope(
         self, identity: bytes, head: bytes, payload: list[Buffer]
-    ) -> Received | None:
+    ) -> MessageReceived | None:
         try:
             envelope = DECODER.decode(head)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -442,7 +444,7 @@ class Bus:
             if _PEER_IDENTITY.fullmatch(identity) or type(envelope.message) not in CLIENT_REQUESTS:
                 self.counts.misdirected += 1
                 return None
-            received = Received(self._control_id(identity), 0, envelope.message, payload)
+            received = MessageReceived(self._control_id(identity), 0, envelope.message, payload)
             if (
                 self._faults is not None
                 and type(envelope.message) is KafkaRequest
@@ -469,7 +471,7 @@ class Bus:
             self.update_peers(message.processes)
         elif type(message) is SetFaults:
             self.on_faults(message)
-        return Received(source, incarnation, message, payload)
+        return MessageReceived(source, incarnation, message, payload)
 
     def _control_id(self, identity: bytes) -> int:
         id = self._control_ids.pop(identity, None)

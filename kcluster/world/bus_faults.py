@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias
 import zmq
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.core.turn import Buffer, Received
+from kcluster.core.turn import Buffer, MessageReceived
 from kcluster.wire.bus.faults import ClientFault, LinkFault, MessageFault
 from kcluster.world.link_faults import LinkFaults
 
@@ -27,7 +27,7 @@ class BusFaults:
         id: int,
         loop: Loop,
         send: Callable[[Outgoing], None],
-        receive: Callable[[Received], None],
+        receive: Callable[[MessageReceived], None],
     ) -> None:
         """Set up fault injection for the bus of process `id`. `send` and `receive` are the
         callbacks that pass on a message after its delay."""
@@ -38,10 +38,10 @@ class BusFaults:
     def set(self, links: Sequence[LinkFault], clients: Sequence[ClientFault]) -> None:
         def outgoing_faults(peer: int) -> list[MessageFault]:
             if _is_client(peer):
-                return [fault for fault in clients if fault.has_responses]
+                return [fault for fault in clients if fault.affects_responses]
             return [fault for fault in links if fault.affects(self._id, peer)]
 
-        requests = [fault for fault in clients if fault.has_requests]
+        requests = [fault for fault in clients if fault.affects_requests]
         self.outgoing.set(outgoing_faults)
         self.incoming.set(lambda peer: requests)
 
@@ -52,7 +52,7 @@ class BusFaults:
         size = len(head) + sum(map(len, payload))
         return self.outgoing.intercept_message(target, message, size)
 
-    def intercept_request(self, request: Received) -> bool:
+    def intercept_request(self, request: MessageReceived) -> bool:
         """Take over a client's request if a fault affects it, and return whether one does."""
         size = sum(map(len, request.payload))
         return self.incoming.intercept_message(request.source, request, size)

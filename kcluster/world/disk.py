@@ -39,7 +39,7 @@ from kcluster.core.turn import (
     Rename,
     Replace,
     Sync,
-    Synced,
+    SyncCompleted,
     Truncate,
     Volume,
 )
@@ -88,7 +88,7 @@ class RealDisk:
         `loop.call_soon_threadsafe`. Without it, a `Sync` runs at once in the caller's thread.
         `portable` avoids functions that only Linux has."""
         self.root = root
-        self.on_synced: Callable[[Synced], None] | None = None
+        self.on_synced: Callable[[SyncCompleted], None] | None = None
         """Called in the loop's thread when a `Sync` has ended."""
         self._prefix = os.path.join(root, "")
         self._call_in_loop = call_in_loop
@@ -319,11 +319,11 @@ class RealDisk:
                 self._cache_open_file(target + path[len(source) :], file)
         self._forget_tree(source)
 
-    def _delete(self, path: str, is_unhurried: bool) -> None:
+    def _delete(self, path: str, in_background: bool) -> None:
         self._forget_tree(path)
         if not os.path.isdir(self._prefix + path):
             self._deleted_in.add(os.path.dirname(path))
-        if not is_unhurried or self._call_in_loop is None:
+        if not in_background or self._call_in_loop is None:
             delete_tree(self._prefix + path)
             return
         self._run_in_delete_thread(self._delete_in_thread, path, self._call_in_loop)
@@ -340,9 +340,9 @@ class RealDisk:
             delete_tree(self._prefix + path)
         except OSError as error:
             with contextlib.suppress(RuntimeError):  # The loop has been closed.
-                call_in_loop(self._notify_synced, Synced(path, 0, error.errno or errnos.EIO))
+                call_in_loop(self._notify_synced, SyncCompleted(path, 0, error.errno or errnos.EIO))
 
-    def _notify_synced(self, event: Synced) -> None:
+    def _notify_synced(self, event: SyncCompleted) -> None:
         if self.on_synced is not None:
             self.on_synced(event)
 
@@ -450,7 +450,7 @@ class RealDisk:
             self._deleted_in.discard(os.path.dirname(operation.path))
         queue = self._syncs[operation.path]
         queue.popleft()
-        self._notify_synced(Synced(operation.path, operation.token, errno))
+        self._notify_synced(SyncCompleted(operation.path, operation.token, errno))
         while queue:
             following = queue[0]
             try:
@@ -459,7 +459,7 @@ class RealDisk:
             except OSError as error:
                 queue.popleft()
                 errno = error.errno or errnos.EIO
-                self._notify_synced(Synced(following.path, following.token, errno))
+                self._notify_synced(SyncCompleted(following.path, following.token, errno))
         del self._syncs[operation.path]
 
     def _sync_directory_of(self, name: str) -> None:

@@ -36,7 +36,7 @@ class FaultyDisk(RealDisk):
         self._failpoints: Failpoints | None = None
         self._faults: DiskFaults | None = None
 
-    def follow_failpoints(self) -> None:
+    def watch_failpoints_file(self) -> None:
         """Read the failpoints now and whenever they change. Call this in the main thread."""
         signal.signal(CHANGED, lambda number, frame: self.read_failpoints())
         self.read_failpoints()
@@ -49,7 +49,7 @@ class FaultyDisk(RealDisk):
             from kcluster.world.failpoints import load_failpoints  # noqa: PLC0415 - rarely needed
 
             self._failpoints = load_failpoints(self.root, super().perform)
-        self._replace_perform()
+        self._install_fault_hook()
 
     def set_faults(self, faults: Sequence[DiskFault]) -> None:
         """Replace the present faults."""
@@ -58,9 +58,9 @@ class FaultyDisk(RealDisk):
             from kcluster.world.disk_faults import DiskFaults  # noqa: PLC0415 - rarely needed
 
             self._faults = DiskFaults(faults, super().perform)
-        self._replace_perform()
+        self._install_fault_hook()
 
-    def _replace_perform(self) -> None:
+    def _install_fault_hook(self) -> None:
         """Route `perform` through the active faults or failpoints, or restore the plain method if
         there are none, so that operations without faults pay nothing for them. The faults of users
         come before failpoints, which only tests set."""

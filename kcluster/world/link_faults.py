@@ -54,12 +54,12 @@ class _FaultyLink(Generic[T]):
 
 
 class LinkFaults(Generic[T]):
-    def __init__(self, loop: Loop, pass_on: Callable[[T], None]) -> None:
+    def __init__(self, loop: Loop, deliver: Callable[[T], None]) -> None:
         """Create the fault injection for one direction of messages, without any faults yet.
-        `pass_on` is the callback that sends or receives a message when it is due."""
+        `deliver` is the callback that sends or receives a message when it is due."""
         self.counts = LinkCounts()
         self._loop = loop
-        self._pass_on = pass_on
+        self._pass_on = deliver
         self._chance = Random()
         self._faults_of: Callable[[int], Sequence[MessageFault]] = lambda peer: ()
         self._links: dict[int, _FaultyLink[T]] = {}

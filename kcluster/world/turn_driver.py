@@ -38,7 +38,7 @@ EXIT_BUG = 70
 """Exit status of a process that exited because of a bug (EX_SOFTWARE in sysexits.h)."""
 
 TICKS_PER_GAP = 2
-"""How often an idle loop records the time within `stood_still_ms`. A turn does it as well."""
+"""How often an idle loop records the time within `stall_limit_ms`. A turn does it as well."""
 
 
 class EventSource(World, Protocol):
@@ -66,12 +66,12 @@ class TurnDriver:
         world: EventSource,
         loop: Loop,
         *,
-        stood_still_ms: int = 0,
+        stall_limit_ms: int = 0,
         on_bug: Callable[[BaseException], None] = exit_on_bug,
         after_turn: Callable[[], None] | None = None,
     ) -> None:
         """Set up the driver for the state machine `core`. If the process stands still for longer
-        than `stood_still_ms`, it posts `ProcessStalled`; 0 disables this. `after_turn` is called
+        than `stall_limit_ms`, it posts `ProcessStalled`; 0 disables this. `after_turn` is called
         after every batch of events, for a process that waits until its state machine is done."""
         self._core = core
         self._world = world
@@ -79,7 +79,7 @@ class TurnDriver:
         self._turn = Turn()
         self._events: list[Event] = []
         self._is_armed = False
-        self._stood_still_s = stood_still_ms / 1000
+        self._stood_still_s = stall_limit_ms / 1000
         self._alive_at = loop.time()
         self._on_bug = on_bug
         self._after_turn = after_turn
@@ -183,8 +183,8 @@ class _FirstTurnCore:
     def settle(self, turn: Turn) -> None:
         self._core.settle(turn)
 
-    def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
-        self._core.disk_failed(turn, operation, errno)
+    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
+        self._core.on_disk_failure(turn, operation, errno)
 
 
 class TimerHeap:

@@ -98,7 +98,7 @@ class RealWorld:
             self.log.write(wall_ms, traces)
         self.on_traces(wall_ms, traces)
 
-    def release(self) -> None:
+    def release_buffers(self) -> None:
         server, bus = self.server, self.bus
         if server is not None and server.unhandled:
             server.release()

@@ -90,7 +90,7 @@ def test_a_group_may_skip_records_below_an_attempted_deletion():
     history, place = good(), ("g", TP)
     history.groups.record_delivery(place, 2)
     commit = history.groups.record_commit(place, "m", 1, 3)
-    commit.acknowledged = history.groups.next_moment()
+    commit.acknowledged = history.groups.next_logical_time()
     assert set(find_anomalies(history).counts) == {"skipped-record"}
     history.deleted[TP] = 2
     assert not find_anomalies(history)

@@ -77,9 +77,9 @@ def test_a_replica_may_lack_its_first_records_after_a_power_failure_until_it_is_
 ):
     deletions = DeletionChecker()
     late = seen(4, is_leader=False)
-    deletions.check_log_start(late, BATCHES, 0, is_counted_on=False, has_lost=True)
+    deletions.check_log_start(late, BATCHES, 0, is_in_isr_or_elr=False, has_lost_data=True)
     # Its broker is killed before the replica has contacted its leader, and starts again.
-    deletions.check_log_start(late, BATCHES, 0, is_counted_on=False)
+    deletions.check_log_start(late, BATCHES, 0, is_in_isr_or_elr=False)
     assert deletions.log_start_offset(b"id", 0) == 0
     with pytest.raises(InvariantViolated, match="only retention or a request deletes records"):
         deletions.check_log_start(late, BATCHES, 0)
@@ -87,4 +87,6 @@ def test_a_replica_may_lack_its_first_records_after_a_power_failure_until_it_is_
 
 def test_a_replica_outside_the_isr_that_lost_nothing_deletes_nothing() -> None:
     with pytest.raises(InvariantViolated, match="only retention or a request deletes records"):
-        DeletionChecker().check_log_start(seen(1, is_leader=False), BATCHES, 0, is_counted_on=False)
+        DeletionChecker().check_log_start(
+            seen(1, is_leader=False), BATCHES, 0, is_in_isr_or_elr=False
+        )

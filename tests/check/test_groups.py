@@ -14,11 +14,11 @@ KNOWN = {TP: [0, 1, 2, 3, 5]}
 
 def commit(history: MemberHistory, generation: int, offset: int, member: str = "a") -> None:
     made = history.record_commit(GROUP_PARTITION, member, generation, offset)
-    made.acknowledged = history.next_moment()
+    made.acknowledged = history.next_logical_time()
 
 
 def read(history: MemberHistory, offset: int) -> None:
-    asked = history.next_moment()
+    asked = history.next_logical_time()
     history.record_offset_fetch(GROUP_PARTITION, "b", offset, asked)
 
 
@@ -76,7 +76,7 @@ def skip(history: MemberHistory) -> None:
 
 
 def commit_ahead(history: MemberHistory) -> None:
-    history.given[GROUP_PARTITION][5] = history.next_moment()
+    history.given[GROUP_PARTITION][5] = history.next_logical_time()
 
 
 @pytest.mark.parametrize(
@@ -120,7 +120,7 @@ def test_a_deletion_excuses_no_two_owners_before_it_or_in_another_group() -> Non
 
 def test_a_paused_member_may_receive_its_assignment_after_the_group_was_deleted() -> None:
     history = MemberHistory()
-    asked = history.next_moment()
+    asked = history.next_logical_time()
     history.record_deletion("g")
     history.record_assignment("g", 1, "b", [TP])
     history.record_assignment("g", 1, "a", [TP], asked)
@@ -169,7 +169,7 @@ def test_a_late_acknowledgement_does_not_make_a_commit_the_newest() -> None:
     history = good()
     old = history.record_commit(GROUP_PARTITION, "a", 1, 4)
     commit(history, 3, 9, "b")
-    old.acknowledged = history.next_moment()
+    old.acknowledged = history.next_logical_time()
     assert history.last_known_commit(GROUP_PARTITION) == 9
 
 

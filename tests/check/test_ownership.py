@@ -17,7 +17,7 @@ class Heartbeats:
         self.history = MemberHistory()
 
     def beat(self, member: str, *, gives: bool = False, claims: bool = False) -> Heartbeats:
-        asked, responded = self.history.next_moment(), self.history.next_moment()
+        asked, responded = self.history.next_logical_time(), self.history.next_logical_time()
         if claims:
             self.history.ownership.record_claim(GROUP_PARTITION, member, asked, responded)
         if gives:

@@ -15,9 +15,9 @@ from kcluster.check.observations import (
 )
 from kcluster.check.transaction_rules import (
     AbortedFilter,
-    CoordinatedTransactions,
-    EpochOwners,
     LogTransactions,
+    ProducerEpochChecker,
+    TransactionStateChecker,
 )
 from kcluster.core.coordinators.transactions.records import state_record, tombstone
 from kcluster.core.coordinators.transactions.transaction import (
@@ -123,7 +123,7 @@ def test_a_response_has_no_records_of_open_transactions() -> None:
 
 
 def store(
-    transactions: CoordinatedTransactions, state: State, *partitions: TopicPartition, id: str = "a",
+    transactions: TransactionStateChecker, state: State, *partitions: TopicPartition, id: str = "a",
     producer: int = 7, epoch: int = 0,
 ) -> None:  # fmt: skip
     stored = state_record(
@@ -136,16 +136,16 @@ def store(
 
 
 @pytest.fixture
-def ongoing() -> CoordinatedTransactions:
+def ongoing() -> TransactionStateChecker:
     """Producer 7 has an open transaction in two partitions."""
-    made = CoordinatedTransactions()
+    made = TransactionStateChecker()
     store(made, State.EMPTY)
     store(made, State.ONGOING, HERE, THERE)
     made.check_batch(HERE, data(0), "here")
     return made
 
 
-def test_a_transaction_is_decided_marked_and_completed(ongoing: CoordinatedTransactions) -> None:
+def test_a_transaction_is_decided_marked_and_completed(ongoing: TransactionStateChecker) -> None:
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE)
     assert ongoing.describe_open() == "a is in PrepareCommit"
     ongoing.check_batch(HERE, marker(1, COMMIT), "here")
@@ -156,14 +156,14 @@ def test_a_transaction_is_decided_marked_and_completed(ongoing: CoordinatedTrans
     ongoing.check_state_records([ObservedRecord(0, gone.key, 0, True, gone.value)])
 
 
-def test_a_complete_transaction_has_all_its_markers(ongoing: CoordinatedTransactions) -> None:
+def test_a_complete_transaction_has_all_its_markers(ongoing: TransactionStateChecker) -> None:
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE)
     ongoing.check_batch(HERE, marker(1, COMMIT), "here")
     with violates("TXN-1"):
         store(ongoing, State.COMPLETE_COMMIT)
 
 
-def test_a_marker_says_what_was_decided(ongoing: CoordinatedTransactions) -> None:
+def test_a_marker_says_what_was_decided(ongoing: TransactionStateChecker) -> None:
     with violates("TXN-1"):
         ongoing.check_batch(HERE, marker(1, ABORT), "here")
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE)
@@ -173,12 +173,12 @@ def test_a_marker_says_what_was_decided(ongoing: CoordinatedTransactions) -> Non
         ongoing.check_batch(HERE, marker(1, COMMIT, epoch=1), "here")
 
 
-def test_a_transaction_loses_no_partition(ongoing: CoordinatedTransactions) -> None:
+def test_a_transaction_loses_no_partition(ongoing: TransactionStateChecker) -> None:
     with violates("TXN-1"):
         store(ongoing, State.PREPARE_COMMIT, HERE)
 
 
-def test_a_decision_is_carried_out_once(ongoing: CoordinatedTransactions) -> None:
+def test_a_decision_is_carried_out_once(ongoing: TransactionStateChecker) -> None:
     with violates("TXN-2"):
         store(ongoing, State.COMPLETE_COMMIT, HERE, THERE)
     store(ongoing, State.PREPARE_ABORT, HERE, THERE)
@@ -186,7 +186,7 @@ def test_a_decision_is_carried_out_once(ongoing: CoordinatedTransactions) -> Non
         store(ongoing, State.PREPARE_COMMIT, HERE, THERE)
 
 
-def test_epochs_belong_to_one_id_and_rise_by_one(ongoing: CoordinatedTransactions) -> None:
+def test_epochs_belong_to_one_id_and_rise_by_one(ongoing: TransactionStateChecker) -> None:
     with violates("TXN-8"):
         store(ongoing, State.PREPARE_ABORT, HERE, THERE, epoch=2)
     with violates("TXN-8"):
@@ -195,7 +195,7 @@ def test_epochs_belong_to_one_id_and_rise_by_one(ongoing: CoordinatedTransaction
         store(ongoing, State.EMPTY, id="b", producer=8, epoch=32767)
 
 
-def test_a_decision_may_have_the_next_epoch(ongoing: CoordinatedTransactions) -> None:
+def test_a_decision_may_have_the_next_epoch(ongoing: TransactionStateChecker) -> None:
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE, epoch=1)
     ongoing.check_batch(HERE, data(1), "here")
     with violates("TXN-6"):
@@ -208,7 +208,7 @@ def test_a_decision_may_have_the_next_epoch(ongoing: CoordinatedTransactions) ->
 
 
 def test_records_enter_only_transactions_of_the_coordinator(
-    ongoing: CoordinatedTransactions,
+    ongoing: TransactionStateChecker,
 ) -> None:
     store(ongoing, State.PREPARE_ABORT, HERE, THERE, epoch=1)
     ongoing.check_batch(HERE, data(1), "here")
@@ -220,7 +220,7 @@ def test_records_enter_only_transactions_of_the_coordinator(
 
 
 def test_one_producer_has_an_epoch() -> None:
-    owners = EpochOwners()
+    owners = ProducerEpochChecker()
     owners.check_init_response((7, 0), "first", 10)
     owners.check_init_response((7, 0), "first", 20)
     with violates("TXN-8"):
@@ -228,7 +228,7 @@ def test_one_producer_has_an_epoch() -> None:
 
 
 def test_a_fenced_producer_ends_no_transaction() -> None:
-    owners = EpochOwners()
+    owners = ProducerEpochChecker()
     owners.check_init_response((7, 0), "first", 10)
     owners.check_init_response((7, 1), "second", 20)
     owners.check_not_fenced((7, 0), 20)

@@ -13,7 +13,7 @@ import pytest
 from kcluster.cli import main
 from kcluster.cli.commands import up
 from kcluster.cli.framework import defaults, loader, prestart
-from kcluster.cluster.description import ClusterSpec
+from kcluster.cluster.spec import ClusterSpec
 
 Requests = list[dict[str, Any]]
 
@@ -150,7 +150,7 @@ def test_a_nested_table_sets_options_of_a_command_in_a_group(project: Path) -> N
     (project / "kcluster.toml").write_text("[topic.create]\npartitions = 6\n[group.ls]\n")
 
     root: Any = loader.load_commands("topic")
-    values = defaults.read_values(defaults.existing_files())
+    values = defaults.read_values(defaults.existing_config_files())
     assert defaults.default_map(root, "topic", values)["topic"]["create"] == {"partitions": "6"}
 
 

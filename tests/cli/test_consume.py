@@ -10,8 +10,8 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.cli.commands.consume import _record_formatter
-from kcluster.cli.records.reading import ConsumeSession, Isolation
-from kcluster.client_core.consumer import ConsumerRecord, From
+from kcluster.cli.records.consume_session import ConsumeSession, Isolation
+from kcluster.client_core.consumer import ConsumerRecord, OffsetSpec
 from kcluster.observe.files import record_template
 from kcluster.wire.records.batches import Record
 from tests.support.commands import kcluster
@@ -45,9 +45,9 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
     monkeypatch: pytest.MonkeyPatch, rate: float
 ) -> None:
     clock = Clock()
-    monkeypatch.setattr("kcluster.cli.records.reading.time", clock)
+    monkeypatch.setattr("kcluster.cli.records.consume_session.time", clock)
     reading = ConsumeSession(
-        ["orders"], From(), "", lambda taken: None, None, rate,
+        ["orders"], OffsetSpec(), "", lambda taken: None, None, rate,
         exits_at_end=False, isolation=Isolation.READ_UNCOMMITTED,
     )  # fmt: skip
     clock.now += 60

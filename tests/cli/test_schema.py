@@ -12,7 +12,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.cli import main
 from kcluster.cli.commands import produce
 from kcluster.cli.framework import output
-from kcluster.client_core.consumer_types import Consumed
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import UsageError
 from kcluster.observe.files import jsonl
 from kcluster.registry.schema_records import RecordFormatter, encoding_parser
@@ -224,12 +224,12 @@ def test_json_lines_add_what_is_decoded_and_can_be_written_back(
     registry: Registry, capsys: pytest.CaptureFixture[str]
 ) -> None:
     decoder, tp = RecordFormatter(registry.client, output.note), TopicPartition("orders", 0)
-    line = decoder.json_line(Consumed(tp, Record(TEA, b"\0\0\0\0\2\x02k")))
+    line = decoder.json_line(ConsumerRecord(tp, Record(TEA, b"\0\0\0\0\2\x02k")))
     assert (json.loads(line)["decoded"], json.loads(line)["key_decoded"]) == ({"item": "tea"}, "k")
     assert jsonl.parse_record(line, 1)[1:3] == (TEA, b"\0\0\0\0\2\x02k")
-    assert decoder.text(Consumed(tp, Record(TEA))) == b'{"item":"tea"}\n'
+    assert decoder.text(ConsumerRecord(tp, Record(TEA))) == b'{"item":"tea"}\n'
     for stored in (b"plain", b"\0\0\0\0\x09", b"\0\0\0\0\x0a", TEA + b"more"):
-        assert decoder.text(Consumed(tp, Record(stored))) == stored + b"\n"
+        assert decoder.text(ConsumerRecord(tp, Record(stored))) == stored + b"\n"
     assert len(capsys.readouterr().err.splitlines()) == 1
 
 

@@ -6,15 +6,15 @@ import logging
 
 import pytest
 
-from kcluster.cli.reports import waiting
+from kcluster.cli.reports import wait_reasons
 from kcluster.client.runners.driver import LOGGER
 
 
 def test_each_reason_is_shown_once(capsys: pytest.CaptureFixture[str]) -> None:
     logger = logging.getLogger(LOGGER)
     handlers = list(logger.handlers)
-    with waiting.show_reasons(), waiting.show_reasons():
-        waiting.print_reason("topic a does not exist", "; waiting for it")
+    with wait_reasons.show_reasons(), wait_reasons.show_reasons():
+        wait_reasons.print_reason("topic a does not exist", "; waiting for it")
         for reason in ("b has no leader", "b has no leader", "topic a does not exist", "c is down"):
             logger.warning("still waiting: %s", reason)
     assert capsys.readouterr().err.splitlines() == [

@@ -30,7 +30,7 @@ CLIENTS = {
 OPERATIONS = {
     "operations": (
         "cluster topics create_topic create_topics delete_topics add_partitions elect_leaders"
-        " configs alter_configs led offsets delete_records"
+        " configs alter_configs partitions_with_leader offsets delete_records"
     ),
     "group_operations": (
         "groups describe_group describe_groups delete_group committed commit delete_offsets"

@@ -19,9 +19,9 @@ from kcluster.client import (
     AsyncConsumer,
     AsyncProducer,
     Consumer,
-    From,
     NewTopic,
-    Place,
+    OffsetSpec,
+    OffsetSpecType,
     Producer,
     ProducerSettings,
     TopicPartition,
@@ -193,8 +193,8 @@ def test_a_consumer_accepts_short_forms_of_positions_and_partitions() -> None:
     consumer.assign("orders", 0, "end")
     consumer.assign("payments", (1, 2), 7)
     assert consumer._core.reader._wanted == {
-        "orders": ([0], From(Place.END)),
-        "payments": ([1, 2], From(Place.OFFSET, 7)),
+        "orders": ([0], OffsetSpec(OffsetSpecType.END)),
+        "payments": ([1, 2], OffsetSpec(OffsetSpecType.OFFSET, 7)),
     }
     reader = consumer._core.reader
     consumer.resume()
@@ -230,7 +230,7 @@ def test_old_names_work_but_not_together_with_the_new_ones() -> None:
         Producer(where=NoBroker(), patience=timeouts, creates_topics=False, **old)
     ) as made:
         settings, exchange = made._core.settings, made._core.exchange
-        assert exchange.patience is timeouts and not exchange._creates_topics
+        assert exchange.timeouts is timeouts and not exchange._creates_topics
     assert settings == ProducerSettings(enable_idempotence=False, delivery_timeout_ms=7)
     assert settings == ProducerSettings(**old) == replace(ProducerSettings(), **old)
     assert (settings.is_idempotent, settings.delivery_ms) == (False, 7)

@@ -9,7 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from kcluster.cli.commands import group, offsets
-from kcluster.cli.framework import kafka
+from kcluster.cli.framework import admin_access
 from kcluster.client_core import group_operations
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.client.fake_kafka_release import KAFKA_2_8, FakeKafkaRelease
@@ -24,7 +24,7 @@ def test_a_group_that_cannot_be_described_is_shown_with_what_is_known(type: str)
     with cluster.admin() as admin:
         app, *others = admin.describe_groups()
         assert not admin.describe_group("app").are_members_known
-        described = admin.do(group_operations.describe_listed(admin.groups()))
+        described = admin.do(group_operations.describe_listed_groups(admin.groups()))
     assert (app.state, app.are_members_known, app.partitions[0].lag) == ("Stable", False, 2)
     assert [len(each.members) for each in others] == [1, 1]
     assert [each.group for each in described] == ["classic", "modern"]
@@ -33,7 +33,7 @@ def test_a_group_that_cannot_be_described_is_shown_with_what_is_known(type: str)
 def test_commands_do_not_count_members_that_are_not_known(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = FakeKafkaRelease()
     cluster.types["app"], cluster.errors["app"] = "future", ErrorCode.GROUP_ID_NOT_FOUND
-    monkeypatch.setattr(group, "coordinators_admin", lambda *_: cluster.admin())
+    monkeypatch.setattr(group, "open_coordinator_admin", lambda *_: cluster.admin())
     listed = json.loads(CliRunner().invoke(group.app, ["ls", "-o", "json"]).stdout)["groups"]
     assert [(x["type"], x["members"]) for x in listed[:2]] == [("future", None), ("classic", 1)]
     described = CliRunner().invoke(group.app, ["describe", "app"]).stdout
@@ -55,7 +55,7 @@ def test_kafka_2_8_returns_the_offsets_of_many_groups() -> None:
 
 def test_kafka_2_8_has_offsets_but_no_newest_record(monkeypatch: pytest.MonkeyPatch) -> None:
     with FakeKafkaRelease(**KAFKA_2_8).admin() as admin:
-        monkeypatch.setattr(kafka, "open_admin", lambda *_: nullcontext(admin))
+        monkeypatch.setattr(admin_access, "open_admin", lambda *_: nullcontext(admin))
         done = CliRunner().invoke(offsets.app, ["offsets", "orders", "-o", "json"])
     [row] = json.loads(done.stdout)["partitions"]
     assert (row["latest"], row["max_timestamp_offset"]) == (3, None)
@@ -68,7 +68,7 @@ def test_transactions_are_listed_without_their_topic_or_the_release_is_named() -
     with FakeKafkaRelease(**KAFKA_2_8).admin() as admin:
         with pytest.raises(ApiError, match=r"ListTransactions; that needs Kafka 3\.0 or later"):
             admin.transactions()
-        assert admin.ids() == [1, 2, 3]
+        assert admin.broker_ids() == [1, 2, 3]
 
 
 def test_an_error_of_a_partition_is_not_taken_for_a_missing_offset() -> None:

@@ -8,22 +8,22 @@ from datetime import datetime
 import pytest
 
 from kcluster.client.positions import parse_position
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 
 
 @pytest.mark.parametrize(
     ("text", "found"),
     [
-        ("start", From(Place.START)),
-        ("Latest", From(Place.END)),
-        ("1_200", From(Place.OFFSET, 1200)),
-        ("-100", From(Place.LAST, 100)),
-        ("@1700000000000", From(Place.TIME, 1_700_000_000_000)),
-        ("@2026-01-31T12:00Z", From(Place.TIME, 1_769_860_800_000)),
+        ("start", OffsetSpec(OffsetSpecType.START)),
+        ("Latest", OffsetSpec(OffsetSpecType.END)),
+        ("1_200", OffsetSpec(OffsetSpecType.OFFSET, 1200)),
+        ("-100", OffsetSpec(OffsetSpecType.LAST, 100)),
+        ("@1700000000000", OffsetSpec(OffsetSpecType.TIME, 1_700_000_000_000)),
+        ("@2026-01-31T12:00Z", OffsetSpec(OffsetSpecType.TIME, 1_769_860_800_000)),
     ],
 )
-def test_a_position_is_read(text: str, found: From) -> None:
+def test_a_position_is_read(text: str, found: OffsetSpec) -> None:
     assert parse_position(text) == found
 
 

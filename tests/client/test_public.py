@@ -17,13 +17,13 @@ import pytest
 from kcluster import client
 from tests.client import generate
 
-EXPORTED = {name: getattr(client, name) for name in client.__all__}
+EXPORTED = {name: getattr(client, name) for name in dir(client)}
 
 WITHOUT_CONSTRUCTOR = (client.Delivery, client.Transaction, client.AsyncTransaction)
 """Programs get these from a producer."""
 
 
-OLD_NAMES = {"beginnings", "ends", "placed"}
+OLD_NAMES = {"beginnings", "ends", "ids", "led", "placed"}
 """These are other names of methods."""
 
 

@@ -7,9 +7,9 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.batch_reader import (
     BatchReader,
-    Fetched,
     FetchPosition,
     PartitionFetch,
+    PartitionFetchResult,
     fetch,
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT
@@ -33,7 +33,7 @@ def cluster() -> FakeCluster:
     return cluster
 
 
-def offsets(fetched: Fetched) -> list[int]:
+def offsets(fetched: PartitionFetchResult) -> list[int]:
     return [batch.header.base_offset for batch in fetched.batches]
 
 
@@ -73,7 +73,7 @@ def test_aborted_batches_markers_damage_and_old_formats_are_told_apart() -> None
         records=b"".join(batches) + old_message(3, b"c"),
         aborted_transactions=[AbortedTransaction(producer_id=7, first_offset=0)],
     )
-    fetched = Fetched.from_partition_data(data, 0)
+    fetched = PartitionFetchResult.from_partition_data(data, 0)
     assert [batch.has_records for batch in fetched.batches] == [False, False, True]
     assert [batch.is_intact for batch in fetched.batches] == [False, True, True]
     assert fetched.unreadable is OLD_FORMAT

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
-from kcluster.client_core.consumer_types import Progress
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec, OffsetSpecType
+from kcluster.client_core.consumer_types import ReadProgress
+from kcluster.client_core.exchange import Exchange, Timeouts
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record, build_batch, crc_of
 from kcluster.wire.records.compression import Compression
@@ -23,17 +23,17 @@ TP = TopicPartition("orders", 0)
 @pytest.mark.parametrize(
     ("start", "first"),
     [
-        (From(), 0),
-        (From(Place.END), 30),
-        (From(Place.OFFSET, 7), 7),
-        (From(Place.OFFSET, 30), 30),
-        (From(Place.LAST, 4), 26),
-        (From(Place.LAST, 100), 0),
-        (From(Place.TIME, 1450), 15),
-        (From(Place.TIME, 99_999), 30),
+        (OffsetSpec(), 0),
+        (OffsetSpec(OffsetSpecType.END), 30),
+        (OffsetSpec(OffsetSpecType.OFFSET, 7), 7),
+        (OffsetSpec(OffsetSpecType.OFFSET, 30), 30),
+        (OffsetSpec(OffsetSpecType.LAST, 4), 26),
+        (OffsetSpec(OffsetSpecType.LAST, 100), 0),
+        (OffsetSpec(OffsetSpecType.TIME, 1450), 15),
+        (OffsetSpec(OffsetSpecType.TIME, 99_999), 30),
     ],
 )
-def test_reading_begins_at_the_given_position(start: From, first: int) -> None:
+def test_reading_begins_at_the_given_position(start: OffsetSpec, first: int) -> None:
     cluster = filled()
     core = consumer()
     core.assign("orders", None, start, 0)
@@ -43,21 +43,21 @@ def test_reading_begins_at_the_given_position(start: From, first: int) -> None:
 def test_a_search_goes_on_after_a_kill_and_a_deletion_and_knows_how_far_it_is() -> None:
     cluster, core = filled(), consumer()
     core.buffer.search = RecordSearch(["1"])
-    core.assign("orders", None, From(Place.OFFSET, 2), 0)
+    core.assign("orders", None, OffsetSpec(OffsetSpecType.OFFSET, 2), 0)
     while not (first := core.take(1)):
         cluster.step(core)
-    assert (first[0].offset, core.progress()) == (10, {TP: Progress(2, 11, 30)})
+    assert (first[0].offset, core.progress()) == (10, {TP: ReadProgress(2, 11, 30)})
     cluster.kill(cluster.logs[TP].leader)
     cluster.logs[TP].log_start_offset = 18
     assert read(cluster, core) == [11, 18, 19, 21]
-    assert (core.progress(), core.deleted) == ({TP: Progress(2, 30, 30)}, {TP: 6})
+    assert (core.progress(), core.deleted) == ({TP: ReadProgress(2, 30, 30)}, {TP: 6})
 
 
 def test_a_search_does_not_wait_for_a_partition_that_is_at_its_end() -> None:
     cluster, core = filled(), consumer(buffer_records=2)
     cluster.create("orders", 4)
     core.buffer.search = RecordSearch(["29"])
-    core.assign("orders", [0, 3], From(), 0)
+    core.assign("orders", [0, 3], OffsetSpec(), 0)
     assert read(cluster, core) == [29]
     assert cluster.now_ms < core.settings.max_wait_ms
 
@@ -68,7 +68,7 @@ def test_after_a_restore_reading_continues_where_the_logs_diverge(later_batches:
     cluster = filled()
     log = cluster.logs[TP]
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     assert read(cluster, core) == list(range(30))
     log.truncate(12)
     for _ in range(later_batches):
@@ -84,7 +84,7 @@ def test_fetched_records_that_the_log_no_longer_has_are_not_returned() -> None:
     cluster = filled()
     log = cluster.logs[TP]
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     taken: list[Record] = []
     while not core.is_at_end():
         cluster.step(core)
@@ -101,9 +101,9 @@ def test_fetched_records_that_the_log_no_longer_has_are_not_returned() -> None:
 
 def test_a_topic_is_not_missing_because_a_broker_does_not_respond() -> None:
     cluster = filled()
-    patience = Patience(request_ms=500, topic_ms=500)
+    patience = Timeouts(request_ms=500, topic_ms=500)
     core = ConsumerCore(Exchange([1, 2, 3], patience), ConsumerSettings())
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     core.exchange.outgoing.clear()  # broker 1 is paused, and never answers
     cluster.now_ms = patience.request_ms
     core.tick(cluster.now_ms)
@@ -111,8 +111,12 @@ def test_a_topic_is_not_missing_because_a_broker_does_not_respond() -> None:
     assert read(cluster, core) == list(range(30))
 
 
-@pytest.mark.parametrize("start", [From(), From(Place.END), From(Place.LAST, 1)])
-def test_partitions_that_are_added_to_a_whole_topic_are_read_from_their_start(start: From) -> None:
+@pytest.mark.parametrize(
+    "start", [OffsetSpec(), OffsetSpec(OffsetSpecType.END), OffsetSpec(OffsetSpecType.LAST, 1)]
+)
+def test_partitions_that_are_added_to_a_whole_topic_are_read_from_their_start(
+    start: OffsetSpec,
+) -> None:
     cluster = filled()
     whole, one = consumer(), consumer()
     whole.assign("orders", None, start, 0)
@@ -135,14 +139,14 @@ def test_partitions_that_are_added_to_a_whole_topic_are_read_from_their_start(st
 def test_seek_moves_forwards_and_backwards() -> None:
     cluster = filled()
     core = consumer()
-    core.assign("orders", None, From(Place.END), 0)
+    core.assign("orders", None, OffsetSpec(OffsetSpecType.END), 0)
     assert read(cluster, core) == []
     for start, first in (
-        (From(Place.START), 0),
-        (From(Place.TIME, 2000), 20),
-        (From(Place.OFFSET, 3), 3),
-        (From(Place.LAST, 1), 29),
-        (From(Place.OFFSET, 12), 12),
+        (OffsetSpec(OffsetSpecType.START), 0),
+        (OffsetSpec(OffsetSpecType.TIME, 2000), 20),
+        (OffsetSpec(OffsetSpecType.OFFSET, 3), 3),
+        (OffsetSpec(OffsetSpecType.LAST, 1), 29),
+        (OffsetSpec(OffsetSpecType.OFFSET, 12), 12),
     ):
         core.seek(TP, start)
         assert read(cluster, core) == list(range(first, 30))
@@ -151,10 +155,10 @@ def test_seek_moves_forwards_and_backwards() -> None:
 def test_seek_drops_fetched_records() -> None:
     cluster = filled()
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     for _ in range(5):
         cluster.step(core)
-    core.seek(TP, From(Place.OFFSET, 28))
+    core.seek(TP, OffsetSpec(OffsetSpecType.OFFSET, 28))
     assert core.take() == []
     assert read(cluster, core) == [28, 29]
 
@@ -164,7 +168,7 @@ def test_every_record_is_returned_once_and_in_order_while_leaders_move(seed: int
     cluster = filled(partitions=3, batches=40, seed=seed)
     cluster.loss = 0.1
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     got: dict[int, list[int]] = {0: [], 1: [], 2: []}
     for step in range(5000):
         if step % 17 == 0:
@@ -182,7 +186,7 @@ def test_a_leader_that_hangs_is_replaced_as_soon_as_metadata_says_so() -> None:
     [log] = cluster.logs.values()
     cluster.paused.add(log.leader)
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     while cluster.now_ms < 3_000:
         cluster.step(core)
     log.leader, log.leader_epoch = 2, 1
@@ -193,7 +197,7 @@ def test_a_leader_that_hangs_is_replaced_as_soon_as_metadata_says_so() -> None:
 def test_only_assigned_partitions_are_read() -> None:
     cluster = filled(partitions=3)
     core = consumer()
-    core.assign("orders", [2], From(), 0)
+    core.assign("orders", [2], OffsetSpec(), 0)
     assert read(cluster, core) == list(range(30))
     assert set(core.positions()) == {TopicPartition("orders", 2)}
 
@@ -201,7 +205,7 @@ def test_only_assigned_partitions_are_read() -> None:
 def test_a_partition_with_a_full_buffer_is_not_fetched() -> None:
     cluster = filled(batches=100)
     core = consumer(buffer_records=10)
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     for _ in range(50):
         cluster.step(core)
     assert core.positions()[TP] == 12
@@ -212,7 +216,7 @@ def test_a_partition_with_a_full_buffer_is_not_fetched() -> None:
 def test_an_offset_out_of_range_is_reported() -> None:
     cluster = filled()
     core = consumer()
-    core.assign("orders", None, From(Place.OFFSET, 31), 0)
+    core.assign("orders", None, OffsetSpec(OffsetSpecType.OFFSET, 31), 0)
     read(cluster, core)
     [(tp, error)] = core.problems
     assert tp == TP
@@ -223,7 +227,7 @@ def test_an_offset_out_of_range_is_reported() -> None:
 def test_reading_continues_at_the_new_log_start_after_retention() -> None:
     cluster = filled()
     core = consumer(buffer_records=3)
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     for _ in range(10):
         cluster.step(core)
     assert [consumed.record.offset for consumed in core.take()] == [0, 1, 2]
@@ -237,7 +241,7 @@ def test_a_damaged_batch_is_reported_and_not_returned() -> None:
     cluster = filled()
     cluster.logs[TP].batches[1][-1] ^= 1
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     assert read(cluster, core) == [0, 1, 2]
     [(_, error)] = core.problems
     assert error.code == ErrorCode.CORRUPT_MESSAGE
@@ -247,14 +251,14 @@ def test_reading_goes_on_in_other_partitions_and_behind_damaged_records_after_a_
     cluster = filled(partitions=2)
     cluster.logs[TP].batches[1][-1] ^= 1
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     read(cluster, core)
     [(tp, _)] = core.problems
     core.problems.clear()
     read(cluster, core)
     assert core.is_at_end()
     assert core.positions() == {TP: 3, TopicPartition("orders", 1): 30}
-    core.seek(tp, From(Place.OFFSET, 6))
+    core.seek(tp, OffsetSpec(OffsetSpecType.OFFSET, 6))
     assert read(cluster, core) == list(range(6, 30))
 
 
@@ -266,7 +270,7 @@ def test_no_record_after_damaged_ones_is_returned() -> None:
     cluster.logs[TP].append(memoryview(packed))
     cluster.logs[TP].add(Record(b"after"))
     core = consumer()
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     offsets = read(cluster, core)
     while not core.problems:
         offsets += [consumed.record.offset for consumed in core.take()]
@@ -279,8 +283,8 @@ def test_no_record_after_damaged_ones_is_returned() -> None:
 def test_missing_topics_and_partitions_are_reported() -> None:
     cluster = filled()
     core = consumer()
-    core.assign("nothing", None, From(), 0)
-    core.assign("orders", [0, 9], From(), 0)
+    core.assign("nothing", None, OffsetSpec(), 0)
+    core.assign("orders", [0, 9], OffsetSpec(), 0)
     for _ in range(200):
         cluster.step(core)
     problems = {tp: error.code for tp, error in core.problems}
@@ -295,7 +299,9 @@ def test_a_pattern_follows_the_topics_that_are_created_and_deleted() -> None:
     for topic in ("orders-old", "__orders"):
         cluster.create(topic, 1)
     core = consumer()
-    core.assign_matching(re.compile("_*ORDERS(-eu)?", re.IGNORECASE), From(Place.END), 0)
+    core.assign_matching(
+        re.compile("_*ORDERS(-eu)?", re.IGNORECASE), OffsetSpec(OffsetSpecType.END), 0
+    )
     assert not core.is_at_end()
     assert read(cluster, core) == []
     assert list(core.assignment) == [TP]
@@ -316,7 +322,7 @@ def test_a_pattern_follows_the_topics_that_are_created_and_deleted() -> None:
 
 def test_a_pattern_without_topics_is_at_its_end() -> None:
     core = consumer()
-    core.assign_matching(re.compile("nothing.*"), From(), 0)
+    core.assign_matching(re.compile("nothing.*"), OffsetSpec(), 0)
     assert read(filled(), core) == []
 
 
@@ -333,7 +339,7 @@ def test_an_old_message_format_is_reported_after_the_records_before_it(size: int
 
     cluster, core = Downgraded(), consumer()
     cluster.logs = filled().logs
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     assert read(cluster, core) == [0, 1, 2]
     [(tp, error)] = core.problems
     assert (tp, error.code) == (TP, ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT)
@@ -345,7 +351,7 @@ def beside_an_empty_partition() -> tuple[FakeCluster, ConsumerCore]:
     cluster, core = filled(batches=100), consumer(buffer_records=6, max_wait_ms=2000)
     cluster.create("empty", 1)
     for topic in ("orders", "empty"):
-        core.assign(topic, None, From(), 0)
+        core.assign(topic, None, OffsetSpec(), 0)
     while core.positions().get(TP, 0) < 6:
         cluster.step(core)
     return cluster, core

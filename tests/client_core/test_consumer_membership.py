@@ -7,10 +7,10 @@ from collections.abc import Callable
 import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
+from kcluster.client_core.classic_membership import MembershipSettings, MemberState
 from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.coordination import CoordinatorConnection
-from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.membership import MembershipSettings, MemberState
+from kcluster.client_core.coordinator_connection import CoordinatorConnection
+from kcluster.client_core.exchange import Exchange, Timeouts
 from kcluster.client_core.topic_view import PartitionLeader, TopicView
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import consumer_group_heartbeat as h
@@ -27,16 +27,16 @@ class RecordingOwner:
         self.news: list[tuple[str, list[int]]] = []
         self.give_up: Callable[[int], None] | None = None
 
-    def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def on_assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self.news.append(("assigned", [tp.partition for tp in partitions]))
 
     def revoke(
-        self, partitions: list[TopicPartition], now_ms: int, then: Callable[[int], None]
+        self, partitions: list[TopicPartition], now_ms: int, on_done: Callable[[int], None]
     ) -> None:
         self.news.append(("revoke", [tp.partition for tp in partitions]))
-        self.give_up = then
+        self.give_up = on_done
 
-    def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def on_lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self.news.append(("lost", [tp.partition for tp in partitions]))
 
 
@@ -44,7 +44,7 @@ class Stage:
     """A member whose coordinator is known. The test answers its requests."""
 
     def __init__(self, **settings: object) -> None:
-        self.exchange = Exchange([1], Patience(backoff_ms=20))
+        self.exchange = Exchange([1], Timeouts(backoff_ms=20))
         view = self.exchange.track_topic("orders", 0)
         view.topic_id, view.leaders = ORDERS, {index: PartitionLeader(1, 0) for index in range(4)}
         self.exchange.outgoing.clear()
@@ -254,7 +254,7 @@ def test_a_member_that_goes_away_sends_one_heartbeat_until_it_comes_back() -> No
         stage.now_ms = 50_000
         assert stage.is_silent()
         assert stage.member.next_deadline() is None
-        stage.member.rejoin_if_away(stage.now_ms)
+        stage.member.rejoin_after_poll_timeout(stage.now_ms)
         joins = stage.heartbeat()
         assert (joins.member_epoch, joins.subscribed_topic_names) == (0, ["orders"])
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.client_core.producer import Delivery, Failed
+from kcluster.client_core.producer import Delivery, FailedBatch
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.compression import Compression
 from tests.support.client_core.fake_cluster import FakeCluster, Log
@@ -62,7 +62,7 @@ def test_only_the_record_that_is_too_large_fails(cluster: FakeCluster, log: Log)
     assert codes == [None] * 5 + [ErrorCode.MESSAGE_TOO_LARGE] + [None] * 4
     assert [record.value for record in log.records()] == [b"%d" % i for i in range(10) if i != 5]
     assert [delivery.offset for delivery in sent] == [0, 1, 2, 3, 4, -1, 5, 6, 7, 8]
-    assert [event.count for event in core.events if isinstance(event, Failed)] == [1]
+    assert [event.count for event in core.events if isinstance(event, FailedBatch)] == [1]
 
 
 def test_after_a_split_the_batches_of_the_topic_are_smaller(cluster: FakeCluster, log: Log) -> None:

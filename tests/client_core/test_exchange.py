@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kcluster.basics.model import NO_LEADER
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.exchange import Exchange, Timeouts
 from kcluster.wire.messages.metadata import (
     MetadataRequest,
     MetadataResponse,
@@ -55,7 +55,7 @@ def test_requests_to_a_throttling_broker_wait_and_those_to_others_do_not() -> No
 
 
 def test_a_throttle_time_is_limited_to_the_request_timeout() -> None:
-    exchange = Exchange([1], Patience(request_ms=1000))
+    exchange = Exchange([1], Timeouts(request_ms=1000))
     throttled(exchange, 2**31 - 1)
     ask(exchange, 1, 10, [])
     exchange.tick(1000)
@@ -71,7 +71,7 @@ def test_a_lost_connection_ends_the_throttling() -> None:
 
 
 def test_a_broker_that_does_not_respond_in_time_is_reported_once() -> None:
-    exchange = Exchange([1, 2], Patience(request_ms=1000))
+    exchange = Exchange([1, 2], Timeouts(request_ms=1000))
     answers: list[Any] = []
     ask(exchange, 1, 0, answers)
     ask(exchange, 1, 500, answers)
@@ -101,7 +101,7 @@ def described(exchange: Exchange, now_ms: int, *leaders: int) -> None:
 
 
 def test_metadata_is_refreshed_without_an_error() -> None:
-    exchange = Exchange([1, 2], Patience(metadata_ms=300_000))
+    exchange = Exchange([1, 2], Timeouts(metadata_ms=300_000))
     view = exchange.track_topic("orders", 0)
     described(exchange, 10, 1)
     assert exchange.next_deadline() == 300_010
@@ -178,7 +178,7 @@ def test_only_a_topic_that_is_not_known_may_be_created() -> None:
 
 
 def test_another_broker_is_asked_when_one_does_not_respond_soon() -> None:
-    exchange = Exchange([1, 2, 3], Patience(another_ms=500))
+    exchange = Exchange([1, 2, 3], Timeouts(another_ms=500))
     view = exchange.track_topic("orders", 0)
     exchange.tick(499)
     assert sent_to(exchange) == [1]
@@ -191,7 +191,7 @@ def test_another_broker_is_asked_when_one_does_not_respond_soon() -> None:
 
 
 def test_a_question_has_failed_when_no_broker_has_answered_in_time() -> None:
-    exchange = Exchange([1, 2, 3], Patience(request_ms=1_200, another_ms=500))
+    exchange = Exchange([1, 2, 3], Timeouts(request_ms=1_200, another_ms=500))
     answers: list[tuple[Any, int]] = []
     exchange.send_to_any(MetadataRequest(), 12, lambda *answer: answers.append(answer), now_ms=0)
     while not answers:

@@ -10,10 +10,10 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import operations
 from kcluster.client_core.admin import AdminCore
-from kcluster.client_core.consumer import ConsumerCore, From, Place
-from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.explanation import WaitExplainer
+from kcluster.client_core.consumer import ConsumerCore, OffsetSpec, OffsetSpecType
+from kcluster.client_core.exchange import Exchange, Timeouts
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
+from kcluster.client_core.wait_explainer import WaitExplainer
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import describe_configs as dc
@@ -107,7 +107,7 @@ def test_the_reason_for_a_missing_leader_names_the_brokers_that_are_down(
     offline: list[int], cause: str
 ) -> None:
     consumer = ConsumerCore(Exchange([1]))
-    consumer.assign("orders", None, From(), 0)
+    consumer.assign("orders", None, OffsetSpec(), 0)
     for core in (producer(), consumer):
         brokers = Brokers(core, Metadata=metadata(-1, [], offline))
         [(reason, when_ms)] = brokers.run(4000).items()
@@ -146,7 +146,7 @@ def test_the_reason_of_an_operation_says_what_it_waits_for() -> None:
 
 def test_short_waits_and_fetches_without_records_have_no_reason() -> None:
     consumer = ConsumerCore(Exchange([1]))
-    consumer.assign("orders", None, From(), 0)
+    consumer.assign("orders", None, OffsetSpec(), 0)
     brokers = Brokers(consumer, Metadata=metadata(-1, [], []))
     assert brokers.run(1900) == {}
     brokers.answers["Metadata"] = metadata(1, [1], [])
@@ -162,8 +162,8 @@ def test_short_waits_and_fetches_without_records_have_no_reason() -> None:
 def test_a_topic_that_is_created_later_is_read_from_its_start() -> None:
     """A consumer that waits for a topic also needs the record whose producer created it."""
     unknown = m.MetadataResponseTopic(name="orders", error_code=3)
-    consumer = ConsumerCore(Exchange([1], Patience(topic_ms=1 << 50)))
-    consumer.assign("orders", None, From(Place.END), 0)
+    consumer = ConsumerCore(Exchange([1], Timeouts(topic_ms=1 << 50)))
+    consumer.assign("orders", None, OffsetSpec(OffsetSpecType.END), 0)
     brokers = Brokers(consumer, Metadata=m.MetadataResponse(topics=[unknown]))
     brokers.run(60_000)
     assert not consumer.problems

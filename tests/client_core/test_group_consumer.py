@@ -9,10 +9,19 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
-from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
-from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
-from kcluster.client_core.membership import MembershipSettings, MemberState
+from kcluster.client_core.classic_membership import MembershipSettings, MemberState
+from kcluster.client_core.consumer import (
+    ConsumerRecord,
+    ConsumerSettings,
+    OffsetSpec,
+    OffsetSpecType,
+)
+from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.group_consumer import (
+    GroupConsumerCore,
+    PartitionsAssigned,
+    PartitionsRevoked,
+)
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.leave_group import LeaveGroupRequest
@@ -70,7 +79,7 @@ def test_a_member_sends_its_requests_in_the_order_of_the_protocol() -> None:
     heard = [name for name in cluster.requests if name != "Heartbeat"]
     assert heard[:5] == ["FindCoordinator", "JoinGroup", "JoinGroup", "SyncGroup", "OffsetFetch"]
     assert set(heard[5:]) == {"OffsetCommit"}
-    assert core.events == [Assigned(1, tuple(sorted(cluster.logs)))]
+    assert core.events == [PartitionsAssigned(1, tuple(sorted(cluster.logs)))]
 
 
 def test_heartbeats_do_not_wait_behind_fetches() -> None:
@@ -117,7 +126,7 @@ def test_cooperative_members_keep_reading_the_partitions_that_they_keep() -> Non
     second.join(cluster.now_ms)
     step_until(cluster, [first, second], lambda: is_shared(cluster, [first, second]))
     [_, revoked] = first.events
-    assert isinstance(revoked, Revoked)
+    assert isinstance(revoked, PartitionsRevoked)
     assert len(revoked.partitions) == 2
     assert set(revoked.partitions) == second.membership.owned
 
@@ -206,7 +215,7 @@ def test_a_member_that_is_not_polled_leaves_the_group_until_the_next_poll(
     while core.membership.owned:
         cluster.step_all([core])
     assert 31_000 <= cluster.now_ms <= 31_100
-    assert core.events[-1] == Revoked(tuple(sorted(cluster.logs)), is_lost=True)
+    assert core.events[-1] == PartitionsRevoked(tuple(sorted(cluster.logs)), is_lost=True)
     cluster.step_all([core])
     # A static member keeps its place in the group until its session ends.
     assert ("LeaveGroup" in cluster.requests) is (instance_id is None)
@@ -238,7 +247,7 @@ def test_a_member_that_was_removed_while_it_stood_still_returns_no_records(assig
         core.tick(cluster.now_ms)
         assert core.take() == []
         cluster.carry(core.exchange)
-    assert core.events[-1] == Revoked(tuple(sorted(cluster.logs)), is_lost=True)
+    assert core.events[-1] == PartitionsRevoked(tuple(sorted(cluster.logs)), is_lost=True)
     got: list[ConsumerRecord] = []
     step_until(cluster, [core], lambda: committed(cluster), got)
     assert sorted(values(got)) == sorted(everything(cluster))
@@ -284,10 +293,10 @@ def test_a_member_without_a_partition_learns_that_and_when_it_gets_one() -> None
     second.join(cluster.now_ms)
     step_until(cluster, [first, second], lambda: is_shared(cluster, [first, second]))
     [idle] = [core for core in (first, second) if not core.membership.owned]
-    assert idle.events[-1] == Assigned(cluster.generation, ())
+    assert idle.events[-1] == PartitionsAssigned(cluster.generation, ())
     (second if idle is first else first).leave(cluster.now_ms)
     step_until(cluster, [first, second], lambda: bool(idle.membership.owned))
-    assert idle.events[-1] == Assigned(cluster.generation, tuple(cluster.logs))
+    assert idle.events[-1] == PartitionsAssigned(cluster.generation, tuple(cluster.logs))
 
 
 @pytest.mark.extended
@@ -343,13 +352,13 @@ def test_a_member_reads_what_replaced_records_with_committed_offsets(
 
 
 def test_the_first_position_is_committed_before_anything_is_read() -> None:
-    cluster, core = group(), member(start=From(Place.END))
+    cluster, core = group(), member(start=OffsetSpec(OffsetSpecType.END))
     core.join(0)
     step_until(cluster, [core], lambda: committed(cluster))
     core.leave(cluster.now_ms)
     step_until(cluster, [core], lambda: core.is_out)
     write(cluster, 3)
-    other, got = member(start=From(Place.END)), []
+    other, got = member(start=OffsetSpec(OffsetSpecType.END)), []
     other.join(cluster.now_ms)
     step_until(cluster, [other], lambda: committed(cluster), got)
     assert len(got) == 3 * 4
@@ -453,7 +462,9 @@ def test_a_removed_member_loses_its_partitions_and_commits_nothing() -> None:
     cluster.put_out(core.membership.member_id)
     core.mark_processed(taken)
     step_until(
-        cluster, [core], lambda: Revoked(tuple(sorted(cluster.logs)), is_lost=True) in core.events
+        cluster,
+        [core],
+        lambda: PartitionsRevoked(tuple(sorted(cluster.logs)), is_lost=True) in core.events,
     )
     assert len(cluster.commits) == before
     step_until(cluster, [core], lambda: is_shared(cluster, [core]) and committed(cluster))
@@ -732,9 +743,9 @@ def test_a_transactional_member_learns_that_uncommitted_records_were_taken_away(
 def test_a_member_with_a_pattern_rejoins_when_matching_topics_change(assignor: str) -> None:
     cluster = group(partitions=2, records=1)
     core = GroupConsumerCore(
-        Exchange([1, 2, 3], Patience(pattern_ms=200, topic_ms=100)), "counts",
-        re.compile("orders.*"), From(Place.END), membership=MembershipSettings(assignor=assignor),
-        consumer=ConsumerSettings(max_wait_ms=20),
+        Exchange([1, 2, 3], Timeouts(pattern_ms=200, topic_ms=100)), "counts",
+        re.compile("orders.*"), OffsetSpec(OffsetSpecType.END),
+        membership=MembershipSettings(assignor=assignor), consumer=ConsumerSettings(max_wait_ms=20),
     )  # fmt: skip
     core.join(0)
     assert not core.is_out

@@ -47,7 +47,7 @@ def test_many_groups_need_one_request_for_each_coordinator_and_protocol() -> Non
     listed = run(cluster, group_operations.groups())
     gone = msgspec.structs.replace(listed[0], group="gone")
     cluster.asked.clear()
-    found = run(cluster, group_operations.describe_listed([*listed, gone]))
+    found = run(cluster, group_operations.describe_listed_groups([*listed, gone]))
     assert {each.group: each.type for each in found} == cluster.types
     offsets = run(cluster, group_operations.committed_offsets_by_group(listed))
     assert offsets == {group: {ORDERS_0: 1, CLICKS_0: 1} for group in cluster.types}

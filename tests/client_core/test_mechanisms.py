@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.client_core.credentials import Credentials
-from kcluster.client_core.mechanisms import SaslRefused, sasl_tokens
+from kcluster.client_core.sasl_mechanisms import SaslRefused, sasl_tokens
 
 CLIENT_NONCE = "rOprNGfwEbeRWgbNEkqO"
 CHALLENGE = (

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.partitioner import partition_of_key
-from kcluster.client_core.producer import Delivered, Failed
+from kcluster.client_core.producer import DeliveredBatch, FailedBatch
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.metadata import MetadataRequest
 from kcluster.wire.messages.produce import ProduceRequest
@@ -39,7 +39,7 @@ def test_all_parts_of_a_record_arrive(compression: Compression) -> None:
     [record] = cluster.logs[TopicPartition("orders", 0)].records()
     assert (record.key, record.value, record.timestamp) == (b"k", b"v" * 500, 1000)
     assert list(record.headers) == [("h", b"1"), ("n", None)]
-    assert core.events == [Delivered(TopicPartition("orders", 0), 0, 1)]
+    assert core.events == [DeliveredBatch(TopicPartition("orders", 0), 0, 1)]
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -59,7 +59,7 @@ def test_no_record_is_lost_duplicated_or_reordered_while_leaders_move_and_respon
         if chance.random() < 0.05:
             cluster.move_leaders()
     finish(cluster, core)
-    assert not [event for event in core.events if isinstance(event, Failed)]
+    assert not [event for event in core.events if isinstance(event, FailedBatch)]
     for tp, log in cluster.logs.items():
         values = [int(record.value) for record in log.records()]
         assert values == list(range(tp.partition, 400, 2))
@@ -119,7 +119,7 @@ def test_a_producer_waits_for_enough_in_sync_replicas() -> None:
     core = producer(cluster)
     send(cluster, core, b"1")
     finish(cluster, core)
-    assert isinstance(core.events[0], Delivered)
+    assert isinstance(core.events[0], DeliveredBatch)
 
 
 def test_another_broker_is_asked_who_leads_when_followers_do_not_acknowledge() -> None:
@@ -147,7 +147,7 @@ def test_after_a_permanent_error_the_next_batch_has_a_new_producer_id() -> None:
     send(cluster, core, b"large")
     finish(cluster, core)
     [failed] = core.events
-    assert isinstance(failed, Failed)
+    assert isinstance(failed, FailedBatch)
     assert failed.code == ErrorCode.MESSAGE_TOO_LARGE
     send(cluster, core, b"small")
     finish(cluster, core)
@@ -161,7 +161,7 @@ def test_a_record_fails_when_its_delivery_time_is_over() -> None:
     core = producer(cluster, delivery_ms=1000)
     send(cluster, core, b"1")
     finish(cluster, core)
-    assert [event.code for event in core.events if isinstance(event, Failed)] == [
+    assert [event.code for event in core.events if isinstance(event, FailedBatch)] == [
         ErrorCode.REQUEST_TIMED_OUT
     ]
     assert cluster.now_ms < 2000
@@ -173,7 +173,7 @@ def test_a_missing_topic_is_reported() -> None:
     send(cluster, core, b"1")
     finish(cluster, core)
     [failed] = core.events
-    assert isinstance(failed, Failed)
+    assert isinstance(failed, FailedBatch)
     assert failed.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
@@ -185,7 +185,7 @@ def test_each_record_waits_until_its_own_deadline_for_a_description_of_its_topic
     cluster.now_ms += 400
     send(cluster, core, b"2")
     message = "the partitions of topic orders were not known in time"
-    failed = Failed("orders", -1, 1, ErrorCode.REQUEST_TIMED_OUT, message)
+    failed = FailedBatch("orders", -1, 1, ErrorCode.REQUEST_TIMED_OUT, message)
     core.tick(begin_ms + 1_000)
     assert core.events == [failed]
     core.tick(begin_ms + 1_400)
@@ -200,7 +200,7 @@ def test_a_missing_partition_is_reported() -> None:
     send(cluster, core, b"1", partition=5)
     finish(cluster, core)
     assert core.events == [
-        Failed(
+        FailedBatch(
             "orders",
             5,
             1,
@@ -228,7 +228,7 @@ def test_with_acks_0_records_are_done_when_they_are_sent() -> None:
     core = producer(cluster, acks=0)
     send(cluster, core, b"1")
     finish(cluster, core)
-    assert core.events == [Delivered(TopicPartition("orders", 0), -1, 1)]
+    assert core.events == [DeliveredBatch(TopicPartition("orders", 0), -1, 1)]
 
 
 def test_records_that_wait_for_metadata_do_not_linger_after_a_flush() -> None:
@@ -240,7 +240,7 @@ def test_records_that_wait_for_metadata_do_not_linger_after_a_flush() -> None:
     while core.buffered_bytes:
         cluster.step(core)
     assert cluster.now_ms < 50_000
-    assert core.events == [Delivered(TopicPartition("orders", 0), 0, 1)]
+    assert core.events == [DeliveredBatch(TopicPartition("orders", 0), 0, 1)]
 
 
 def test_with_acks_0_flush_ends_when_the_broker_has_received_the_records() -> None:

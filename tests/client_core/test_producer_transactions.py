@@ -6,7 +6,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From
+from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.client_core.producer_transactions import TransactionPhase
@@ -388,7 +388,7 @@ def test_a_read_committed_consumer_gets_exactly_the_committed_records(seed: int)
     cluster.create("orders", 2)
     producers = [Producer(cluster, transactional_id=id) for id in ("billing", "shipping")]
     consumer = ConsumerCore(Exchange([1, 2, 3]), ConsumerSettings(isolation_level="read_committed"))
-    consumer.assign("orders", None, From(), cluster.now_ms)
+    consumer.assign("orders", None, OffsetSpec(), cluster.now_ms)
     taken: dict[TopicPartition, list[bytes | None]] = {tp: [] for tp in cluster.logs}
 
     def read() -> None:
@@ -430,7 +430,7 @@ def test_reading_to_the_end_ends_before_an_open_transaction(
     is_open.flush()
     done.run(b"3")
     consumer = ConsumerCore(Exchange([1, 2, 3]), ConsumerSettings(isolation_level="read_committed"))
-    consumer.assign("orders", [0], From(), cluster.now_ms)
+    consumer.assign("orders", [0], OffsetSpec(), cluster.now_ms)
     while not consumer.is_at_end():
         cluster.step(consumer)
     assert [consumed.value for consumed in consumer.take()] == [b"1"]

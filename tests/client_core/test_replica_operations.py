@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.client_core.admin import Ask
+from kcluster.client_core.admin import SendRequest
 from kcluster.client_core.replica_operations import describe_log_dirs
 from kcluster.wire.messages.metadata import MetadataResponse, MetadataResponseBroker
 
@@ -13,7 +13,7 @@ def test_log_dirs_leave_out_a_silent_broker_once_the_cluster_no_longer_lists_it(
     operation = describe_log_dirs()
     next(operation)
     step = operation.send(MetadataResponse(brokers=[MetadataResponseBroker(node_id=3)]))
-    assert isinstance(step, Ask) and step.broker == 3
+    assert isinstance(step, SendRequest) and step.broker == 3
     operation.send(None)  # The broker does not respond.
     operation.send(None)  # The pause is over.
     with pytest.raises(StopIteration) as end:

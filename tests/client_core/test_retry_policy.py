@@ -13,8 +13,8 @@ from kcluster.client_core import group_operations, replica_operations, share_ope
 from kcluster.client_core import operations as ops
 from kcluster.client_core import security_operations as security
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
-from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.explanation import WaitExplainer
+from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.wait_explainer import WaitExplainer
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.wire.messages import alter_client_quotas as aq
 from kcluster.wire.messages import alter_partition_reassignments as ar
@@ -45,7 +45,7 @@ class Limited(FakeCluster):
         self.changes: list[list[str]] = []
         """The topics of each request."""
 
-    def run(self, operation: Operation[Any], patience: Patience | None = None) -> Any:
+    def run(self, operation: Operation[Any], patience: Timeouts | None = None) -> Any:
         core = AdminCore(Exchange(list(BROKERS), patience))
         running = core.start(operation, self.now_ms)
         while not running.is_done:

@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assignors import ASSIGNORS
-from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.consumer import OffsetSpec, OffsetSpecType
 from kcluster.wire.consumer_protocol import Subscription
 from kcluster.wire.messages.list_offsets import ListOffsetsRequest
 from kcluster.wire.records.batches import Record, build_batch
@@ -56,7 +56,7 @@ def lines_run(work: Callable[[], object]) -> int:
 def test_a_slow_consumer_holds_no_more_than_its_buffer(codec: Compression) -> None:
     cluster = with_records(partitions=12, batches=10, size=100_000, codec=codec)
     core = consumer(buffer_bytes=BUFFER_BYTES)
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     count = 0
     tracemalloc.start()
     try:
@@ -75,14 +75,14 @@ def test_a_slow_consumer_holds_no_more_than_its_buffer(codec: Compression) -> No
 def test_records_that_are_larger_than_the_buffer_are_read_from_all_partitions_in_turn() -> None:
     cluster = with_records(partitions=9, batches=5, size=10_000)
     core = consumer(buffer_bytes=1_000)
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     assert read(cluster, core) == [offset for offset in range(5) for _ in range(9)]
 
 
 def test_paused_partitions_that_fill_the_buffer_do_not_hold_up_the_others() -> None:
     cluster = with_records(partitions=2, batches=5, size=10_000)
     core = consumer(buffer_bytes=1_000)
-    core.assign("orders", None, From(), 0)
+    core.assign("orders", None, OffsetSpec(), 0)
     for _ in range(10):
         cluster.step(core)
     paused = [TopicPartition("orders", 0)]
@@ -97,9 +97,11 @@ def test_paused_partitions_that_fill_the_buffer_do_not_hold_up_the_others() -> N
     assert read(cluster, core) == list(range(5))
 
 
-@pytest.mark.parametrize(("start", "rounds"), [(From(), 2), (From(Place.TIME, 100), 3)])
+@pytest.mark.parametrize(
+    ("start", "rounds"), [(OffsetSpec(), 2), (OffsetSpec(OffsetSpecType.TIME, 100), 3)]
+)
 def test_the_first_positions_take_one_request_for_each_broker_and_round(
-    start: From, rounds: int
+    start: OffsetSpec, rounds: int
 ) -> None:
     cluster, core = filled(partitions=90, batches=1), consumer()
     core.assign("orders", None, start, 0)

@@ -9,10 +9,10 @@ import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.client_core.exchange import Exchange, OutgoingRequest
-from kcluster.client_core.explanation import WaitExplainer
 from kcluster.client_core.share_consumer import LINGER_MS, ShareConsumerCore, ShareSettings
-from kcluster.client_core.share_records import Acquired
+from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.client_core.topic_view import PartitionLeader
+from kcluster.client_core.wait_explainer import WaitExplainer
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.wire.error_responses import error_response
 from kcluster.wire.messages import share_acknowledge as sa
@@ -44,7 +44,7 @@ def acknowledged(outgoing: Any) -> list[tuple[int, ...]]:
     ]
 
 
-def offsets(records: list[Acquired]) -> list[int]:
+def offsets(records: list[AcquiredRecord]) -> list[int]:
     return [each.offset for each in records]
 
 
@@ -103,14 +103,14 @@ class Stage:
             fetch, sf.ShareFetchResponse(acquisition_lock_timeout_ms=LOCK_MS, responses=topics)
         )
 
-    def poll(self, limit: int | None = None) -> list[Acquired]:
+    def poll(self, limit: int | None = None) -> list[AcquiredRecord]:
         return self.core.poll(self.now_ms, limit)
 
     def fetches(self) -> list[Any]:
         assert self.poll() == []
         return self.sent()
 
-    def hold(self, count: int) -> list[Acquired]:
+    def hold(self, count: int) -> list[AcquiredRecord]:
         self.deliver(self.fetches()[0], batch(range(count)), (0, count - 1, 1))
         return self.poll()
 

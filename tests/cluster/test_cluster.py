@@ -160,7 +160,7 @@ async def _use(name: str) -> None:
         async with cluster.share_consumer("orders", group="workers") as member:
             assert await member.poll(0) == []
         async with cluster.admin() as admin:
-            assert await admin.ids() == [1]
+            assert await admin.broker_ids() == [1]
         assert await orders.leader() == await cluster.wait_for_leader("orders") == 1
         assert "SegmentDeleted" in {event.event for event in await cluster.advance(days=8)}
     with pytest.raises(UsageError, match="has ended"):

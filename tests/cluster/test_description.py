@@ -14,9 +14,9 @@ import pytest
 from kcluster import AsyncCluster, Cluster
 from kcluster.cli.framework import loader
 from kcluster.cluster.asynchronous import AsyncFaults
-from kcluster.cluster.description import ClusterSpec
 from kcluster.cluster.fault_methods import KillOptions
 from kcluster.cluster.faults import Faults
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import list_recorded_clusters, recorded_cluster
 from tests.cluster.test_shared_projects import (

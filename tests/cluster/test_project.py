@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kcluster import Cluster
-from kcluster.cluster.description import ClusterSpec
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import ApiError, Unhealthy, UsageError
 from tests.support.commands import kcluster
 

@@ -9,9 +9,9 @@ import pytest
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES
 from kcluster.cli import main
 from kcluster.cli.framework import loader
-from kcluster.cluster.description import ClusterSpec
 from kcluster.cluster.project import tables
 from kcluster.cluster.project.file import TOPIC_COMMANDS, Project
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import UsageError
 from kcluster.wire.acl import Operation, Pattern, Permission, Resource
 

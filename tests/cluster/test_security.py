@@ -11,7 +11,7 @@ from confluent_kafka import KafkaError, Producer
 
 from kcluster import Cluster
 from kcluster.errors import ApiError, ArgumentError, UsageError
-from kcluster.supervisor_client import pasted_settings
+from kcluster.supervisor_client import settings_snippets
 from kcluster.supervisor_client.client_settings import ClientSettings
 from tests.support.waiting import wait_until
 
@@ -180,7 +180,7 @@ def test_a_test_run_authenticates_to_a_cluster_that_runs(
     cluster: Cluster, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    pytester.makefile(".properties", client=pasted_settings.java(cluster.client_settings()))
+    pytester.makefile(".properties", client=settings_snippets.java(cluster.client_settings()))
     pytester.makepyfile(TESTS)
     login = "--kcluster-client-config=client.properties"
     result = pytester.runpytest_subprocess("-p", "kcluster.pytest_plugin", "-rs", login)

@@ -7,9 +7,9 @@ import pytest
 from kcluster.config import Settings
 from kcluster.config.groups import (
     GROUP_SETTINGS,
-    bound_settings,
     check_group_bounds,
     check_group_config,
+    min_max_setting_names,
     reset_duration_ms,
 )
 from kcluster.config.startup_settings import parse_settings
@@ -21,7 +21,7 @@ def test_every_number_of_share_groups_has_both_bounds() -> None:
     names = [name for name, each in GROUP_SETTINGS.items() if each.low is not None]
     names = [name for name in names if name.startswith("share.")]
     assert len(names) == 6
-    assert all(all(bound_settings(name)) for name in names)
+    assert all(all(min_max_setting_names(name)) for name in names)
 
 
 @pytest.mark.parametrize(

@@ -21,10 +21,10 @@ class Disk(Files, Protocol):
 class NoOwner:
     """The owner of an append. Only `run_turn` would call its methods."""
 
-    def written(self, turn: Turn, append: Append) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         raise AssertionError
 
-    def write_failed(self, turn: Turn, append: Append, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         raise AssertionError
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, Received, Send, Sync, Synced, Timer
+from kcluster.core.turn import Append, MessageReceived, Send, Sync, SyncCompleted, Timer
 from kcluster.wire.bus.servers import Ack, Announce, Envelope, Heartbeat, Push
 from tests.support.conformance.ends import Ends
 
@@ -28,7 +28,7 @@ def test_a_message_arrives_with_its_source_its_incarnation_and_its_payload(ends:
     ends.send(1, [Send(2, Push([]), [b"small", memoryview(arena), b""])])
     ends.run_until(lambda: bool(ends.received[2]))
     (event,) = ends.received[2]
-    assert type(event) is Received
+    assert type(event) is MessageReceived
     assert (event.source, event.source_epoch, event.message) == (1, 11, Push([]))
     assert [bytes(part) for part in event.payload] == [b"small", bytes(arena), b""]
 
@@ -102,7 +102,7 @@ def test_the_syncs_of_a_file_end_in_order(ends: Ends) -> None:
     ends.run_until(lambda: len(ends.received[1]) == 6)
     for path, first in (("a", 0), ("b", 10)):
         of_path = [event for event in ends.received[1] if event.path == path]
-        assert of_path == [Synced(path, first + n, 0) for n in range(3)]
+        assert of_path == [SyncCompleted(path, first + n, 0) for n in range(3)]
 
 
 def test_a_sync_of_a_missing_file_fails_at_once(ends: Ends) -> None:

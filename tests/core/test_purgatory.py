@@ -6,7 +6,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcluster.core.purgatory import Deadlines, Expired, OffsetQueue, Waiter
+from kcluster.core.purgatory import Deadlines, DeadlinesDue, OffsetQueue, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
 
@@ -29,7 +29,7 @@ def ring(deadlines: Deadlines, turn: Turn, until_ms: int) -> int:
         first = min(turn.timers, key=itemgetter(0))
         turn.timers.remove(first)
         turn.now_ms, timer = first
-        assert isinstance(timer, Expired)
+        assert isinstance(timer, DeadlinesDue)
         deadlines.expire_due(timer, turn)
         count += 1
     turn.now_ms = until_ms

@@ -22,7 +22,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA_DIRECTORY
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.metadata.segments import file_name as metadata_name
-from kcluster.core.turn import Append, Sync, Synced, Turn
+from kcluster.core.turn import Append, Sync, SyncCompleted, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimDisk, SimFile
 from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, check_crc
@@ -246,7 +246,7 @@ def _carry_out(disk: SimDisk, log: MetadataLog, turn: Turn) -> None:
         for operation in operations:
             assert disk.perform(operation) == 0
             if isinstance(operation, Append):
-                log.written(turn, operation)
+                log.on_written(turn, operation)
             elif isinstance(operation, Sync):
-                log.synced(turn, Synced(operation.path, operation.token))
-        log.settle(turn)
+                log.on_synced(turn, SyncCompleted(operation.path, operation.token))
+        log.start_sync(turn)

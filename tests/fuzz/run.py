@@ -62,7 +62,7 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
             return atheris.instrument_func(plain(self, signature, name))
 
         FunctionSource.compile_function = instrumented  # type: ignore[method-assign, assignment]
-        from kcluster.wire.codec.message import warm
+        from kcluster.wire.codec.message import precompile_codec
         from tests.fuzz.targets import INPUT_BYTES, TARGETS, run_target
         from tests.support.wire.samples import classes_and_versions
 
@@ -70,7 +70,7 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
     if target in CODEC_TARGETS:
         # Making and instrumenting some hundreds of them is no part of the search.
         for cls, version in classes_and_versions():
-            warm(cls, version)
+            precompile_codec(cls, version)
     corpus.mkdir(parents=True, exist_ok=True)
     crashes.mkdir(parents=True, exist_ok=True)
     arguments = [

@@ -24,7 +24,7 @@ from kcluster.wire.apis import APIS
 from kcluster.wire.bus import control
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import parse_request_header, parse_response_header
-from kcluster.wire.codec.message import Message, decode_from, encode, valid_versions
+from kcluster.wire.codec.message import Message, decode_with_end, encode, valid_versions
 from kcluster.wire.records import group_records, walk
 from kcluster.wire.records.batch_header import Field
 from kcluster.wire.records.batches import (
@@ -36,8 +36,8 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression, decompress
-from kcluster.wire.records.piecewise import decompress_pieces
 from kcluster.wire.records.skim import skim_records
+from kcluster.wire.records.streaming_compression import decompress_pieces
 from tests.fuzz.inputs import Reader, mended
 from tests.support.core.coordinators.fake_log import FakeShardLog
 from tests.support.core.log.bench import TP, WALL_MS
@@ -79,12 +79,12 @@ def messages(data: bytes) -> None:
 def same_again(cls: type[Message], version: int, data: bytes) -> None:
     """What can be decoded can be encoded, and that decodes to the same."""
     try:
-        message, end = decode_from(cls, data, version)
+        message, end = decode_with_end(cls, data, version)
     except RemoteProtocolError:
         return
     assert end <= len(data)
     written = encode(message, version)
-    again, end = decode_from(cls, written, version)
+    again, end = decode_with_end(cls, written, version)
     assert end == len(written)
     # By their bytes: NaN is not the same as itself.
     assert encode(again, version) == written

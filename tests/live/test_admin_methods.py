@@ -34,7 +34,7 @@ def admin(cluster: LiveCluster) -> Iterator[Admin]:
 
 
 def test_a_refused_topic_does_not_keep_others_from_being_created(admin: Admin, topic: str) -> None:
-    broker = admin.ids()[-1]
+    broker = admin.broker_ids()[-1]
     new = NewTopic(f"{topic}-new", configs={"retention.ms": "5000"}, assignments=[[broker]])
     [checked] = admin.create_topics([new], validate_only=True)
     assert checked.configs and checked.configs["retention.ms"] == "5000"
@@ -52,9 +52,9 @@ def test_a_reassignment_is_started_listed_and_cancelled(cluster: LiveCluster, ad
     old = cluster.leader(tp.topic)
     [directory] = admin.describe_log_dirs([old])
     assert directory.broker == old and directory.replicas[tp].size_bytes > 1000
-    assert [each.broker for each in admin.describe_log_dirs()] == admin.ids()
+    assert [each.broker for each in admin.describe_log_dirs()] == admin.broker_ids()
 
-    new = next(broker for broker in admin.ids() if broker != old)
+    new = next(broker for broker in admin.broker_ids() if broker != old)
     cluster.control.run_command(SetFault(LinkFault([new], [old], drop=True)))
     admin.alter_partition_reassignments({tp: [new]})
     moving = admin.list_partition_reassignments()[tp]
@@ -69,7 +69,7 @@ def test_a_reassignment_is_started_listed_and_cancelled(cluster: LiveCluster, ad
 
 def test_a_broker_that_runs_or_does_not_exist_is_not_unregistered(admin: Admin) -> None:
     with pytest.raises(ApiError, match="is running"):
-        admin.unregister_broker(admin.ids()[0])
+        admin.unregister_broker(admin.broker_ids()[0])
     with pytest.raises(ApiError, match="not currently registered"):
         admin.unregister_broker(99)
     with pytest.raises(ApiError, match="broker 99 does not run"):

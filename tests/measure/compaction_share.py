@@ -28,7 +28,7 @@ from kcluster.core.coordinators.groups.records import offset_record
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog, Restart
-from kcluster.core.turn import Append, Sync, Synced, Turn
+from kcluster.core.turn import Append, Sync, SyncCompleted, Turn
 from kcluster.processes.servers import compactor
 from kcluster.wire.records.batches import build_batch
 from kcluster.world.disk import RealDisk
@@ -48,9 +48,9 @@ def carry_out(disk: RealDisk, log: PartitionLog, turn: Turn) -> None:
     for operation in operations:
         assert disk.perform(operation) == 0
         if isinstance(operation, Append):
-            operation.owner.written(turn, operation)
+            operation.owner.on_written(turn, operation)
         elif isinstance(operation, Sync):
-            log.syncs.on_synced(Synced(operation.path, operation.token))
+            log.syncs.on_synced(SyncCompleted(operation.path, operation.token))
 
 
 def write_job(root: str, records: int) -> None:

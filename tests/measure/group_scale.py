@@ -1,7 +1,7 @@
 """Many groups, and one large one: memory, CPU at rest, the time of a rebalance.
 
     python -m tests.measure.group_scale                        a cluster of its own
-    python -m tests.measure.group_scale --bootstrap HOST:PORT,... --peer-script kafka.py
+    python -m tests.measure.group_scale --bootstrap HOST:PORT,... --peer-script admin_access.py
                                                             somebody else's, for comparison
 
 Members speak the protocol on sockets of their own, without a client library: their cost is not in

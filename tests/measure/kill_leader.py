@@ -5,7 +5,7 @@
     python -m tests.measure.kill_leader --fault two             leader and another at one moment
     python -m tests.measure.kill_leader --fault all             every broker, and started again
     python -m tests.measure.kill_leader --cluster dev           one that runs
-    python -m tests.measure.kill_leader --bootstrap HOST:PORT --peer-script kafka.py
+    python -m tests.measure.kill_leader --bootstrap HOST:PORT --peer-script admin_access.py
                                                                somebody else's, for comparison
 
 Prints one JSON object: gaps in ms, p50 and worst, and the audit of everything acknowledged. Ends

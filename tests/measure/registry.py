@@ -126,7 +126,7 @@ def kills(cluster: Cluster, seconds: float, seed: int) -> dict[str, object]:
             else:
                 counts[f"answer_{answer['error_code']}" if status else "broken_connections"] += 1
 
-    brokers = cluster.own_admin.ids()
+    brokers = cluster.own_admin.broker_ids()
     clients = [threading.Thread(target=register) for _ in range(4)]
     try:
         assert registry.ask("PUT", "/config", {"compatibility": "BACKWARD"})[0] == 200

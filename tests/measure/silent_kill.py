@@ -1,7 +1,7 @@
 """Measure what clients notice when a broker gets SIGKILL from outside, and nobody is told.
 
     python -m tests.measure.silent_kill --like-kafka 4.3        a cluster of its own
-    python -m tests.measure.silent_kill --bootstrap HOST:PORT --peer-script kafka.py
+    python -m tests.measure.silent_kill --bootstrap HOST:PORT --peer-script admin_access.py
                                                                 Apache Kafka, for comparison
 
 confluent-kafka and Java's client work at the same time, with their default settings. In each round
@@ -126,7 +126,9 @@ def choose_victim(brokers: Brokers, admin: Admin, wants_controller: bool) -> int
         topic = quorum.TopicData("__cluster_metadata", [quorum.PartitionData(0)])
         [described] = admin.ask(quorum.DescribeQuorumRequest([topic])).topics
         controller = described.partitions[0].leader_id
-    return random.choice([id for id in admin.ids() if (id == controller) == wants_controller])
+    return random.choice(
+        [id for id in admin.broker_ids() if (id == controller) == wants_controller]
+    )
 
 
 def create_topic(admin: Admin, name: str, replicas: list[int]) -> None:
@@ -166,7 +168,7 @@ def one_round(brokers: Brokers, classes: Path, wants_controller: bool) -> dict[s
     written, read = f"{name}-written", f"{name}-read"
     with Admin(at) as admin:
         victim = choose_victim(brokers, admin, wants_controller)
-        others = [id for id in admin.ids() if id != victim]
+        others = [id for id in admin.broker_ids() if id != victim]
         create_topic(admin, written, [victim, *others])
         create_topic(admin, read, others)
     groups = groups_of(at, victim, name)

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.model import OFFSETS_TOPIC
 from kcluster.core import traces as t
-from kcluster.core.coordinators.groups import handovers
+from kcluster.core.coordinators.groups import rebalance_tracking
 from kcluster.wire.bus.events import to_journal_line
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
 from tests.support.core.coordinators.groups.consumer.playbook import Heart, Topics
@@ -150,7 +150,7 @@ def test_the_events_of_a_large_rebalance_are_bounded_and_count_the_rest() -> Non
     group = Traced().play(Join("a"), *assign(a=tuple(range(9000))), *map(Join, names), Join("a"))
     given = {name: encode_assignment(orders(*range(at, 9000, 60))) for at, name in enumerate(names)}
     lines = group.play(Sync("a", given)).last()
-    assert len(lines) == 1 + handovers.CHANGES_MAX + handovers.MOVES_MAX + 3
+    assert len(lines) == 1 + rebalance_tracking.CHANGES_MAX + rebalance_tracking.MOVES_MAX + 3
     assert lines[-3:-1] == ["and 40 more changes of members", "and 3,000 more partitions moved"]
     assert max(len(to_journal_line(event, 1)) for event in group.journal.events) < 2000
 

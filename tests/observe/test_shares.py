@@ -31,7 +31,7 @@ def test_the_deliveries_of_a_record_are_followed_through_shrinking_ranges() -> N
 
 def test_deliveries_before_a_reset_are_not_counted() -> None:
     journal = poisoned()
-    journal.by(6, 1, *(returned(7, 7, count, t.Returned.RELEASED) for count in (1, 2)))
+    journal.by(6, 1, *(returned(7, 7, count, t.ReturnCause.RELEASED) for count in (1, 2)))
     counts = [[one.count for one in each.deliveries] for each in returned_records(journal.events)]
     assert counts == [[1, 2, 3], [1, 2], [1]]
 
@@ -52,7 +52,7 @@ def test_an_archived_record_is_followed_to_its_dead_letter() -> None:
 
 def test_of_many_ranges_the_rest_is_counted() -> None:
     journal = FakeJournal()
-    journal.by(1, 1, *(returned(at, at, 1, t.Returned.RELEASED) for at in range(25)))
+    journal.by(1, 1, *(returned(at, at, 1, t.ReturnCause.RELEASED) for at in range(25)))
     *_, (_, _, rest), (_, _, last) = redelivery_lines(returned_records(journal.events))
     assert rest.startswith("and 15 more ranges") and last.startswith("there may be more")
 

@@ -70,12 +70,12 @@ def test_a_death_is_told_at_once_and_not_at_the_next_interval(
     responding = threading.Thread(target=supervisor.respond)
     responding.start()
     with ClusterWatch("dev", endpoint, interval_ms=MINUTE_MS) as watching:
-        states = [watching.look().snapshot.brokers[0].state]
+        states = [watching.next_update().snapshot.brokers[0].state]
         responding.join()
         times = [time.monotonic()]
         for state in ("killed", "starting"):
             supervisor.tell(state)
-            states.append(watching.look().snapshot.brokers[0].state)
+            states.append(watching.next_update().snapshot.brokers[0].state)
             times.append(time.monotonic())
     assert states == ["running", "killed", "starting"]
     assert times[2] - times[0] >= SOON_S, "a process that ends again and again costs little"

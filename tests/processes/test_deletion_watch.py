@@ -82,7 +82,7 @@ def test_a_supervisor_that_hangs_is_reported_soon_and_can_be_killed(toys: Toys, 
         (TimedOut, lambda: cluster.control().describe()),
         (TimedOut, lambda: cluster.control().run_command(c.Down())),
         (NotRunning, lambda: list(cluster.control().follow_events(-1, 100))),
-        (NotRunning, lambda: watch("toys").look()),
+        (NotRunning, lambda: watch("toys").next_update()),
     ):
         with pytest.raises(kind, match="does not respond") as refused:
             ask()

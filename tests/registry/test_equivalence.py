@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.registry import parsed
+from kcluster.registry import parsed_schemas
 from kcluster.registry.formats.schema import Schema, parse
 from kcluster.registry.records import SchemaVersion, encode_record
 from tests.support.registry.in_memory import InMemory, record, refers
@@ -62,7 +62,7 @@ def texts(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         texts.append(given[1])
         return parse(*given, **named)
 
-    monkeypatch.setattr(parsed, "parse", counted)
+    monkeypatch.setattr(parsed_schemas, "parse", counted)
     return texts
 
 

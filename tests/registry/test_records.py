@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.registry import parsed
+from kcluster.registry import parsed_schemas
 from kcluster.registry.errors import RegistryError
 from kcluster.registry.formats.schema import DEPTH_MAX, Schema, parse
 from kcluster.registry.records import RawRecord
@@ -162,7 +162,7 @@ def parses(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         texts.append(text)
         return parse(kind, text, references, **more)
 
-    monkeypatch.setattr(parsed, "parse", counted)
+    monkeypatch.setattr(parsed_schemas, "parse", counted)
     return texts
 
 
@@ -181,7 +181,7 @@ def test_a_schema_that_many_paths_refer_to_is_parsed_once(parses: list[str]) -> 
 def test_only_the_schemas_that_were_used_last_stay_parsed(
     parses: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(parsed, "CACHE_BYTES_MAX", int(2.5 * parsed.ENTRY_BYTES))
+    monkeypatch.setattr(parsed_schemas, "CACHE_BYTES_MAX", int(2.5 * parsed_schemas.ENTRY_BYTES))
     ask = referring({"A": [], "B": [], "C": []})
     for name in "ABACAB":
         ask.subjects.parsed.parse_version(ask.subjects.version(name, 1))

@@ -7,7 +7,7 @@ from kcluster.check.history import FAIL, OK, UNKNOWN, ClientHistory
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.consumer import SimConsumer
-from kcluster.sim.clients.raw import SimClient, SimProducer, SimRequest
+from kcluster.sim.clients.sim_client import SimClient, SimProducer, SimRequest
 from kcluster.sim.clients.writer import SimTopicWriter
 from kcluster.sim.cluster import SimCluster
 from kcluster.wire.apis import APIS
@@ -76,7 +76,7 @@ class ToyBroker:
 
     def settle(self, turn): ...
 
-    def disk_failed(self, turn, operation, errno): ...
+    def on_disk_failure(self, turn, operation, errno): ...
 
 
 def setting(**options):
@@ -137,7 +137,7 @@ def test_a_request_without_a_reply_is_repeated_on_a_new_connection():
 def test_a_late_request_arrives_when_its_client_has_given_it_up():
     cluster, _, client, producer = setting()
     request, replies = producer._build_produce_request(producer._next_batch()), []
-    client.call(SimRequest(1, request, 9, late_ms=500), replies.append)
+    client.send_request(SimRequest(1, request, 9, late_ms=500), replies.append)
     cluster.run(400)
     assert replies == [None]
     assert cluster.processes[1].core.log == []

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kcluster.core.turn import Append, ProcessStalled, Received, Sync, Synced, Timer
+from kcluster.core.turn import Append, MessageReceived, ProcessStalled, Sync, SyncCompleted, Timer
 from kcluster.sim.cluster import SimCluster, StepLimit
 from kcluster.wire.bus import servers as bus
 
@@ -22,7 +22,7 @@ class Toy:
 
     def handle(self, event, turn):
         self.events.append(event)
-        if isinstance(event, Received):
+        if isinstance(event, MessageReceived):
             self.got.append((event.source, event.source_epoch, event.message))
             if isinstance(event.message, bus.KafkaRequest):
                 turn.send(event.source, bus.KafkaResponse(), event.payload)
@@ -32,16 +32,16 @@ class Toy:
             turn.disk.append(Append("f", 0, self, [b"abc"], 3))
             turn.disk.append(event)
 
-    def written(self, turn, append):
+    def on_written(self, turn, append):
         self.order.append("written")
 
-    def write_failed(self, turn, append, errno):
+    def on_write_failed(self, turn, append, errno):
         self.order.append(errno)
 
     def settle(self, turn):
         self.order.append("settle")
 
-    def disk_failed(self, turn, operation, errno):
+    def on_disk_failure(self, turn, operation, errno):
         self.order.append(errno)
 
 
@@ -113,21 +113,21 @@ def test_a_cut_has_one_direction():
 def test_a_sync_ends_later_and_not_in_the_next_incarnation():
     cluster = toys()
     core = cluster.processes[1].core
-    cluster.processes[1].run([Sync("f", 5)])
+    cluster.processes[1].handle_events([Sync("f", 5)])
     assert core.order == ["settle"] * (len(core.order) - 2) + ["written", "settle"]
     cluster.run(10)
-    assert Synced("f", 5) in core.events
-    cluster.processes[1].run([Sync("f", 6)])
+    assert SyncCompleted("f", 5) in core.events
+    cluster.processes[1].handle_events([Sync("f", 6)])
     cluster.kill(1)
     cluster.start(1)
     cluster.run(20)
-    assert not any(isinstance(e, Synced) for e in cluster.processes[1].core.events)
+    assert not any(isinstance(e, SyncCompleted) for e in cluster.processes[1].core.events)
 
 
 def test_a_process_can_be_killed_between_two_operations_of_a_turn():
     cluster = toys()
     cluster.kill_after_operations(1, 2)
-    cluster.processes[1].run([Sync("f", 5)])
+    cluster.processes[1].handle_events([Sync("f", 5)])
     assert cluster.processes[1].state == "killed"
     assert cluster.processes[1].disk.read("f", 0, 9) == b"abc"
     assert cluster.processes[1].restart == "crash"

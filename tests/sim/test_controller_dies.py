@@ -6,10 +6,10 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.check.history import ClientHistory
 from kcluster.core.traces import TopicCreated, TopicDeleted
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import SimClient, SimRequest, Task
+from kcluster.sim.clients.sim_client import SimClient, SimRequest, Task
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.scheduler import MS
+from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import delete_topics as dt

@@ -15,8 +15,8 @@ from kcluster.config import Settings
 from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import ProcessStalled, Received, Timer
-from kcluster.sim.checks.watch import ClusterObserver
+from kcluster.core.turn import MessageReceived, ProcessStalled, Timer
+from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.faults import SimFaultInjector
 from kcluster.wire.bus import servers as bus
@@ -49,7 +49,7 @@ class Member:
 
     def handle(self, event, turn):
         match event:
-            case Received(message=bus.Registered() as told) if (
+            case MessageReceived(message=bus.Registered() as told) if (
                 told.incarnation == self.arguments.incarnation
                 and told.metadata_offset >= self.image.next_offset
             ):
@@ -58,16 +58,16 @@ class Member:
                 self.image.next_offset = told.metadata_offset
                 self.epoch = told.broker_epoch
                 self.beat(turn)
-            case Received(message=bus.MetadataDelta() as told) if self.epoch >= 0:
+            case MessageReceived(message=bus.MetadataDelta() as told) if self.epoch >= 0:
                 behind = self.image.next_offset - told.first_offset
                 if behind >= 0 and told.end_offset > self.image.next_offset:
                     self.apply(event.payload[0], behind)
                     self.image.next_offset = told.end_offset
                     self.beat(turn)
-            case Received(message=bus.HeartbeatReply() as told):
+            case MessageReceived(message=bus.HeartbeatReply() as told):
                 if told.unknown_epoch and told.broker_epoch == self.epoch:
                     self.epoch = -1
-            case Received(message=bus.PartitionAltered() as told):
+            case MessageReceived(message=bus.PartitionAltered() as told):
                 for outcome in told.outcomes:
                     if not outcome.error:
                         self.promises.append(
@@ -134,7 +134,7 @@ class Member:
         if not self.is_beating:
             self.beat(turn)
 
-    def disk_failed(self, turn, operation, errno): ...
+    def on_disk_failure(self, turn, operation, errno): ...
 
 
 def make_controller(arguments):

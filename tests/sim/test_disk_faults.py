@@ -7,9 +7,9 @@ from random import Random
 from kcluster.core.log import damage
 from kcluster.core.turn import Replace
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.disk_faults import corrupt_random_file
+from kcluster.sim.state_machines import make_broker, make_controller
 
 
 def corrupted(path: str, seed: int) -> tuple[SimDisk, bool]:

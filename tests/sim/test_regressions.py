@@ -10,9 +10,9 @@ from kcluster.check.history import ClientHistory
 from kcluster.client_core.assignors import RANGE
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.group_members import GROUP_SETTINGS, GroupLoad, GroupPlan, SimGroupMember
-from kcluster.sim.clients.raw import SimClient, SimProducer
+from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.cores import make_broker, make_controller
+from kcluster.sim.state_machines import make_broker, make_controller
 
 ORDERS = TopicPartition("orders", 0)
 
@@ -62,14 +62,14 @@ def test_the_members_before_and_after_the_expiry_of_a_group_are_not_two_owners()
         )
         for name in ("first", "second")
     )
-    load.add("g", first, 0)
+    load.add_member("g", first, 0)
     cluster.run_until(
         lambda: load.have_all_groups_formed, 10_000, "the first member has the partition"
     )
     first.client.is_stopped = True
     first.die()
     cluster.run(5_000)  # Its session expires. The group has no offsets, so it is deleted.
-    load.add("g", second, 0)
+    load.add_member("g", second, 0)
     cluster.run(5_000)
     assert len(history.owners["g", 1, ORDERS]) == 2
     assert list(groups.find_anomalies(history, {})) == []

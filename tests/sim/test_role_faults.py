@@ -86,6 +86,6 @@ def test_a_cluster_survives_each_kind_of_fault_alone(kind: str, seed: int) -> No
 def test_leaders_are_replaced_while_their_processes_keep_running() -> None:
     simulation = Simulation(FREQUENT, kinds=("depose",), share_groups=0, fault_ms=3000)
     assert simulation.run().has_passed
-    states = [simulation.watch.state(tp) for tp in simulation.partitions()]
+    states = [simulation.watch.partition_state(tp) for tp in simulation.partitions()]
     assert max(state.leader_epoch for state in states if state is not None) > 0
     assert not any(" ended " in line for line in simulation.cluster.journal)

@@ -99,7 +99,7 @@ def test_each_run_is_reported_and_the_search_is_repeatable() -> None:
     def told() -> list[ShrinkAttempt]:
         attempts: list[ShrinkAttempt] = []
         run = made_up(lambda done: "lost-write" if done >= {3, 40} else "")
-        shrink(SimTrial(7), run, runs_max=200, tell=attempts.append)
+        shrink(SimTrial(7), run, runs_max=200, on_attempt=attempts.append)
         return attempts
 
     attempts = told()

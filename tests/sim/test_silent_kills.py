@@ -11,10 +11,10 @@ from kcluster.check.history import ClientHistory
 from kcluster.core import traces as t
 from kcluster.sim import options
 from kcluster.sim.clients.admin import create_topic
-from kcluster.sim.clients.raw import SimClient
+from kcluster.sim.clients.sim_client import SimClient
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.simulation import Simulation
+from kcluster.sim.state_machines import make_broker, make_controller
 
 ORDERS = TopicPartition("orders", 0)
 SESSION_MS = 3_000

@@ -13,14 +13,14 @@ from kcluster.check.elections import ElectionChecker
 from kcluster.check.history import OK, ClientHistory
 from kcluster.check.observations import InvariantViolated
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import Event, Received, Timer
+from kcluster.core.turn import Event, MessageReceived, Timer
+from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.checks.turns import TurnChecks, first_registrations, known_dead_incarnations
-from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import create_topic, delete_records
-from kcluster.sim.clients.raw import SimClient, SimProducer
+from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
+from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import fetch as f
@@ -96,7 +96,7 @@ def test_a_controller_that_was_paused_at_its_start_accepts_messages_that_waited(
 
 
 def died(id: int, incarnation: int) -> Event:
-    return Received(SUPERVISOR, 1, bus.Died(id, incarnation))
+    return MessageReceived(SUPERVISOR, 1, bus.Died(id, incarnation))
 
 
 def test_replies_know_the_ended_processes_that_were_reported_before_them() -> None:
@@ -189,9 +189,9 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
 
 
 def test_a_broker_is_checked_by_its_first_registration() -> None:
-    def register(incarnation: int, *logs: bus.LogEnd) -> Received:
+    def register(incarnation: int, *logs: bus.LogEnd) -> MessageReceived:
         message = bus.Register(2, incarnation, "h", 1, "ipc://x", "crash", list(logs))
-        return Received(2, incarnation, message)
+        return MessageReceived(2, incarnation, message)
 
     log = bus.LogEnd(b"t" * 16, 0, 1, 5)
     older, first, again = register(7), register(8, log), register(8)

@@ -81,4 +81,4 @@ if __name__ == "__main__":
         "kcluster.client.transport", "kcluster.client_core", "kcluster.cluster",
         "kcluster.cluster.project", "kcluster.registry", "kcluster.supervisor_client",
     )  # fmt: skip
-    fork_server.serve(partial(main.run, roots=roots))
+    fork_server.serve(partial(main.run, root_cache=roots))

@@ -27,7 +27,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from kcluster.wire.apis import APIS
-from kcluster.wire.codec.message import warm
+from kcluster.wire.codec.message import precompile_codec
 
 ROOT = Path(__file__).parents[2]
 
@@ -75,8 +75,8 @@ def preload(*packages: str) -> None:
         for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
             importlib.import_module(module.name)
     for api in APIS.values():
-        warm(api.request, api.versions.high)
-        warm(api.response, api.versions.high)
+        precompile_codec(api.request, api.versions.high)
+        precompile_codec(api.response, api.versions.high)
 
 
 def serve(program: Callable[[list[str]], int]) -> None:

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from kcluster.basics.model import TopicPartition
 from kcluster.cli import main
 from kcluster.tools.trials import dependencies, engine
-from kcluster.tools.trials.causes import ClientUsage
+from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.plan import Line, TrialPlan
 from kcluster.tools.trials.recovery import TrialResult
-from kcluster.tools.trials.reference import ReferenceRun
+from kcluster.tools.trials.reference_runs import ReferenceRun
 from kcluster.tools.trials.report import Step
 from kcluster.tools.trials.results import ResultRecord
 from kcluster.tools.trials.run import SharedSetup
@@ -59,9 +59,9 @@ class Scripted:
         self.tries[trial] = iter([error] * times)
 
     @property
-    def usages(self) -> set[ClientUsage]:
+    def usages(self) -> set[ClientProfile]:
         return {
-            ClientUsage(
+            ClientProfile(
                 "librdkafka", "librdkafka 2.0", self.acks, False, False, self.isolation_level
             )
         }

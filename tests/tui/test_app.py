@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.app import LEAVE_RUNNING, STOP_CLUSTER, Top
 from kcluster.tui.keys import KEYS
 from kcluster.tui.overview.load_figures import LoadState
@@ -115,7 +115,7 @@ def test_a_second_ctrl_c_ends_the_load_and_does_not_wait_for_its_result() -> Non
 
 @pytest.mark.parametrize("name", BAR)
 def test_the_letter_of_the_page_that_is_shown_does_nothing(name: str) -> None:
-    app = Top(examples.view_after_a_kill(), first=name)
+    app = Top(examples.view_after_a_kill(), first_page=name)
     app.press(name[0], name[0])
     assert [page.name for page in app.pages] == [name]
 
@@ -172,7 +172,7 @@ def test_a_digit_chooses_a_signal_when_no_broker_has_that_id(
         "kcluster.tui.app.start_action", lambda action, ended: done.append(action.command)
     )
     view = View("dev")
-    view.update(Update(examples.large(1, 2), []))
+    view.update(ClusterUpdate(examples.large(1, 2), []))
     after("k2", view)
     assert done == ["kcluster kill-broker 1 --signal INT"]
 
@@ -300,7 +300,7 @@ def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.extended
 def test_keys_in_any_order_raise_no_error() -> None:
     view = View("dev", is_read_only=True)
-    view.update(Update(examples.large(9, 200), []))
+    view.update(ClusterUpdate(examples.large(9, 200), []))
     keys = ["n", "N", "tab", "down", "e", "pagedown", "home", "end", "v", "tab", "?", "o", "space"]
     after(keys * 3, view)
 

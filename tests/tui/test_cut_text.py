@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui import keys
 from kcluster.tui.app import Top
 from kcluster.tui.overview import panels
@@ -37,7 +37,7 @@ def view_of(topic: str, problems: list[str] = PROBLEMS) -> View:
         found, partitions=[only], problems=problems, topic_settings=settings
     )
     view = View("dev")
-    view.update(Update(found, []))
+    view.update(ClusterUpdate(found, []))
     return view
 
 

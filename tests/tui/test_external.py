@@ -24,7 +24,7 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.actions import Action
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.client_actions import command_line
@@ -83,7 +83,7 @@ def snapshot(ids: Sequence[int], second: int, *, is_refused: bool) -> ClusterSna
 def top(ids: Sequence[int] = (0, 153, 1001), *, is_refused: bool = False) -> Top:
     view = View("prod", is_read_only=True, external=Target(ADDRESS))
     for second in range(9):
-        view.update(Update(snapshot(ids, second, is_refused=is_refused), []))
+        view.update(ClusterUpdate(snapshot(ids, second, is_refused=is_refused), []))
     view.recent_events.append(
         event(1, 0, "election", "Elected", f"leader {ids[-1]} → {ids[0]}", topic="clicks",
               partition=0, process=-1)
@@ -195,7 +195,7 @@ def test_a_new_retention_needs_a_confirmation_when_the_old_one_is_not_known() ->
 def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     app = top()
     monkeypatch.setattr("kcluster.tui.app.start_action", lambda _, ended: ended("", ""))
-    monkeypatch.setattr(app, "do_soon", lambda show: show())
+    monkeypatch.setattr(app, "call_in_event_loop", lambda show: show())
     app.perform_action(
         Action("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock())
     )

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from kcluster.core import traces as t
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.app import Top
 from kcluster.tui.pages import faults
 from kcluster.tui.view import View
@@ -42,7 +42,7 @@ def view_with_outages() -> View:
     fault = ActiveFault(1, "link", "1-2", "drops all messages", examples.NOON_MS)
     view = View("dev")
     found = msgspec.structs.replace(examples.snapshot(), faults=[fault])
-    view.update(Update(found, journal.events))
+    view.update(ClusterUpdate(found, journal.events))
     return view
 
 

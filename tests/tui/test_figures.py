@@ -36,7 +36,7 @@ def test_rates(number: float, shown: str, short: str) -> None:
 
 
 def test_times() -> None:
-    assert [figures.format_age(ms) for ms in (-5, 8_000, 60_000, 7_200_000, 10**9)] == [
+    assert [figures.short_duration(ms) for ms in (-5, 8_000, 60_000, 7_200_000, 10**9)] == [
         "0s", "8s", "1m", "2h", "11d"
     ]  # fmt: skip
     assert figures.format_uptime(751_000) == "00:12:31"

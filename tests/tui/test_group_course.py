@@ -30,7 +30,7 @@ def test_rates_and_forecasts_do_not_depend_on_how_often_members_commit(every_s: 
     assert behind.written_per_s == 100
     assert behind.lag is not None
     # The rest of the lag is read at 200 records a second more than are written.
-    assert behind.outlook().text == f"in {duration_text(5 * behind.lag, decimals=0)}"
+    assert behind.catch_up_estimate().text == f"in {duration_text(5 * behind.lag, decimals=0)}"
 
 
 @pytest.mark.parametrize(
@@ -51,14 +51,14 @@ def test_rates_and_forecasts_do_not_depend_on_how_often_members_commit(every_s: 
 def test_the_forecast_says_when_a_group_will_have_caught_up(
     watched: LagHistory, brief: str, text: str
 ) -> None:
-    assert watched.outlook()[:2] == (brief, text)
+    assert watched.catch_up_estimate()[:2] == (brief, text)
 
 
 def test_a_group_without_committed_offsets_has_no_lag() -> None:
     found = LagHistory()
     found.add(0, {}, {}, {})
     assert found.lag is None
-    assert found.outlook().text == "it has not committed an offset yet"
+    assert found.catch_up_estimate().text == "it has not committed an offset yet"
 
 
 def test_only_a_lag_that_stays_above_its_earlier_level_is_growing() -> None:
@@ -95,7 +95,7 @@ def test_a_jump_over_deleted_records_is_not_reading(jumps_at: int) -> None:
         start = {TP: 50_000} if second >= 10 else {}
         found.add(second * 1000, {TP: at}, {TP: 60_000 + 20 * second}, start)
     assert found.read_per_s == found.read_rate(TP) == pytest.approx(10, abs=2)
-    assert found.outlook().text == "never: it reads slower than producers write"
+    assert found.catch_up_estimate().text == "never: it reads slower than producers write"
 
 
 def test_records_that_were_fetched_before_their_deletion_count_as_read() -> None:
@@ -117,8 +117,8 @@ def test_a_partition_whose_unread_records_are_all_deleted_is_not_stuck() -> None
     found = LagHistory()
     for second in range(16):
         found.add(second * 1000, {TP: 10}, {TP: 70}, {TP: 70})
-    assert (found.lag, found.deleted, found.is_stuck(TP)) == (0, {TP: 60}, False)
-    assert found.outlook().text == "no records are left for it to read"
+    assert (found.lag, found.deleted_unread_counts, found.is_stuck(TP)) == (0, {TP: 60}, False)
+    assert found.catch_up_estimate().text == "no records are left for it to read"
 
 
 def test_the_graph_has_gaps_where_nobody_watched() -> None:
@@ -156,4 +156,4 @@ def test_a_share_group_reads_although_its_start_offset_stands_still() -> None:
     course, tp = LagHistory(), TopicPartition("orders", 0)
     for second in range(11):
         course.add(1000 * second, {tp: 0}, {tp: 1000}, {tp: 50}, {tp: 900 - 10 * second})
-    assert (course.lag, course.read_per_s, course.deleted) == (800, 10, {})
+    assert (course.lag, course.read_per_s, course.deleted_unread_counts) == (800, 10, {})

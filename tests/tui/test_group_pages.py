@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import Tasks
 from kcluster.tui.app import Top
 from kcluster.tui.frame import BROKERS_LINE
@@ -170,7 +170,9 @@ def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
     assert [row[4 if row[0] == "no" else 3] for row in rows_of(watch, "g")] == ["40", "40"]
     text = shown((80, 24), [], watch)
     assert "60 records were deleted before they were read: orders-0" in text
-    preview = actions.preview_reset({tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted)
+    preview = actions.preview_reset(
+        {tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted_unread_counts
+    )
     assert preview[-1] == "40 records will be skipped"
 
 
@@ -303,7 +305,11 @@ def test_a_reset_is_computed_shown_and_asked_for_before_it_happens(
         "group reset archive --to -100 --topic audit:0",
         "group reset archive --shift -100 --topic audit:0",
     ]
-    assert targets[-3:] == [From(Place.START), From(Place.LAST, 100), -100]
+    assert targets[-3:] == [
+        OffsetSpec(OffsetSpecType.START),
+        OffsetSpec(OffsetSpecType.LAST, 100),
+        -100,
+    ]
 
 
 def test_a_wrong_position_is_explained_in_the_form() -> None:

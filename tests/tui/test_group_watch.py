@@ -49,7 +49,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
     monkeypatch.setattr(
         group_operations, "committed_offsets_by_group", lambda some: dict.fromkeys(some, 0)
     )
-    monkeypatch.setattr(group_operations, "describe_listed", list)
+    monkeypatch.setattr(group_operations, "describe_listed_groups", list)
     feed, whole, some, listings = GroupFeed(View("dev")), 0, 0, 0
     while clock.now_s < seconds:
         found = feed.fetch([each.group for each in listed[:10]])
@@ -70,7 +70,7 @@ def test_large_answers_are_asked_for_less_often(monkeypatch: pytest.MonkeyPatch)
 
 
 def test_groups_that_lose_ground_come_before_larger_lags() -> None:
-    names = [group.name for group in group_examples.some().worst_first()]
+    names = [group.name for group in group_examples.some().groups_by_urgency()]
     assert names == ["billing", "page-views", "archive", "emails"]
 
 
@@ -79,8 +79,8 @@ def test_groups_are_sorted_once_for_each_answer(monkeypatch: pytest.MonkeyPatch)
     judged: list[LagHistory] = []
     monkeypatch.setattr(LagHistory, "is_growing", property(judged.append))
     for _ in range(3):
-        watch.worst_first()
+        watch.groups_by_urgency()
     assert len(judged) == len(watch.groups)
     watch.apply_fetched(FetchedGroups(0, None, {}, []), None)
-    watch.worst_first()
+    watch.groups_by_urgency()
     assert len(judged) == 2 * len(watch.groups)

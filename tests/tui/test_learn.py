@@ -11,7 +11,7 @@ import pytest
 from textual.pilot import Pilot
 
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput
 from kcluster.tools.learn.course import LessonCourse
@@ -102,8 +102,8 @@ def play(
 ) -> None:
     async def run() -> None:
         view = View("dev")
-        view.update(Update(snapshot(), []))
-        app = Top(view, first="Learn")
+        view.update(ClusterUpdate(snapshot(), []))
+        app = Top(view, first_page="Learn")
         async with app.run_test(size=size) as pilot:
             await story(app, pilot)
 
@@ -127,7 +127,7 @@ def test_pictures_of_a_lesson(size: tuple[int, int]) -> None:
         await pilot.press(*TO_THE_ISR, "enter")
         assert_golden(f"lesson-guess-{name}", text_of(app))
         await pilot.press("down", "enter")
-        app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+        app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), PAUSE))
         await pilot.press("0")
         assert_golden(f"lesson-step-{name}", text_of(app))
         await pilot.press("right")
@@ -142,7 +142,7 @@ def test_other_pages_show_the_task_and_what_was_noticed() -> None:
         assert "L Pause broker 2, which follows: press 2, then p. Or press x." in text_of(app)
         await pilot.press("x")
         assert page(app)._commands.ran[-1] == "pause-broker 2"  # type: ignore[union-attr]
-        app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+        app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), PAUSE))
         await pilot.press("3")
         assert "✓ Broker 2 hangs. After 2,575 ms, the ISR was 1, 3" in text_of(app)
         assert "L Let broker 2 go on" in text_of(app)
@@ -163,8 +163,8 @@ def test_other_pages_show_the_task_and_what_was_noticed() -> None:
 def test_a_finished_lesson_is_done_also_on_another_day() -> None:
     async def first(app: Top, pilot: Pilot[str]) -> None:
         await pilot.press(*TO_THE_ISR, "enter", "enter")
-        app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
-        app.view.update(Update(snapshot(), RESUME))
+        app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), PAUSE))
+        app.view.update(ClusterUpdate(snapshot(), RESUME))
         await pilot.press("enter")
         assert "Not true" in text_of(app)
         assert "it may lack records" not in text_of(app)
@@ -193,14 +193,14 @@ def press(app: Top, *keys: str) -> str:
 @pytest.fixture
 def app() -> Top:
     view = View("dev")
-    view.update(Update(snapshot(), []))
-    return Top(view, first="Learn")
+    view.update(ClusterUpdate(snapshot(), []))
+    return Top(view, first_page="Learn")
 
 
 def test_a_lesson_is_done_with_its_last_step_however_it_is_left(app: Top) -> None:
     press(app, "7", "enter", "enter")
-    app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
-    app.view.update(Update(snapshot(), RESUME))
+    app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), PAUSE))
+    app.view.update(ClusterUpdate(snapshot(), RESUME))
     assert progress.load_progress(progress.progress_path()).done == ["07-isr"]
     assert "✓  7  Leader and ISR" in press(app, "escape")
     assert page(app).course.open is None
@@ -219,7 +219,7 @@ def test_digits_in_the_list_choose_a_lesson_and_no_broker(app: Top, keys: str, n
 
 def test_another_lesson_asks_before_steps_of_the_open_one_are_lost(app: Top) -> None:
     press(app, "7", "enter", "enter")
-    app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+    app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), PAUSE))
     assert "1 of 2 steps done" in press(app, "escape", "1", "enter")
     assert "Let broker 2 go on" in press(app, "enter", "7", "enter")
     assert "What does the next consumer get?" in press(app, "escape", "1", "enter", "y")
@@ -230,12 +230,12 @@ def test_output_stays_with_the_step_that_has_run_its_command(app: Top) -> None:
     commands = page(app)._commands
     assert isinstance(commands, FakeCommands)
     commands.printed = [CommandOutput("pause-broker 2", "early line", is_note=False)]
-    app.view.update(Update(snapshot(), []))
+    app.view.update(ClusterUpdate(snapshot(), []))
     text = press(app)
     assert text.index("kcluster pause-broker 2") < text.index("early line")
-    app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+    app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), PAUSE))
     commands.printed = [CommandOutput("pause-broker 2", "late line", is_note=False)]
-    app.view.update(Update(snapshot(isr=[1, 3]), []))
+    app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), []))
     order = ["commands of step 1", "early line", "late line", "kcluster resume-broker 2"]
     assert sorted(order, key=press(app).index) == order
 
@@ -257,7 +257,7 @@ def test_the_exit_code_of_a_preparing_command_decides_whether_the_lesson_is_read
     command = commands.ran[-1]
     commands.printed = [CommandOutput(command, line, is_note=True) for line in notes]
     commands.printed.append(CommandExited(command, exit_code))
-    app.view.update(Update(snapshot(), []))
+    app.view.update(ClusterUpdate(snapshot(), []))
     assert app.view.note.startswith("the lesson is not ready: ") == bool(problem)
     assert app.view.note.endswith(problem)
 
@@ -276,7 +276,7 @@ def test_x_starts_a_command_once_and_the_step_says_so() -> None:
         assert "this was started already" in text_of(app)
         ran = page(app)._commands.ran  # type: ignore[union-attr]
         assert ran.count("pause-broker 2") == 1
-        app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
+        app.view.update(ClusterUpdate(snapshot(isr=[1, 3]), PAUSE))
         await pilot.press("x")
         assert ran[-1] == "pause-broker 2", "one press too many does not start the next step"
 
@@ -306,6 +306,6 @@ def test_each_part_of_a_lesson_fits_on_a_small_terminal(read: CheckedLesson) -> 
         commands = [f".venv/bin/kcluster {each}" for each in step.commands]
         parts.append(step_lines(made, commands, width, UNICODE, is_ready=False))
         made.open.noticed[place] = step.then
-    made.open.place = made.open.end
+    made.open.place = made.open.last_position
     parts += [end_lines(made, part, width) for part in range(3)]
     assert max(map(len, parts)) <= ROOM

@@ -106,7 +106,7 @@ def test_the_result_of_the_load_is_shown_before_the_screen_closes(size: tuple[in
             await pilot.pause()
             assert feed.is_finished
             assert "reads every replica" in " ".join(text_of(app).split())
-            app.do_soon(lambda: app.view.load.update(LOST))
+            app.call_in_event_loop(lambda: app.view.load.update(LOST))
             await pilot.pause()
             text = text_of(app)
             assert "LOST  lost 247" in text

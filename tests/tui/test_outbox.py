@@ -9,8 +9,8 @@ from typing import BinaryIO
 
 import pytest
 
-from kcluster.tui.terminal import outbox
-from kcluster.tui.terminal.outbox import OutputWriter
+from kcluster.tui.terminal import output_writer
+from kcluster.tui.terminal.output_writer import OutputWriter
 
 MUCH = bytes(range(256)) * 1024
 """More than a pipe holds."""
@@ -44,7 +44,7 @@ def test_a_write_waits_above_the_bound_until_the_terminal_is_gone(
     pipe: Pipe, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     box, terminal = pipe
-    monkeypatch.setattr(outbox, "UNWRITTEN_BYTES_MAX", 1024)
+    monkeypatch.setattr(output_writer, "UNWRITTEN_BYTES_MAX", 1024)
     box.write(MUCH)
     writing = threading.Thread(target=box.write, args=(b"more",))
     writing.start()

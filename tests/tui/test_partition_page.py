@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from kcluster.observe.causes import PartitionChange, PartitionHistory
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
 from kcluster.tui.partitions.log_history import LogHistory, LogTruncation
 from kcluster.tui.view import View
@@ -42,7 +42,7 @@ def view(monkeypatch: pytest.MonkeyPatch) -> View:
     view = View("dev")
     snapshot = examples.snapshot(is_third_down=False)
     own = [logs.partition((1_300, 1_300, 1_290))]
-    view.update(Update(msgspec.structs.replace(snapshot, partitions=own), []))
+    view.update(ClusterUpdate(msgspec.structs.replace(snapshot, partitions=own), []))
     return view
 
 

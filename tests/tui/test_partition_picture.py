@@ -15,7 +15,7 @@ from kcluster.tui.partitions.log_history import (
     LogTruncation,
     log_history,
 )
-from kcluster.tui.partitions.picture import partition_picture, unsettled_record_count
+from kcluster.tui.partitions.picture import partition_picture, pending_record_count
 from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII, UNICODE, Symbols
 from tests.support.observe.fake_journal import FakeJournal
@@ -88,7 +88,7 @@ def test_no_picture_is_larger_than_its_place() -> None:
 
 def test_the_scale_stays_when_the_caller_asks_for_more_records() -> None:
     calm, busy = logs.partition((5_000, 5_000, 5_000)), logs.partition((5_000, 4_800, 5_000))
-    records = unsettled_record_count(busy, 78, UNICODE)
+    records = pending_record_count(busy, 78, UNICODE)
     assert records == 200
     first, second = (
         plain_text(partition_picture(each, 78, 24, UNICODE, newest=records)[5])

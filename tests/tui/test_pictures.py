@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from kcluster.observe.held_back import HeldBack
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII
@@ -50,7 +50,7 @@ def test_the_screen_says_for_which_transaction_consumers_wait() -> None:
     held = HeldBack(7, "billing", found.at_ms - 12_000)
     first, *others = found.partitions
     waiting = msgspec.structs.replace(first, held_back=held)
-    view.update(Update(msgspec.structs.replace(found, partitions=[waiting, *others]), []))
+    view.update(ClusterUpdate(msgspec.structs.replace(found, partitions=[waiting, *others]), []))
     assert "readers wait 12s for transaction billing" in picture(view, (120, 30))
     page = picture(view, (120, 30), [*f"/{first.topic}-{first.partition}", "enter", "enter"])
     assert "kcluster transaction describe billing" in page
@@ -61,7 +61,7 @@ def test_active_faults_stand_in_the_header_and_above_the_menu_that_ends_them() -
     one = ActiveFault(1, "link", "1-2", "drops all messages", examples.NOON_MS)
     other = msgspec.structs.replace(one, number=4, target="3>coordinator")
     found = msgspec.structs.replace(examples.snapshot(), faults=[one, other])
-    view.update(Update(found, []))
+    view.update(ClusterUpdate(found, []))
     assert "  2 faults: link 1-2; link 3>coordinator" in picture(view, (160, 30)).splitlines()[1]
     narrow = picture(view, (120, 30))
     assert "  2 faults " in narrow.splitlines()[1]
@@ -73,7 +73,7 @@ def test_active_faults_stand_in_the_header_and_above_the_menu_that_ends_them() -
 
 def test_rates_that_are_not_known_yet_are_not_shown_as_zero() -> None:
     view = View("dev")
-    view.update(Update(examples.snapshot(second=5), []))
+    view.update(ClusterUpdate(examples.snapshot(second=5), []))
     text = "\n".join(map(plain_text, draw(view, 160, 45)))
     assert "in -  out -" in text
     assert "B/s" not in text
@@ -82,7 +82,7 @@ def test_rates_that_are_not_known_yet_are_not_shown_as_zero() -> None:
 def test_a_cluster_without_topics_says_where_clients_connect() -> None:
     view = View("dev")
     empty = msgspec.structs.replace(examples.snapshot(), partitions=[])
-    view.update(Update(empty, []))
+    view.update(ClusterUpdate(empty, []))
     text = picture(view, (100, 30))
     assert "no topics yet" in text
     assert f"bootstrap address for clients: {empty.bootstrap}" in text
@@ -106,7 +106,7 @@ def test_a_terminal_that_is_too_small_shows_the_size_that_is_needed() -> None:
 @pytest.mark.parametrize("brokers", [1, 2, 4, 5, 9, 17, 64])
 def test_every_row_fits_for_each_size_and_number_of_brokers(brokers: int) -> None:
     view = View("large")
-    view.update(Update(examples.large(brokers, 30), examples.events()))
+    view.update(ClusterUpdate(examples.large(brokers, 30), examples.events()))
     view.selected = brokers
     for width in (60, 79, 80, 99, 100, 119, 120, 200, 300):
         for height in (16, 20, 24, 30, 36, 40, 70):
@@ -134,7 +134,7 @@ def test_control_and_wide_characters_in_names_break_no_row() -> None:
         examples.event(1, 0, "warning", "Warned", f"{name}\n\r", topic=name, partition=0)
         for name in strange
     ]
-    view.update(Update(msgspec.structs.replace(snapshot, partitions=partitions), told))
+    view.update(ClusterUpdate(msgspec.structs.replace(snapshot, partitions=partitions), told))
     for size in ((120, 40), (80, 24)):
         lines = draw(view, *size)
         assert {width_of(plain_text(line)) for line in lines} == {size[0]}
@@ -158,7 +158,7 @@ def test_nine_brokers_and_a_thousand_partitions_are_drawn_in_time() -> None:
     view = View("large")
     times = []
     for second in range(12):
-        update = Update(examples.large(9, 1000, second=second), [])
+        update = ClusterUpdate(examples.large(9, 1000, second=second), [])
         began = time.thread_time()
         view.update(update)
         draw(view, 120, 40)

@@ -7,7 +7,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, PartitionStatus
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.supervisor_client.process_commands import VERBS
 from kcluster.tools.chaos.load import status_files
 from kcluster.tools.chaos.load.status_files import PublishedFigures
@@ -28,7 +28,7 @@ from tests.support.tui import examples
 
 def updated(snapshot: ClusterSnapshot | None = None) -> View:
     view = View("dev")
-    view.update(Update(snapshot or examples.snapshot(), []))
+    view.update(ClusterUpdate(snapshot or examples.snapshot(), []))
     return view
 
 
@@ -134,7 +134,7 @@ def test_a_topic_that_is_deleted_leaves_the_list() -> None:
     rows = PartitionRows(view)
     names(rows)
     rest = [each for each in examples.snapshot().partitions if each.topic != "orders"]
-    view.update(Update(msgspec.structs.replace(examples.snapshot(), partitions=rest), []))
+    view.update(ClusterUpdate(msgspec.structs.replace(examples.snapshot(), partitions=rest), []))
     assert "orders-2" not in names(rows)
 
 
@@ -145,7 +145,7 @@ def test_a_frozen_view_does_not_change_and_catches_up_later() -> None:
     view = updated(examples.snapshot(is_third_down=False))
     view.toggle_freeze()
     for event in examples.events():
-        view.update(Update(examples.snapshot(), [event]))
+        view.update(ClusterUpdate(examples.snapshot(), [event]))
     assert view.snapshot is not None
     assert view.snapshot.health == "ok"
     assert not view.recent_events
@@ -159,7 +159,7 @@ def test_a_problem_with_updates_is_cleared_by_the_next_update() -> None:
     view.problem = "the supervisor does not answer"
     assert view.snapshot is not None
     assert view.problem
-    view.update(Update(examples.snapshot(), []))
+    view.update(ClusterUpdate(examples.snapshot(), []))
     assert not view.problem
 
 
@@ -210,22 +210,26 @@ def test_each_action_has_its_equivalent_command() -> None:
         (c.Kill([COORDINATOR]), "kcluster kill-broker --coordinator"),
         (c.Pause([2], 5_000), "kcluster pause-broker 2 --for 5s"),
     ):
-        assert actions.on_processes(view, sent).command == line
-    assert actions.isolate(view, 2).command == "kcluster fault link 2-all"
+        assert actions.process_action(view, sent).command == line
+    assert actions.isolate_action(view, 2).command == "kcluster fault link 2-all"
     assert actions.pause_or_resume(view).command == "kcluster pause-broker 2"
     assert actions.restart_or_start(view).command == "kcluster restart-broker 2"
     view.select(3)
     assert actions.restart_or_start(view).command == "kcluster start-broker 3"
     view.name = "test"
-    assert actions.on_processes(view, c.Stop([3])).command == "kcluster stop-broker 3 -c test"
+    assert actions.process_action(view, c.Stop([3])).command == "kcluster stop-broker 3 -c test"
 
 
 def test_every_command_that_is_shown_exists() -> None:
     from kcluster.basics.command_hints import COMMANDS
 
     view = updated()
-    made = [actions.on_processes(view, kind([1])) for kind in VERBS]
-    made += [actions.add_broker(view), actions.elect_leaders(view), actions.heal(view)]
+    made = [actions.process_action(view, kind([1])) for kind in VERBS]
+    made += [
+        actions.add_broker_action(view),
+        actions.elect_leaders_action(view),
+        actions.heal_action(view),
+    ]
     shown = [action.command for action in made] + [actions.load_command(view)]
     assert {line.split()[1] for line in shown} <= set(COMMANDS)
 
@@ -298,7 +302,7 @@ def test_the_figures_have_the_fields_that_the_load_writes() -> None:
 def test_a_note_disappears_after_some_seconds() -> None:
     view = updated(examples.snapshot(second=0))
     view.show_note("broker 2: SIGKILL sent", "good")
-    view.update(Update(examples.snapshot(second=5), []))
+    view.update(ClusterUpdate(examples.snapshot(second=5), []))
     assert view.note
-    view.update(Update(examples.snapshot(second=7), []))
+    view.update(ClusterUpdate(examples.snapshot(second=7), []))
     assert not view.note

@@ -9,7 +9,12 @@ import pytest
 
 from kcluster.wire.apis import APIS, Api
 from kcluster.wire.codec.message import Struct, decode, encode
-from kcluster.wire.error_responses import error_response, merge_responses, put_error, split_request
+from kcluster.wire.error_responses import (
+    error_response,
+    merge_responses,
+    replace_with_error,
+    split_request,
+)
 from kcluster.wire.messages import alter_user_scram_credentials as scram
 from tests.support.wire.error_examples import errors, example
 from tests.support.wire.samples import sample
@@ -94,7 +99,7 @@ def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
     codes = {each.name: each.partition_responses[0].error_code for each in response.responses}
     assert codes == {"text": 0, "orders": ERROR}
     response = error_response(api.key, request, 0)
-    put_error(api.key, response, ERROR, is_meant)
+    replace_with_error(api.key, response, ERROR, is_meant)
     codes = {each.name: each.partition_responses[0].error_code for each in response.responses}
     assert codes == {"text": 0, "orders": ERROR}
 

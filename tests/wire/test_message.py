@@ -16,11 +16,11 @@ from kcluster.wire.codec import varint
 from kcluster.wire.codec.message import (
     Message,
     decode,
-    decode_from,
+    decode_with_end,
     encode,
     encode_parts,
+    precompile_codec,
     size_of,
-    warm,
 )
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_topics import CreatableTopicResult, CreateTopicsResponse
@@ -47,7 +47,7 @@ def test_each_version_of_a_message_is_decoded_as_it_was_encoded(cls: type[Messag
         for _ in range(10):
             message = sample(cls, version, random)
             data = encode(message, version)
-            decoded, end = decode_from(cls, data, version)
+            decoded, end = decode_with_end(cls, data, version)
             assert decoded == message, f"version {version}"
             assert end == len(data), f"version {version}"
             parts = encode_parts(message, version)
@@ -138,7 +138,7 @@ def test_a_span_of_a_file_stays_a_separate_part() -> None:
         assert any(part is head for part in parts)
         whole = b"".join(bytes(p.size) if isinstance(p, FakeSpan) else p for p in parts)
         assert sum(map(size_of, parts)) == len(whole)
-        decoded, end = decode_from(FetchResponse, whole, version)
+        decoded, end = decode_with_end(FetchResponse, whole, version)
         assert end == len(whole)
         records = [partition.records for partition in decoded.responses[0].partitions]
         assert [None if one is None else len(one) for one in records] == [1000, 10_000, 5, None, 0]
@@ -146,12 +146,12 @@ def test_a_span_of_a_file_stays_a_separate_part() -> None:
 
 def test_bytes_after_a_message_are_ignored() -> None:
     data = encode(ApiVersionsRequest(), 0) + b"newer"
-    assert decode_from(ApiVersionsRequest, data, 0)[1] == 0
+    assert decode_with_end(ApiVersionsRequest, data, 0)[1] == 0
 
 
 def test_an_array_count_beyond_the_remaining_bytes_is_refused_before_allocation() -> None:
     data = struct.pack(">i", 2**31 - 1) + bytes(100)
-    warm(MetadataRequest, 1)  # generated code needs memory, too
+    precompile_codec(MetadataRequest, 1)  # generated code needs memory, too
     tracemalloc.start()
     try:
         with pytest.raises(RemoteProtocolError, match="does not fit"):
@@ -173,18 +173,18 @@ def test_compact_counts_and_lengths_of_four_billion_are_refused() -> None:
 def test_the_limit_of_objects_applies_to_the_whole_message() -> None:
     topics = [MetadataRequestTopic(name="t") for _ in range(100)]
     data = encode(MetadataRequest(topics=topics), 1)
-    assert decode(MetadataRequest, data, 1, objects=100).topics == topics
+    assert decode(MetadataRequest, data, 1, max_objects=100).topics == topics
     with pytest.raises(RemoteProtocolError, match="more elements"):
-        decode(MetadataRequest, data, 1, objects=99)
+        decode(MetadataRequest, data, 1, max_objects=99)
 
 
 def test_nested_arrays_count_against_one_limit() -> None:
     partitions = [PartitionProduceData(index=i) for i in range(10)]
     request = ProduceRequest(topic_data=[TopicProduceData(partition_data=partitions)] * 3)
     data = encode(request, 9)
-    decode(ProduceRequest, data, 9, objects=33)
+    decode(ProduceRequest, data, 9, max_objects=33)
     with pytest.raises(RemoteProtocolError):
-        decode(ProduceRequest, data, 9, objects=32)
+        decode(ProduceRequest, data, 9, max_objects=32)
 
 
 def test_null_is_refused_where_the_version_does_not_allow_it() -> None:
@@ -215,7 +215,7 @@ def test_unknown_tagged_fields_are_skipped() -> None:
     plain = encode(ApiVersionsRequest("kcluster", "1"), 3)
     assert plain[-1] == 0
     tagged = plain[:-1] + b"\x02" + b"\x00\x03abc" + b"\xff\x01\x00"
-    decoded, end = decode_from(ApiVersionsRequest, tagged, 3)
+    decoded, end = decode_with_end(ApiVersionsRequest, tagged, 3)
     assert decoded == ApiVersionsRequest("kcluster", "1")
     assert end == len(tagged)
 
@@ -225,20 +225,20 @@ def test_unknown_tagged_fields_beside_known_ones_are_skipped() -> None:
     data = encode(response, 3)
     assert data.endswith(b"\x01\x01\x08" + struct.pack(">q", 5))
     data = data[:-11] + b"\x02" + data[-10:] + b"\x63\x04four"
-    decoded, end = decode_from(ApiVersionsResponse, data, 3)
+    decoded, end = decode_with_end(ApiVersionsResponse, data, 3)
     assert decoded == response
     assert end == len(data)
 
 
 def test_tagged_fields_count_against_the_limit() -> None:
     many = b"\x01\x01" + varint.encode_unsigned(1000) + b"\x63\0" * 1000
-    decode(ApiVersionsRequest, many, 3, objects=1000)
+    decode(ApiVersionsRequest, many, 3, max_objects=1000)
     with pytest.raises(RemoteProtocolError, match="more elements"):
-        decode(ApiVersionsRequest, many, 3, objects=999)
+        decode(ApiVersionsRequest, many, 3, max_objects=999)
     many = encode(ApiVersionsResponse(), 3)[:-1] + varint.encode_unsigned(1000) + b"\x63\0" * 1000
-    decode(ApiVersionsResponse, many, 3, objects=1000)
+    decode(ApiVersionsResponse, many, 3, max_objects=1000)
     with pytest.raises(RemoteProtocolError, match="more elements"):
-        decode(ApiVersionsResponse, many, 3, objects=999)
+        decode(ApiVersionsResponse, many, 3, max_objects=999)
 
 
 def test_a_known_tagged_field_must_fill_its_size() -> None:

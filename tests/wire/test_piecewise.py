@@ -20,11 +20,11 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression, TooLargeError, compress, decompress
-from kcluster.wire.records.piecewise import (
+from kcluster.wire.records.streaming_compression import (
     WHOLE_BYTES,
     compress_parts,
+    decompress_in_parts,
     decompress_pieces,
-    record_parts,
 )
 
 CODECS = [codec for codec in Compression if codec != Compression.NONE]
@@ -150,8 +150,8 @@ def test_parts_have_whole_records_in_order(codec: Compression) -> None:
 def test_a_wrong_record_count_of_a_large_batch_is_refused(codec: Compression) -> None:
     batch = build_batch([Record(bytes(WHOLE_BYTES // 2))] * 3, compression=codec)
     packed = batch[HEADER_BYTES:]
-    assert sum(count for _, count in record_parts(packed, codec, 3)) == 3
+    assert sum(count for _, count in decompress_in_parts(packed, codec, 3)) == 3
     with pytest.raises(RemoteProtocolError, match="cut short"):
-        list(record_parts(packed, codec, 4))
+        list(decompress_in_parts(packed, codec, 4))
     with pytest.raises(RemoteProtocolError, match="after the last"):
-        list(record_parts(packed, codec, 2))
+        list(decompress_in_parts(packed, codec, 2))

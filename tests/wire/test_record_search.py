@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.records import batches, piecewise
+from kcluster.wire.records import batches, streaming_compression
 from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, read_records
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.search import FEW_BACKSLASHES, RecordSearch
@@ -77,8 +77,8 @@ def test_only_records_with_the_text_are_decoded(monkeypatch: pytest.MonkeyPatch)
         return read_all(header, body, count, errors)
 
     monkeypatch.setattr(batches, "_decode_records", counting)
-    monkeypatch.setattr(piecewise, "WHOLE_BYTES", 1_000)
-    monkeypatch.setattr(piecewise, "PIECE_BYTES", 500)
+    monkeypatch.setattr(streaming_compression, "WHOLE_BYTES", 1_000)
+    monkeypatch.setattr(streaming_compression, "PIECE_BYTES", 500)
     batch = build_batch([Record(b"<%d>" % n) for n in range(1_000)], compression=Compression.GZIP)
     assert found(RecordSearch(["absent"]), batch) == []
     assert [each.offset for each in found(RecordSearch(["<777>"]), batch)] == [777]

@@ -17,7 +17,7 @@ import pytest
 import zmq
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.core.turn import Received, Send
+from kcluster.core.turn import MessageReceived, Send
 from kcluster.wire.bus.faults import ClientFault, LinkFault
 from kcluster.wire.bus.monitoring import DescribeReplicas, Replicas
 from kcluster.wire.bus.servers import (
@@ -50,7 +50,7 @@ class Line:
         self.loop = loop
         self.directory = directory
         self.buses: list[Bus] = []
-        self.received: dict[int, list[Received]] = {}
+        self.received: dict[int, list[MessageReceived]] = {}
         self.states: dict[int, ProcessState] = {}
 
     def open(self, id: int, incarnation: int = 1, supervisor: ProcessState | None = None) -> Bus:

@@ -19,7 +19,7 @@ from typing import Any
 import psutil
 import pytest
 
-from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, Synced
+from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, SyncCompleted
 from kcluster.errors import DiskError
 from kcluster.world import disk as disk_module
 from kcluster.world import platform
@@ -139,7 +139,7 @@ class Syncs:
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.loop = asyncio.new_event_loop()
-        self.ended: list[Synced] = []
+        self.ended: list[SyncCompleted] = []
         self.gate = threading.Event()
         self.running = 0
         self.peak = 0
@@ -205,7 +205,7 @@ def test_a_failed_sync_reports_its_errno_and_the_next_one_still_runs(syncs: Any)
     syncs.disk.perform(Delete("a"))
     syncs.gate.set()
     syncs.run_until(lambda: len(syncs.ended) == 2)
-    assert syncs.ended == [Synced("a", 1, errno.EIO), Synced("a", 2, errno.ENOENT)]
+    assert syncs.ended == [SyncCompleted("a", 1, errno.EIO), SyncCompleted("a", 2, errno.ENOENT)]
 
 
 def test_a_sync_may_end_after_its_loop_was_closed(syncs: Any) -> None:
@@ -322,7 +322,7 @@ def test_an_unhurried_deletion_reports_only_a_failure(
 
     monkeypatch.setattr(disk_module, "delete_tree", fail)
     syncs.disk.perform(Delete("d", is_unhurried=True))
-    syncs.run_until(lambda: syncs.ended == [Synced("d", 0, errno.EACCES)])
+    syncs.run_until(lambda: syncs.ended == [SyncCompleted("d", 0, errno.EACCES)])
 
 
 def test_a_symbolic_link_is_deleted_not_followed(tmp_path: Path) -> None:
@@ -353,9 +353,9 @@ def test_a_signal_does_not_make_a_write_fail(tmp_path: Path) -> None:
 
 def test_the_fallback_of_fdatasync_works(tmp_path: Path) -> None:
     disk = RealDisk(str(tmp_path), portable=True)
-    ended: list[Synced] = []
+    ended: list[SyncCompleted] = []
     disk.on_synced = ended.append
     disk.perform(append("f", 0, b"x"))
     assert disk.perform(Sync("f", 7)) == 0
-    assert ended == [Synced("f", 7, 0)]
+    assert ended == [SyncCompleted("f", 7, 0)]
     assert resource.getrlimit(resource.RLIMIT_NOFILE)[1] > disk_module.OPEN_FILES

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, Synced
+from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, SyncCompleted
 from kcluster.wire.bus.faults import DiskFault
 from kcluster.world.faulty_disk import FaultyDisk
 
@@ -41,14 +41,14 @@ def test_a_full_disk_takes_a_part_and_goes_on_when_the_fault_has_ended(disk: Fau
 
 
 def test_a_broken_disk_fails_with_its_error_where_it_is_broken(disk: FaultyDisk) -> None:
-    synced: list[Synced] = []
+    synced: list[SyncCompleted] = []
     disk.on_synced = synced.append
     disk.set_faults([DiskFault([1], errno="EIO", topic="t")])
     assert disk.perform(append(10)) == errno.EIO
     assert disk.perform(append(0, "u-0/0.log")) == 0
     disk.perform(Sync("t-0/0.log", 1))
     disk.perform(Sync("u-0/0.log", 2))
-    assert synced == [Synced("t-0/0.log", 1, errno.EIO), Synced("u-0/0.log", 2)]
+    assert synced == [SyncCompleted("t-0/0.log", 1, errno.EIO), SyncCompleted("u-0/0.log", 2)]
 
 
 def test_a_slow_disk_delays_writes_and_syncs(

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, Replace, Sync, Synced
+from kcluster.core.turn import Append, Replace, Sync, SyncCompleted
 from kcluster.world.disk import RealDisk
 from kcluster.world.failpoints import Failpoint, set_failpoints
 from kcluster.world.failpoints_file import CHANGED
@@ -61,7 +61,7 @@ def disk(tmp_path: Path) -> Iterator[FaultyDisk]:
     """A disk that follows its rules, as that of a server process does."""
     before = signal.getsignal(CHANGED)
     disk = FaultyDisk(str(tmp_path))
-    disk.follow_failpoints()
+    disk.watch_failpoints_file()
     yield disk
     signal.signal(CHANGED, before)
 
@@ -89,14 +89,14 @@ def test_rules_from_before_the_start_hold_for_the_first_operation(tmp_path: Path
 
 
 def test_a_sync_and_a_replace_can_fail(disk: FaultyDisk) -> None:
-    synced: list[Synced] = []
+    synced: list[SyncCompleted] = []
     disk.on_synced = synced.append
     rules = [Failpoint("log.fsync", "errno"), Failpoint("checkpoint.before_rename", "errno")]
     set_failpoints(Path(disk.root), rules, os.getpid())
     disk.perform(append(0))
     assert disk.perform(Sync("t-0/0.log", 1)) == 0
     assert disk.perform(Sync("t-0/0.log", 2)) == 0
-    assert synced == [Synced("t-0/0.log", 1, errno.EIO), Synced("t-0/0.log", 2)]
+    assert synced == [SyncCompleted("t-0/0.log", 1, errno.EIO), SyncCompleted("t-0/0.log", 2)]
     assert disk.perform(Replace("offsets", b"new")) == errno.EIO
     assert disk.size("offsets") == -1
     assert disk.perform(Replace("offsets", b"new")) == 0

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, Disconnected, FileSpan, Request, Turn
+from kcluster.core.turn import Append, ConnectionClosed, FileSpan, Request, Turn
 from kcluster.world.process_table import rss_bytes
 from kcluster.world.tcp import arenas, connection, kafka_server
 from tests.support.world.frames import METADATA, PRODUCE, echo, frame, large_frames
@@ -200,7 +200,7 @@ def test_hostile_lengths_close_the_connection(harness: Any, hostile: bytes) -> N
     client = harness.connect()
     client.send(hostile)
     assert harness.is_closed(client)
-    harness.run_until(lambda: bool(harness.core.of(Disconnected)))
+    harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
     assert not server.connections
     assert server.queued_bytes == 0
 
@@ -210,9 +210,9 @@ def test_frames_before_a_hostile_length_are_still_posted(harness: Any) -> None:
     client = harness.connect()
     client.send(frame(b"fine") + struct.pack(">i", -5))
     assert harness.is_closed(client)
-    harness.run_until(lambda: bool(harness.core.of(Disconnected)))
+    harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
     assert harness.core.frames() == [b"\x00\x03fine"]
-    assert [type(event) for event in harness.core.events] == [Request, Disconnected]
+    assert [type(event) for event in harness.core.events] == [Request, ConnectionClosed]
 
 
 @pytest.mark.usefixtures("large_frames")
@@ -313,7 +313,7 @@ def test_a_file_shorter_than_its_span_closes_the_connection(
     client = harness.connect()
     client.send(frame(b"fetch"))
     assert harness.read(client, 100) == sent
-    harness.run_until(lambda: bool(harness.core.of(Disconnected)))
+    harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
 
 
 def test_a_missing_file_closes_the_connection(harness: Any) -> None:
@@ -339,7 +339,7 @@ def test_a_client_that_reads_too_slowly_for_its_replies_is_disconnected(
     )
     client = harness.connect()
     client.send(frame(b"fetch") * 8)
-    harness.run_until(lambda: bool(harness.core.of(Disconnected)))
+    harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
 
 
 def test_no_requests_are_read_from_a_client_that_does_not_read_its_replies(harness: Any) -> None:
@@ -375,8 +375,8 @@ def test_a_close_waits_for_the_replies_before_it(harness: Any) -> None:
     harness.run_until(lambda: bool(harness.core.frames()))
     client.send(frame(b"never"))
     assert harness.read(client, len(reply) + 1) == reply
-    harness.run_until(lambda: bool(harness.core.of(Disconnected)))
-    assert len(harness.core.of(Disconnected)) == 1
+    harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
+    assert len(harness.core.of(ConnectionClosed)) == 1
 
 
 def test_a_disconnected_client_is_reported_once(harness: Any) -> None:
@@ -385,10 +385,10 @@ def test_a_disconnected_client_is_reported_once(harness: Any) -> None:
     client.send(frame(b"x"))
     harness.run_until(lambda: bool(harness.core.frames()))
     client.close()
-    harness.run_until(lambda: bool(harness.core.of(Disconnected)))
+    harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
     assert not server.connections
     harness.world.reply([], [1])
-    assert len(harness.core.of(Disconnected)) == 1
+    assert len(harness.core.of(ConnectionClosed)) == 1
 
 
 def test_deadlines_close_silent_slow_and_idle_clients(harness: Any) -> None:
@@ -424,7 +424,7 @@ def test_a_connection_beyond_the_limit_is_closed_at_once_and_logged(
 ) -> None:
     monkeypatch.setattr(kafka_server, "SWEEP_S", 0.01)
     lines: list[str] = []
-    server = harness.serve(connections_max=lambda: 2, say=lines.append)
+    server = harness.serve(connections_max=lambda: 2, write_log=lines.append)
     harness.core.on_event = echo
     first, second = harness.connect(), harness.connect()
     for client in (first, second):

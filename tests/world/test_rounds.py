@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from kcluster.world.tcp.rounds import ITERATION_BYTES, LargeReadQueue
+from kcluster.world.tcp.large_reads import ITERATION_BYTES, LargeReadQueue
 
 
 class Loop:

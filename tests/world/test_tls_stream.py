@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Disconnected
+from kcluster.core.turn import ConnectionClosed
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 from kcluster.world.epoll_loop import ServerLoop
 from kcluster.world.tcp.tls_stream import RECORD_BYTES
@@ -70,7 +70,7 @@ def test_a_client_that_sends_a_request_and_ends_is_heard(harness: TlsHarness) ->
     client.send(frame(b"last"))
     with pytest.raises(BlockingIOError):
         client.end()
-    harness.run_until(lambda: bool(harness.core.of(Disconnected)))
+    harness.run_until(lambda: bool(harness.core.of(ConnectionClosed)))
     assert harness.core.frames() == [b"\x00\x03last"]
     assert not serving.connections
 

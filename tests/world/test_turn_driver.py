@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Disconnected, ProcessStalled, Timer, Turn
+from kcluster.core.turn import ConnectionClosed, ProcessStalled, Timer, Turn
 from kcluster.world import turn_driver
 from kcluster.world.epoll_loop import ServerLoop, new_loop
 from kcluster.world.turn_driver import EXIT_BUG, TimerHeap, TurnDriver, monotonic_ms
@@ -38,7 +38,7 @@ class Core:
     def settle(self, turn: Turn) -> None:
         self.turns += 1
 
-    def disk_failed(self, turn: Turn, operation: Any, errno: int) -> None:
+    def on_disk_failure(self, turn: Turn, operation: Any, errno: int) -> None:
         raise AssertionError
 
 
@@ -58,7 +58,7 @@ class Nowhere:
     def trace(self, traces: list[Any]) -> None:
         self.traces.extend(traces)
 
-    def release(self) -> None:
+    def release_buffers(self) -> None:
         return
 
 
@@ -89,7 +89,7 @@ def test_all_events_of_one_iteration_are_one_turn(core: Core, loop: ServerLoop) 
     driver = a_driver(core, loop)
     driver.start()
     for n in range(32):
-        loop.call_soon(driver.post, Disconnected(n))
+        loop.call_soon(driver.post, ConnectionClosed(n))
     rounds(loop, 3)
     assert [event.connection for event in core.events] == list(range(32))
     assert core.turns == 1
@@ -103,7 +103,7 @@ def test_too_many_events_for_a_turn_are_split_into_several_in_order(
     driver = a_driver(core, loop)
     driver.start()
     for n in range(32):
-        driver.post(Disconnected(n))
+        driver.post(ConnectionClosed(n))
     rounds(loop, 1)
     assert [event.connection for event in core.events] == list(range(32))
     assert core.turns == 4
@@ -125,22 +125,26 @@ def test_the_first_turn_calls_begin(core: Core, loop: ServerLoop) -> None:
 def test_a_gap_is_reported_before_the_requests_that_waited(
     core: Core, loop: ServerLoop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    driver = a_driver(core, loop, stood_still_ms=3000)
+    driver = a_driver(core, loop, stall_limit_ms=3000)
     driver.start()
-    driver.post(Disconnected(1))
+    driver.post(ConnectionClosed(1))
     rounds(loop, 2)
     late = loop.time() + 10
     monkeypatch.setattr(loop, "time", lambda: late)
-    driver.post(Disconnected(2))
+    driver.post(ConnectionClosed(2))
     rounds(loop, 3)
-    assert [type(event) for event in core.events] == [Disconnected, ProcessStalled, Disconnected]
+    assert [type(event) for event in core.events] == [
+        ConnectionClosed,
+        ProcessStalled,
+        ConnectionClosed,
+    ]
     assert 9_000 < core.events[1].gap_ms <= 11_000
 
 
 def test_a_gap_of_an_idle_loop_is_reported_too(
     core: Core, loop: ServerLoop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    driver = a_driver(core, loop, stood_still_ms=40)
+    driver = a_driver(core, loop, stall_limit_ms=40)
     driver.start()
     time = loop.time
     monkeypatch.setattr(loop, "time", lambda: time() + 5)
@@ -149,13 +153,13 @@ def test_a_gap_of_an_idle_loop_is_reported_too(
 
 
 def test_a_running_idle_loop_reports_no_gap(core: Core, loop: ServerLoop) -> None:
-    driver = a_driver(core, loop, stood_still_ms=2000)
+    driver = a_driver(core, loop, stall_limit_ms=2000)
     driver.start()
     loop.call_later(0.05, loop.stop)
     loop.run_forever()
-    driver.post(Disconnected(1))
+    driver.post(ConnectionClosed(1))
     rounds(loop, 2)
-    assert [type(event) for event in core.events] == [Disconnected]
+    assert [type(event) for event in core.events] == [ConnectionClosed]
 
 
 def test_a_bug_in_a_state_machine_or_a_callback_is_passed_to_on_bug(
@@ -178,16 +182,16 @@ def test_after_turn_is_called_when_the_turn_is_complete(core: Core, loop: Server
     seen: list[int] = []
     driver = a_driver(core, loop, after_turn=lambda: seen.append(core.turns))
     driver.start()
-    driver.post(Disconnected(1))
+    driver.post(ConnectionClosed(1))
     rounds(loop, 2)
     assert seen == [1]
 
 
 def test_a_stopped_driver_takes_no_more_turns(core: Core, loop: ServerLoop) -> None:
-    driver = a_driver(core, loop, stood_still_ms=10)
+    driver = a_driver(core, loop, stall_limit_ms=10)
     driver.start()
     driver.stop()
-    driver.post(Disconnected(1))
+    driver.post(ConnectionClosed(1))
     rounds(loop, 3)
     assert core.events == []
 

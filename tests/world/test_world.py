@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.core.traces import Warned
-from kcluster.core.turn import FileSpan, Request, Sync, Synced, Turn
+from kcluster.core.turn import FileSpan, Request, Sync, SyncCompleted, Turn
 from kcluster.world.trace_log import TraceLog
 
 PATH = "t-0/0.log"
@@ -28,7 +28,7 @@ class Store:
             self.waiting.append((event.connection, self.end, size))
             self.end += size
             turn.disk.append(Sync(PATH, self.end))
-        elif isinstance(event, Synced):
+        elif isinstance(event, SyncCompleted):
             assert event.token <= self.written_to, "durable before it was written"
             while self.waiting and self.waiting[0][1] < event.token:
                 connection, position, size = self.waiting.pop(0)
@@ -38,13 +38,13 @@ class Store:
     def settle(self, turn: Turn) -> None:
         return
 
-    def written(self, turn: Turn, append: Any) -> None:
+    def on_written(self, turn: Turn, append: Any) -> None:
         self.written_to = append.position + append.size
 
-    def write_failed(self, turn: Turn, append: Any, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Any, errno: int) -> None:
         raise AssertionError(errno)
 
-    def disk_failed(self, turn: Turn, operation: Any, errno: int) -> None:
+    def on_disk_failure(self, turn: Turn, operation: Any, errno: int) -> None:
         raise AssertionError(errno)
 
 

@@ -14,7 +14,12 @@ from kcluster.basics.model import printable
 from kcluster.cli.commands import acl_rules
 from kcluster.cli.commands.acl_rules import AclOptions, enum_word
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import explain_errors, open_admin, target_options, to_usage_error
+from kcluster.cli.framework.admin_access import (
+    explain_errors,
+    open_admin,
+    target_options,
+    to_usage_error,
+)
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -173,7 +178,7 @@ def add(
         output.note(f"warning: {warning}")
 
 
-def _create_acls(admin: Admin, rules: Sequence[Acl], at: str) -> None:
+def _create_acls(admin: Admin, rules: Sequence[Acl], hint_options: str) -> None:
     errors = admin.do(try_create_acls(rules))
     for rule in rules:
         if error := errors.get(rule):
@@ -181,7 +186,11 @@ def _create_acls(admin: Admin, rules: Sequence[Acl], at: str) -> None:
             # invalid ACL.
             is_invalid = error.code is ErrorCode.INVALID_REQUEST
             is_full = is_invalid and len(admin.describe_acls()) >= LIMITS.acls
-            hint = f"kcluster acl rm --topic NAME{at}" if is_full else f"kcluster acl ls{at}"
+            hint = (
+                f"kcluster acl rm --topic NAME{hint_options}"
+                if is_full
+                else f"kcluster acl ls{hint_options}"
+            )
             raise to_usage_error(f"the ACL was not created: {_format_acl(rule)}", error, hint)
         output.success(_format_acl(rule))
 
@@ -229,9 +238,9 @@ def _acl_fields(acl: Acl) -> dict[str, str]:
     }
 
 
-def _describe_acls(admin: Admin, matching: AclFilter, at: str) -> list[Acl]:
-    with explain_errors("the ACLs could not be read", f"kcluster topic ls{at}"):
-        return admin.describe_acls(matching)
+def _describe_acls(admin: Admin, acl_filter: AclFilter, hint_options: str) -> list[Acl]:
+    with explain_errors("the ACLs could not be read", f"kcluster topic ls{hint_options}"):
+        return admin.describe_acls(acl_filter)
 
 
 @app.command()
@@ -310,7 +319,9 @@ def why(
     reason = _explain_decision(verdict, client)
     may = "may" if verdict.is_allowed else "may not"
     subject = "the cluster" if kind == Resource.CLUSTER else f"{enum_word(kind)} {name}"
-    view = partial(output.line, f"{client.user} {may} {enum_word(wanted)} {subject}: {reason}")
+    view = partial(
+        output.print_buffered_line, f"{client.user} {may} {enum_word(wanted)} {subject}: {reason}"
+    )
     deciding = None if verdict.acl is None else _acl_fields(verdict.acl)
     display(output_format, view, allowed=verdict.is_allowed, acl=deciding, reason=reason)
 
@@ -320,7 +331,7 @@ def _load_authorizer(admin: Admin) -> Authorizer:
     not read them."""
     values = {}
     try:
-        configs = admin.configs(str(admin.ids()[0]), "broker")
+        configs = admin.configs(str(admin.broker_ids()[0]), "broker")
         values = {config.name: config.value for config in configs}
     except ApiError as error:
         if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:

@@ -26,7 +26,7 @@ from kcluster.wire.acl import (
     Permission,
     Resource,
 )
-from kcluster.wire.name_lookup import code_of
+from kcluster.wire.name_lookup import parse_enum_member
 
 ADD: Final = "kcluster acl add --allow-principal User:alice --operation read --topic orders"
 CONSUMER: Final = (
@@ -83,73 +83,73 @@ class AclOptions(msgspec.Struct):
         ]
 
 
-def acls_to_add(chosen: AclOptions) -> list[Acl]:
+def acls_to_add(options: AclOptions) -> list[Acl]:
     """Return the ACLs that `acl add` creates. Raises UsageError if required options are missing."""
-    operations = chosen.parsed_operations or [Operation.ALL]
-    if not chosen.resources:
+    operations = options.parsed_operations or [Operation.ALL]
+    if not options.resources:
         why = "--topic, --group, --transactional-id or --kafka-cluster is required"
         raise _input_error("the ACL has no resource", why)
-    for kind, _, _ in chosen.resources:
+    for kind, _, _ in options.resources:
         for operation in operations:
             if operation not in (*OPERATIONS[kind], Operation.ALL):
                 possible = ", ".join(enum_word(allowed) for allowed in OPERATIONS[kind])
                 what = f"there is no permission to {enum_word(operation)} a {enum_word(kind)}"
                 raise _input_error(what, f"possible operations: {possible}")
-    return _combine_into_acls(chosen, chosen.resources, operations)
+    return _combine_into_acls(options, options.resources, operations)
 
 
-def producer_acls(chosen: AclOptions, *, is_idempotent: bool) -> list[Acl]:
+def producer_acls(options: AclOptions, *, is_idempotent: bool) -> list[Acl]:
     """Return the ACLs that a producer needs, as `kafka-acls --producer` creates them."""
-    if not chosen.topics:
+    if not options.topics:
         raise _input_error("--producer needs a topic", "--topic is missing")
     acls = []
-    for resource in chosen.resources:
+    for resource in options.resources:
         operations = [Operation.WRITE, Operation.DESCRIBE]
         if resource[0] == Resource.TOPIC:
             operations.append(Operation.CREATE)
         if resource[0] in (Resource.TOPIC, Resource.TRANSACTIONAL_ID):
-            acls += _combine_into_acls(chosen, [resource], operations)
+            acls += _combine_into_acls(options, [resource], operations)
     if is_idempotent:
         cluster = Resource.CLUSTER, Pattern.LITERAL, CLUSTER_NAME
-        acls += _combine_into_acls(chosen, [cluster], [Operation.IDEMPOTENT_WRITE])
+        acls += _combine_into_acls(options, [cluster], [Operation.IDEMPOTENT_WRITE])
     return acls
 
 
-def consumer_acls(chosen: AclOptions) -> list[Acl]:
+def consumer_acls(options: AclOptions) -> list[Acl]:
     """Return the ACLs that a consumer needs, as `kafka-acls --consumer` creates them."""
-    if not chosen.topics or not chosen.groups:
-        missing = "--group" if chosen.topics else "--topic"
+    if not options.topics or not options.groups:
+        missing = "--group" if options.topics else "--topic"
         why = f"{missing} is missing"
         raise _input_error("--consumer needs a topic and a group", why, CONSUMER)
     acls = []
-    for resource in chosen.resources:
+    for resource in options.resources:
         if resource[0] == Resource.TOPIC:
-            acls += _combine_into_acls(chosen, [resource], [Operation.READ, Operation.DESCRIBE])
+            acls += _combine_into_acls(options, [resource], [Operation.READ, Operation.DESCRIBE])
         elif resource[0] == Resource.GROUP:
-            acls += _combine_into_acls(chosen, [resource], [Operation.READ])
+            acls += _combine_into_acls(options, [resource], [Operation.READ])
     return acls
 
 
 def _combine_into_acls(
-    chosen: AclOptions,
+    options: AclOptions,
     resources: Iterable[tuple[Resource, Pattern, str]],
     operations: Iterable[Operation],
 ) -> list[Acl]:
-    parties = chosen.access_entries(EVERYTHING)
+    parties = options.access_entries(EVERYTHING)
     if not parties:
         why = "--allow-principal or --deny-principal is required"
         raise _input_error("the ACL has no principal", why)
-    _check_topics_and_hosts(chosen)
+    _check_topics_and_hosts(options)
     return [
         Acl(*resource, who, host, operation, permission)
         for resource, (who, host, permission), operation in product(resources, parties, operations)
     ]
 
 
-def _check_topics_and_hosts(chosen: AclOptions) -> None:
+def _check_topics_and_hosts(options: AclOptions) -> None:
     """Raise UsageError for topic names and hosts that could never match a request."""
-    for name in chosen.topics:
-        is_prefix = chosen.pattern == Pattern.PREFIXED
+    for name in options.topics:
+        is_prefix = options.pattern == Pattern.PREFIXED
         whole = name.strip() + "x" * is_prefix
         if whole == EVERYTHING or topic_name_problem(whole) is None:
             continue
@@ -163,7 +163,7 @@ def _check_topics_and_hosts(chosen: AclOptions) -> None:
             "a name has letters, digits, '.', '_' and '-', and a literal '*' stands for all topics",
             hint,
         )
-    for host in (*chosen.allowed_hosts, *chosen.denied_hosts):
+    for host in (*options.allowed_hosts, *options.denied_hosts):
         if host.strip() != EVERYTHING:
             normalize_address(host, "--allow-host")
 
@@ -188,15 +188,15 @@ def host_warnings(rules: Iterable[Acl]) -> list[str]:
     ]
 
 
-def acl_filters(chosen: AclOptions) -> list[AclFilter]:
+def acl_filters(options: AclOptions) -> list[AclFilter]:
     """Return filters for the ACLs that the options describe. A missing option matches any value."""
-    resources: list[tuple[Resource, Pattern, str | None]] = [*chosen.resources]
-    parties: list[tuple[str | None, str | None, Permission]] = [*chosen.access_entries(None)]
+    resources: list[tuple[Resource, Pattern, str | None]] = [*options.resources]
+    parties: list[tuple[str | None, str | None, Permission]] = [*options.access_entries(None)]
     return [
         AclFilter(*resource, who, host, operation, permission)
         for resource in resources or [(Resource.ANY, Pattern.ANY, None)]
         for who, host, permission in parties or [(None, None, Permission.ANY)]
-        for operation in chosen.parsed_operations or [Operation.ANY]
+        for operation in options.parsed_operations or [Operation.ANY]
     ]
 
 
@@ -211,7 +211,7 @@ def parse_principal(text: str) -> str:
 
 
 def parse_operation(text: str) -> Operation:
-    operation = code_of(Operation, "operation", text, ADD)
+    operation = parse_enum_member(Operation, "operation", text, ADD)
     if operation == Operation.ANY:
         raise _input_error("any is not an operation", "all stands for every operation")
     return operation
@@ -225,7 +225,7 @@ def parse_resource(text: str) -> tuple[Resource, str]:
         is_cluster = kind.lower() == "cluster"
         return (Resource.CLUSTER, CLUSTER_NAME) if is_cluster else (Resource.TOPIC, kind)
     example = "kcluster acl why alice read group:billing"
-    resource = code_of(Resource, "type of resource", kind, example)
+    resource = parse_enum_member(Resource, "type of resource", kind, example)
     if not name or resource == Resource.ANY:
         raise _input_error(f"{text!r} names no resource", "it is written as group:NAME")
     return resource, name

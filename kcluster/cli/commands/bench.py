@@ -94,8 +94,8 @@ def produce(
         targets.append(_target_at_address(versus))
     plan = BenchPlan(load, replication_factor, min_isr, warm_up, rounds, keep)
 
-    def print_round(name: str, each: RoundResult) -> None:
-        output.note(f"{name}  {each.mb_per_s:9.1f} MB/s  {each.records_per_s:12,.0f} records/s")
+    def print_round(name: str, result: RoundResult) -> None:
+        output.note(f"{name}  {result.mb_per_s:9.1f} MB/s  {result.records_per_s:12,.0f} records/s")
 
     outcomes = run_benchmark(targets, plan, print_round)
     display_object(output_format, partial(_print_outcomes, outcomes), as_json(plan, outcomes))
@@ -106,7 +106,9 @@ def _print_outcomes(outcomes: list[ClusterResult]) -> None:
     output.table(columns, [_outcome_row(outcome) for outcome in outcomes], numbers=columns[1:])
     if len(outcomes) == 2:
         first, second = (outcome.target.name for outcome in outcomes)
-        output.data(f"{first} has {throughput_ratio(outcomes):.2f} times the MB/s of {second}")
+        output.print_line(
+            f"{first} has {throughput_ratio(outcomes):.2f} times the MB/s of {second}"
+        )
         output.note("the figures are medians; the ratio differs from machine to machine")
 
 

@@ -42,16 +42,16 @@ def selected_ids(
     return process_ids(ids, all_broker_ids(control)) + ([COORDINATOR] if coordinator else [])
 
 
-def check_ids(ids: list[str] | None, what: str, *, is_enough: bool = False) -> None:
+def check_ids(ids: list[str] | None, command: str, *, has_other_selector: bool = False) -> None:
     """Raise UsageError when no id is given, or when one is not valid.
 
-    `is_enough` says that another option selects a broker, so that no id is needed. `what` is the
-    name of the command.
+    `has_other_selector` says that another option selects a broker, so that no id is needed.
+    `command` is the name of the command.
     """
     process_ids(ids, ())
-    if not ids and not is_enough:
+    if not ids and not has_other_selector:
         why = "no id was given"
-        raise InvalidInput(f"{what} needs the id of a broker", why, f"kcluster {what} 2")
+        raise InvalidInput(f"{command} needs the id of a broker", why, f"kcluster {command} 2")
 
 
 def all_broker_ids(control: ControlClient) -> list[int]:
@@ -82,7 +82,7 @@ def start_broker(
     kcluster start-broker 2
     kcluster start-broker --all
     """
-    check_ids(ids, "start-broker", is_enough=coordinator or all)
+    check_ids(ids, "start-broker", has_other_selector=coordinator or all)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
         chosen += [id for id in all_broker_ids(control) if all and id not in chosen]
@@ -120,7 +120,7 @@ def restart_broker(
     \b
     kcluster restart-broker 2
     """
-    check_ids(ids, "restart-broker", is_enough=coordinator)
+    check_ids(ids, "restart-broker", has_other_selector=coordinator)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
         _run_process_command(control, c.Restart(chosen, parse_duration_ms(timeout)))
@@ -145,7 +145,7 @@ def pause_broker(
     kcluster pause-broker 2 --for 5s
     kcluster pause-broker --followers-of orders-0 --for 2s
     """
-    check_ids(ids, "pause-broker", is_enough=coordinator or followers_of is not None)
+    check_ids(ids, "pause-broker", has_other_selector=coordinator or followers_of is not None)
     for_ms = optional_ms(for_time)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
@@ -173,7 +173,7 @@ def resume_broker(
     \b
     kcluster resume-broker 2
     """
-    check_ids(ids, "resume-broker", is_enough=coordinator)
+    check_ids(ids, "resume-broker", has_other_selector=coordinator)
     with connect(cluster) as control:
         _run_process_command(control, c.Resume(selected_ids(control, ids, coordinator=coordinator)))
 

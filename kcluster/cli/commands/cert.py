@@ -116,11 +116,13 @@ def show(
         kind, hosts, expires_ms = info.kind, info.hosts, info.expires_s * 1000
 
     def print_text() -> None:
-        output.data(f"brokers   show {certificates.KINDS[kind] if info else 'one of your own'}")
+        output.print_line(
+            f"brokers   show {certificates.KINDS[kind] if info else 'one of your own'}"
+        )
         if info is not None:
-            output.data(f"hosts     {', '.join(info.hosts)}")
-            output.data(f"expires   {output.format_time(expires_ms)}")
-        output.data(f"CA        {ca}")
+            output.print_line(f"hosts     {', '.join(info.hosts)}")
+            output.print_line(f"expires   {output.format_time(expires_ms)}")
+        output.print_line(f"CA        {ca}")
 
     display(output_format, print_text, ca=ca, kind=kind, hosts=hosts, expires_ms=expires_ms)
 
@@ -157,14 +159,14 @@ def client(
         what = f"{name!r} cannot be the subject of a certificate"
         why = str(error) or "its parts can be CN, OU, O, L, ST, C, STREET, DC and UID"
         raise InvalidInput(what, why, "kcluster cert client CN=alice,OU=Dev") from None
-    output.document(str(path))
+    output.print_document(str(path))
     output.note(f"its subject is {subject}")
 
 
 def _certificate_dir(name: str, cluster_file: ClusterFile) -> Path:
-    from kcluster.supervisor_client.find import locate, security_dir
+    from kcluster.supervisor_client.find import cluster_directory, security_dir
 
     if not cluster_file.security.has_tls:
         why = "its Kafka port uses plaintext, so it has no certificates"
         raise UsageError(f"cluster {name} does not use TLS", why, f"kcluster up -c {name} --tls")
-    return security_dir(locate(name))
+    return security_dir(cluster_directory(name))

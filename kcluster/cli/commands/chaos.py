@@ -47,4 +47,4 @@ def report(
     verdict = last_verdict.load_report(cluster)
     print_verdict(verdict, output_format)
     if verdict.command and output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE):
-        output.data(f"to repeat it: {verdict.command}")
+        output.print_line(f"to repeat it: {verdict.command}")

@@ -135,7 +135,7 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
     if cluster is None or (source := source_of(context, "cluster")) == TYPED:
         return cluster
     if source == "DEFAULT_MAP":
-        in_files = defaults.read_values(defaults.existing_files())
+        in_files = defaults.read_values(defaults.existing_config_files())
         if ("chaos", "run", "cluster") not in in_files:
             return None
     origin = "a config file" if source == "DEFAULT_MAP" else "KCLUSTER_CLUSTER"
@@ -171,4 +171,4 @@ def show_scenario(scenario: str = argument("SCENARIO", "Name of a scenario, or a
     from kcluster.tools.chaos.scenarios.steps import load_valid_scenario
 
     load_valid_scenario(scenario)
-    output.document(read_scenario_text(scenario_path(scenario)).rstrip("\n"))
+    output.print_document(read_scenario_text(scenario_path(scenario)).rstrip("\n"))

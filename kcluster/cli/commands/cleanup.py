@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from kcluster.cli.framework import kafka
+from kcluster.cli.framework import admin_access
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -16,7 +16,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.reports import waiting
+from kcluster.cli.reports import wait_reasons
 from kcluster.errors import InvalidInput, TimedOut
 
 app = typer.Typer()
@@ -55,12 +55,12 @@ def cleanup(
     timeout_ms = parse_duration_ms(timeout)
     topics = []
     if names:
-        with kafka.open_admin(cluster, None) as admin:
+        with admin_access.open_admin(cluster, None) as admin:
             for name in dict.fromkeys(names):
                 what = f"there is no topic {name}"
-                with kafka.explain_errors(what, "kcluster topic ls", admin, name):
+                with admin_access.explain_errors(what, "kcluster topic ls", admin, name):
                     topics += [topic.name for topic in admin.topics([name])]
-    with waiting.show_reasons(), connect(cluster) as control, BusClient() as servers:
+    with wait_reasons.show_reasons(), connect(cluster) as control, BusClient() as servers:
         done = clean_up_logs(control, servers, topics, timeout_ms)
     partitions = [
         {

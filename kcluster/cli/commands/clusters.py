@@ -27,13 +27,13 @@ from kcluster.processes.datadir.directories import suggest_unused_name
 from kcluster.processes.datadir.links import remove_link
 from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.supervisor_client.find import (
+    cluster_directory,
     connect,
     data_home,
     is_data_missing,
     is_saved_name,
     list_clusters,
     list_recorded_clusters,
-    locate,
     lock_holder_pid,
     read_cluster,
     recorded_cluster,
@@ -90,7 +90,7 @@ def stop_cluster(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False
     `is_forced` kills the server processes at once. This also works when the supervisor does not
     respond, or has exited before its servers.
     """
-    directory = locate(name)
+    directory = cluster_directory(name)
     pid = lock_holder_pid(directory)
     try:
         with connect(name) as control:
@@ -164,7 +164,9 @@ def forget(
     if missing:
         names = [name for name, _ in list_recorded_clusters() if is_data_missing(name)]
         for name in names:
-            output.success(f"cluster {name} is no longer listed; it was in {locate(name)}")
+            output.success(
+                f"cluster {name} is no longer listed; it was in {cluster_directory(name)}"
+            )
             remove_link(name)
         if not names:
             output.note("no directory of a cluster is missing")
@@ -173,7 +175,7 @@ def forget(
         saved_cluster_file(cluster).unlink()
         output.success(f"cluster {cluster} is no longer listed")
         return
-    directory = locate(cluster)
+    directory = cluster_directory(cluster)
     if not is_data_missing(cluster):
         directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(directory) is not None:
@@ -254,6 +256,6 @@ def version() -> None:
     from importlib.metadata import version as version_of
 
     try:
-        output.data(f"kcluster {version_of('kcluster')}")
+        output.print_line(f"kcluster {version_of('kcluster')}")
     except PackageNotFoundError:
-        output.data("kcluster, version unknown: the package is not installed")
+        output.print_line("kcluster, version unknown: the package is not installed")

@@ -69,4 +69,4 @@ def completion(
     echo 'eval "$(kcluster completion zsh)"' >> ~/.zshrc       # below compinit
     kcluster completion fish > ~/.config/fish/completions/kcluster.fish
     """
-    output.document(SCRIPTS[shell])
+    output.print_document(SCRIPTS[shell])

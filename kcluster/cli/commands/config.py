@@ -87,7 +87,7 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
 def _check_project_file() -> bool:
     """Validate kcluster.toml as a reset would, and return whether it describes any cluster content.
     The number of brokers is a guess unless the cluster exists or the file has that number."""
-    from kcluster.cluster.description import ClusterSpec
+    from kcluster.cluster.spec import ClusterSpec
 
     options = defaults.values_in_file(defaults.PROJECT_FILE, "up")
     brokers = options.get("brokers", "")
@@ -102,7 +102,7 @@ def _check_project_file() -> bool:
     if most > DEFAULT_BROKERS and description.is_new and not description.brokers:
         output.warning(f"a topic has {most} replicas, so the cluster needs --brokers {most}")
         description.brokers = most
-    description.content.plan_for_empty(description.expected_state(), output.warning)
+    description.content.plan_for_empty_cluster(description.expected_cluster_file(), output.warning)
     return bool(described)
 
 
@@ -151,7 +151,7 @@ def export(
     """
     from contextlib import nullcontext
 
-    from kcluster.cli.framework.kafka import open_admin
+    from kcluster.cli.framework.admin_access import open_admin
     from kcluster.cluster.project.export import export_toml as tables_of
 
     with (
@@ -160,7 +160,7 @@ def export(
     ):
         text, is_complete = tables_of(admin, client, output.note)
     if text:
-        output.document(text)
+        output.print_document(text)
     else:
         output.note("the cluster has no topics, users, ACLs, quotas or schemas")
     return 0 if is_complete else EXIT_UNHEALTHY
@@ -168,7 +168,7 @@ def export(
 
 def _configured_values() -> Iterator[ConfigValue]:
     root = loader.load_commands()
-    values = defaults.read_values(defaults.existing_files())
+    values = defaults.read_values(defaults.existing_config_files())
     defaults.assign_env_variables(root)
     for name in root.commands:
         defaults.default_map(root, name, values)

@@ -15,7 +15,7 @@ import typer
 
 from kcluster.basics.command_hints import command_with_name, is_saved_cluster, shell_quote
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.kafka import target_options
+from kcluster.cli.framework.admin_access import target_options
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -26,8 +26,8 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import catch_interrupts, until_terminated
 from kcluster.cli.framework.traits import traits
-from kcluster.cli.records import options
-from kcluster.cli.records.reading import (
+from kcluster.cli.records import transport_and_errors
+from kcluster.cli.records.consume_session import (
     ALONE_POLL_MS,
     MEMBER_POLL_MS,
     WAIT_FOR_TOPIC,
@@ -227,7 +227,7 @@ def consume(
         topics, position, at, print_records, count, rate, exits_at_end=exit_at_end,
         isolation=isolation_level or default_level, grep=grep,
     )  # fmt: skip
-    connection = options.open_transport(cluster, bootstrap)
+    connection = transport_and_errors.open_transport(cluster, bootstrap)
     with until_terminated(), connection as transport, masking as change:
         try:
             if share is not None:
@@ -246,7 +246,7 @@ def consume(
                 raise UsageError(what, problem.code.name, hint) from None
             # Its consumers wait for a missing topic, but not for a partition of -p.
             refused = problem.code, str(problem), " ".join(topics), at
-            raise options.error_for_code(*refused, lacks_topic=not partition) from None
+            raise transport_and_errors.error_for_code(*refused, lacks_topic=not partition) from None
         except KeyboardInterrupt:
             reading.print_count()
             raise
@@ -304,10 +304,10 @@ def _read_without_group(
 ) -> None:
     consumer = Consumer(transport, isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC)
     reading.check_topics(consumer.topics)
-    with nullcontext() if reading.grep is None else reading.grep.searching(consumer):
+    with nullcontext() if reading.grep is None else reading.grep.search_with(consumer):
         for topic in reading.topics:
             consumer.assign(topic, partitions, reading.position)
-        while not reading.is_over(consumer):
+        while not reading.should_exit(consumer):
             reading.poll(consumer, ALONE_POLL_MS)
     if reading.grep is not None and not reading.has_reached_limit:
         reading.grep.check_complete()
@@ -316,7 +316,7 @@ def _read_without_group(
 def _read_in_group(transport: Transport, reading: ConsumeSession, group: str) -> None:
     """Read as a member of a group, and leave the group at the end, also after Ctrl-C. A second
     Ctrl-C ends the command at once."""
-    from kcluster.client_core.group_consumer import Assigned
+    from kcluster.client_core.group_consumer import PartitionsAssigned
 
     consumer = Consumer(
         transport, reading.topics, group=group, start=reading.position, auto_commit=False,
@@ -328,12 +328,12 @@ def _read_in_group(transport: Transport, reading: ConsumeSession, group: str) ->
     with closing(consumer):
         reading.check_topics(consumer.topics)
         with catch_interrupts() as interrupted:
-            while not interrupted.is_set() and not reading.is_over(consumer):
+            while not interrupted.is_set() and not reading.should_exit(consumer):
                 consumer.done(reading.poll(consumer, MEMBER_POLL_MS))
                 for event in consumer.take_events():
                     if names := ", ".join(map(str, event.partitions)):
                         is_idle, verb = False, "assigned"
-                        if not isinstance(event, Assigned):
+                        if not isinstance(event, PartitionsAssigned):
                             verb = "lost" if event.is_lost else "revoked"
                         output.note(f"group {group}: {verb} {names}")
                     elif not is_idle and reading.has_topics(consumer):

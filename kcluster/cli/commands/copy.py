@@ -104,7 +104,7 @@ def copy(
     kcluster copy --to kafka-1:9092 --to-config admin.properties --acls --follow
     """
     from kcluster.cli.reports import copy as copy_report
-    from kcluster.cli.reports import waiting
+    from kcluster.cli.reports import wait_reasons
     from kcluster.tools.copy.request import CopyRequest
     from kcluster.tools.copy.run import copy_topics
 
@@ -127,7 +127,7 @@ def copy(
         follow=follow,
     )
 
-    with waiting.show_reasons(), _copy_option_hints():
+    with wait_reasons.show_reasons(), _copy_option_hints():
         source_side = _resolve_side("--from", source, from_config, from_registry, cluster)
         target_side = _resolve_side("--to", target, to_config, to_registry, cluster)
         if to_registry and source_side.registry is None and not no_schemas:

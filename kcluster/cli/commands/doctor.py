@@ -36,9 +36,9 @@ def doctor(
     """
     from kcluster.processes.check_cluster import check_cluster
     from kcluster.processes.check_machine import OK, WARNING, WRONG, check_machine
-    from kcluster.supervisor_client.find import data_home, locate
+    from kcluster.supervisor_client.find import cluster_directory, data_home
 
-    locate(cluster)  # raises UsageError for an invalid name before anything is printed
+    cluster_directory(cluster)  # raises UsageError for an invalid name before anything is printed
     findings: list[DoctorFinding] = []
     for checks in (check_machine(data_home()), check_cluster(cluster)):
         for finding in checks:

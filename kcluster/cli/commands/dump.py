@@ -65,10 +65,10 @@ def dump_segment(
                 is_damaged |= bool(content["damage"])
                 continue
             if len(file) > 1:
-                output.line(f"{path}  ({file_kind(path.name)})")
+                output.print_buffered_line(f"{path}  ({file_kind(path.name)})")
             flaws: list[Flaw] = []
             for line in _format_entries(entries, flaws, is_wide=output_format is Format.WIDE):
-                output.line(line)
+                output.print_buffered_line(line)
             is_damaged |= bool(flaws)
         except BrokenPipeError:
             raise

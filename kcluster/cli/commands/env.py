@@ -79,10 +79,12 @@ def env(
     kcluster env --user alice --for java > client.properties
     """
     from kcluster.supervisor_client.client_settings import UnknownPassword, client_settings
-    from kcluster.supervisor_client.find import data_home, locate, running_cluster
+    from kcluster.supervisor_client.find import cluster_directory, data_home, running_cluster
 
     try:
-        settings = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)
+        settings = client_settings(
+            cluster_directory(cluster).absolute(), running_cluster(cluster), user
+        )
     except UnknownPassword as error:
         from kcluster.cli.commands.user import user_exists
         from kcluster.supervisor_client.passwords import ADMIN
@@ -95,13 +97,13 @@ def env(
             hint=command_with_name("user password", user or ADMIN, f" -c {cluster}"),
         ) from None
     if client is not None:
-        from kcluster.supervisor_client import pasted_settings
+        from kcluster.supervisor_client import settings_snippets
 
-        output.document(getattr(pasted_settings, client.value)(settings))
+        output.print_document(getattr(settings_snippets, client.value)(settings))
         return
     variables = settings.environment | {
         "KCLUSTER_CLUSTER": cluster,
-        "KCLUSTER_DIRECTORY": str(locate(cluster).absolute()),
+        "KCLUSTER_DIRECTORY": str(cluster_directory(cluster).absolute()),
     }
     if "KCLUSTER_HOME" in os.environ:
         variables["KCLUSTER_HOME"] = str(data_home().absolute())
@@ -116,9 +118,9 @@ def _print_exports(variables: Mapping[str, str], cluster: str, *, is_fish: bool)
 
     for name in variables_of_other_cluster(os.environ):
         if name not in variables:
-            output.document(f"set -e {name}" if is_fish else f"unset {name}")
+            output.print_document(f"set -e {name}" if is_fish else f"unset {name}")
     for name, value in variables.items():
-        output.document(_export_line(name, value, is_fish=is_fish))
+        output.print_document(_export_line(name, value, is_fish=is_fish))
     if sys.stdout.isatty():
         command = f"kcluster env{cluster_option(cluster)}"
         way = f"{command} --shell fish | source" if is_fish else f'eval "$({command})"'

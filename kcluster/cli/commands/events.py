@@ -24,7 +24,7 @@ from kcluster.wire.bus.events import (
     LASTING_TYPES,
     TYPES,
     ClusterEvent,
-    first_after_loss,
+    first_event_after_gap,
     to_journal_line,
 )
 
@@ -123,9 +123,9 @@ def events(
     upcoming = filter(wanted.matches, _follow_events(cluster, last) if follow else ())
     for event in chain(newest, upcoming):
         if output_format is EventFormat.JSONL:
-            output.document(to_journal_line(event, cluster_file.first_id).decode().rstrip())
+            output.print_document(to_journal_line(event, cluster_file.first_id).decode().rstrip())
         else:
-            output.data(_format_event(event))
+            output.print_line(_format_event(event))
 
 
 def _print_failure_report(name: str) -> None:
@@ -142,19 +142,19 @@ def _print_failure_report(name: str) -> None:
     copies = Path(tempfile.mkdtemp(prefix="kcluster-logs-")) if is_ephemeral else None
     with Cluster.attach(name) as cluster:
         for line in report_lines(cluster, ClusterOrigin.load(cluster.directory).since_ns, copies):
-            output.data(line)
+            output.print_line(line)
 
 
 def _parse_filter(
-    what: str | None, types: str | None, brokers: list[int], since: str | None
+    topic_or_partition: str | None, types: str | None, brokers: list[int], since: str | None
 ) -> EventFilter:
     chosen = frozenset(word.strip().lower() for word in (types or "").split(",") if word.strip())
     if unknown := sorted(chosen - TYPES.keys()):
         why = f"types are {', '.join(TYPES)}"
         raise InvalidInput(f"there is no event type {unknown[0]!r}", why, "--type isr")
-    topic, dash, number = (what or "").rpartition("-")
+    topic, dash, number = (topic_or_partition or "").rpartition("-")
     is_partition = bool(dash and topic) and number.isdigit()
-    topic, partition = (topic, int(number)) if is_partition else (what or "", -1)
+    topic, partition = (topic, int(number)) if is_partition else (topic_or_partition or "", -1)
     return EventFilter(chosen, topic, partition, frozenset(brokers), wall_time_ago(since))
 
 
@@ -167,7 +167,7 @@ def _read_journal(directory: Path) -> Iterator[ClusterEvent]:
 def _warn_of_lost_events(directory: Path, wanted: EventFilter, since_ms: int) -> None:
     """Print a note if the journal has lost events that may belong to the output, which goes back to
     the wall time `since_ms`."""
-    complete = first_after_loss(_read_journal(directory))
+    complete = first_event_after_gap(_read_journal(directory))
     if complete is None:
         return
     oldest = next(_read_journal(directory), complete)
@@ -179,12 +179,12 @@ def _warn_of_lost_events(directory: Path, wanted: EventFilter, since_ms: int) ->
         output.note(text)
 
 
-def _follow_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
-    """Yield the events after the sequence number `last`, as they happen."""
+def _follow_events(cluster: str, last_seq: int) -> Iterator[ClusterEvent]:
+    """Yield the events after the sequence number `last_seq`, as they happen."""
     from kcluster.supervisor_client.find import connect
 
     with connect(cluster) as control:
-        yield from chain.from_iterable(control.follow_events(last, POLL_MS))
+        yield from chain.from_iterable(control.follow_events(last_seq, POLL_MS))
 
 
 def _format_event(event: ClusterEvent) -> str:

@@ -25,7 +25,7 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
-from kcluster.cluster.faults import BegunFault, Faults
+from kcluster.cluster.faults import Faults, InjectedFault
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
 from kcluster.wire.bus.control import DescribeFault
@@ -96,7 +96,7 @@ def wait(
     timeout_s = parse_duration_ms(timeout) / 1000
     with connect(cluster) as control:
         [fault] = control.run_command(DescribeFault(number)).faults
-        BegunFault(fault, control.run_command).wait(times, timeout_s)
+        InjectedFault(fault, control.run_command).wait(times, timeout_s)
         [fault] = control.run_command(DescribeFault(number)).faults
     ids = ", ".join(map(repr, fault.client_ids))
     text = f"fault {number} was triggered by {pluralize(fault.struck or 0, 'request')} of {ids}"
@@ -174,7 +174,7 @@ def clients(
     kcluster fault clients --all --close --share 1%
     kcluster fault clients 2 --only answers    # requests take effect, but responses are lost
     """
-    check_ids(ids, "fault clients", is_enough=all)
+    check_ids(ids, "fault clients", has_other_selector=all)
     begun = _fault_injector(cluster).clients(
         *broker_ids([] if all else ids), drop=drop, delay=_seconds_or_zero(delay),
         rate=_parse_rate(rate), close=close, only=only, share=_parse_share(share),
@@ -265,7 +265,7 @@ def disk(
     kcluster fault disk coordinator --full
     kcluster fault disk --all --error EIO --topic orders
     """
-    check_ids(ids, "fault disk", is_enough=all)
+    check_ids(ids, "fault disk", has_other_selector=all)
     chosen = [] if all else process_ids(ids, [0])  # The supervisor knows whether 0 is a broker.
     begun = _fault_injector(cluster).disk(
         *chosen, full=full, slow=_seconds_or_zero(slow), error=error, topic=topic,
@@ -290,10 +290,10 @@ def _parse_share(share: str | None) -> float:
     return 1.0 if share is None else parse_percentage(share, "--share", "--share 10%")
 
 
-def _print_fault(begun: BegunFault, for_time: str | None, output_format: Format) -> None:
+def _print_fault(fault: InjectedFault, for_time: str | None, output_format: Format) -> None:
     def print_text() -> None:
         until = "" if for_time is None else f", for {duration_text(parse_duration_ms(for_time))}"
-        output.success(f"fault {begun.number}: {begun.text}{until}")
-        output.note(f"to end it: kcluster heal {begun.number}")
+        output.success(f"fault {fault.number}: {fault.text}{until}")
+        output.note(f"to end it: kcluster heal {fault.number}")
 
-    display(output_format, print_text, faults=[begun._shown])
+    display(output_format, print_text, faults=[fault._shown])

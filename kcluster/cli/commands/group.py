@@ -12,12 +12,12 @@ from msgspec.structs import asdict
 from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.kafka import (
-    coordinators_admin,
+from kcluster.cli.framework.admin_access import (
     explain_errors,
     format_partitions,
     note_deleted_records,
     open_admin,
+    open_coordinator_admin,
     partitions_json,
     target_options,
 )
@@ -34,7 +34,7 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
-from kcluster.cli.records import options as records
+from kcluster.cli.records import transport_and_errors as records
 from kcluster.cli.reports import streams_group
 from kcluster.cli.reports.settings import alter_configs, corrected_options, print_configs
 from kcluster.client.admin import Admin
@@ -56,19 +56,19 @@ Names = Annotated[list[str], argument("GROUP...", "Names of groups.")]
 Name = Annotated[str, argument("GROUP", "Name of the group.")]
 
 
-def _group_not_found(name: str, at: str) -> UsageError:
+def _group_not_found(name: str, hint_options: str) -> UsageError:
     why = "no broker has a group of this name"
-    return NotFound(f"there is no group {name}", why, f"kcluster group ls{at}")
+    return NotFound(f"there is no group {name}", why, f"kcluster group ls{hint_options}")
 
 
 def _describe_groups(
-    admin: Admin, names: Sequence[str], at: str, *, with_offsets: bool = True
+    admin: Admin, names: Sequence[str], hint_options: str, *, with_offsets: bool = True
 ) -> list[Group]:
     groups = admin.describe_groups(names, with_offsets=with_offsets)
     existing = {group.group for group in groups}
     for name in names:
         if name not in existing:
-            raise _group_not_found(name, at)
+            raise _group_not_found(name, hint_options)
     return groups
 
 
@@ -84,7 +84,7 @@ def ls(
     \b
     kcluster group ls
     """
-    with coordinators_admin(cluster, bootstrap) as admin:
+    with open_coordinator_admin(cluster, bootstrap) as admin:
         groups = admin.describe_groups(with_offsets=False)
     rows = [
         {
@@ -131,7 +131,7 @@ def describe(
     \b
     kcluster group describe billing
     """
-    with coordinators_admin(cluster, bootstrap) as admin:
+    with open_coordinator_admin(cluster, bootstrap) as admin:
         descriptions = _describe_groups(admin, names, target_options(cluster, bootstrap))
     fields = [asdict(group) for group in descriptions]
     details = {}
@@ -139,7 +139,9 @@ def describe(
         if group.type == SHARE and connection_options.is_local(bootstrap):
             from kcluster.cli.reports import share_group
 
-            states = share_group.in_flight(cluster, group.group).get(group.group, {})
+            states = share_group.request_in_flight_records(cluster, group.group).get(
+                group.group, {}
+            )
             letters = share_group.dead_letters(cluster, group.group, states)
             details[group.group] = states, letters
             group_fields.update(in_flight=list(states.values()), dead_letters=letters)
@@ -154,8 +156,8 @@ def _print_groups(groups: list[Group], details: dict[str, ShareDetails], *, is_w
     columns = ["TOPIC", "PARTITION", "COMMITTED", "LOG END", "LAG", "MEMBER", "HOST", "CLIENT"]
     for place, group in enumerate(groups):
         if place:
-            output.data("")
-        output.data(_group_headline(group))
+            output.print_line("")
+        output.print_line(_group_headline(group))
         if group.partitions and group.type == SHARE:
             from kcluster.cli.reports import share_group
 
@@ -222,7 +224,7 @@ def members(
     kcluster group members billing
     """
     at = target_options(cluster, bootstrap)
-    with coordinators_admin(cluster, bootstrap) as admin:
+    with open_coordinator_admin(cluster, bootstrap) as admin:
         [group] = _describe_groups(admin, [name], at, with_offsets=False)
     if not group.are_members_known:
         why = "no request that it knows describes them"
@@ -282,7 +284,7 @@ def evict(
     hint = command_with_name("group members", name, at)
     if all == bool(ids):
         raise InvalidInput("group evict needs either members or --all", "", hint)
-    with coordinators_admin(cluster, bootstrap) as admin:
+    with open_coordinator_admin(cluster, bootstrap) as admin:
         _describe_groups(admin, [name], at, with_offsets=False)
         try:
             evicted = admin.remove_members(name, ids or None)
@@ -374,7 +376,7 @@ def reset(
         raise InvalidInput("group reset needs either --to or --shift", why, hint)
     target = parse_position(to, "--to start") if to is not None else shift or 0
     at = target_options(cluster, bootstrap)
-    with coordinators_admin(cluster, bootstrap) as admin:
+    with open_coordinator_admin(cluster, bootstrap) as admin:
         committed = {}
         groups = admin.describe_groups([name]) if topic else _describe_groups(admin, [name], at)
         for group in groups:
@@ -403,7 +405,9 @@ def reset(
     display(output_format, print_text, group=name, dry_run=dry_run, partitions=rows)
 
 
-def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]:
+def _parse_topic_options(
+    admin: Admin, texts: Sequence[str], hint_options: str
+) -> list[TopicPartition]:
     """Return the partitions that `--topic` names: TOPIC for all of its partitions, TOPIC:0,2 for
     some."""
     wanted: set[TopicPartition] = set()
@@ -412,7 +416,7 @@ def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[To
         try:
             [described] = admin.topics([name])
         except ApiError as error:
-            raise records.error_for_code(error.code, "", name, at) from None
+            raise records.error_for_code(error.code, "", name, hint_options) from None
         existing = [TopicPartition(name, p.index) for p in described.partitions]
         if not colon:
             wanted.update(existing)
@@ -426,7 +430,7 @@ def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[To
             if tp not in existing:
                 what = f"topic {name} has partitions 0 to {len(existing) - 1}"
                 why = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name
-                raise NotFound(what, why, f"kcluster topic describe {name}{at}")
+                raise NotFound(what, why, f"kcluster topic describe {name}{hint_options}")
             wanted.add(tp)
     return sorted(wanted)
 
@@ -449,7 +453,7 @@ def delete(
     \b
     kcluster group delete billing
     """
-    with coordinators_admin(cluster, bootstrap) as admin:
+    with open_coordinator_admin(cluster, bootstrap) as admin:
         names = list(dict.fromkeys(names))
         errors = admin.do(try_delete_groups(names))
         deleted = [name for name in names if name not in errors]

@@ -167,7 +167,9 @@ def kill_broker(
         times=times,
         interval_ms=parse_duration_ms(interval),
     )
-    check_ids(ids, "kill-broker", is_enough=coordinator or random_one or leader_of is not None)
+    check_ids(
+        ids, "kill-broker", has_other_selector=coordinator or random_one or leader_of is not None
+    )
     recorded = running_cluster(cluster)
     unnoticed_ms, has_summary = plan.detection_delay_ms(recorded), check or times > 1
     if check and unnoticed_ms and plan.until == "none":
@@ -182,7 +184,7 @@ def kill_broker(
         on_step = (lambda _: None) if is_json else _make_step_printer(plan, has_summary=has_summary)
         kill, report = partial(execute_plan, connections, recorded, plan, on_step, is_over), None
         if check:
-            from kcluster.tools.chaos.checked_kills import kill_under_load
+            from kcluster.tools.chaos.kill_under_load import kill_under_load
 
             command = rebuild_command_line(context, **({"seed": seed} if random_one else {}))
             result, report = kill_under_load(cluster, plan, kill, output.note, is_over, command)
@@ -230,7 +232,7 @@ def _make_step_printer(
         else:
             lines = [*map(format_step, step.steps())]
         for line in lines:
-            output.data(line)
+            output.print_line(line)
 
     return print_step
 
@@ -250,10 +252,10 @@ def _exit_code(result: KillResult, report: LoadReport | None) -> int:
 def _print_summary(plan: KillPlan, result: KillResult, report: LoadReport | None) -> None:
     seed = "" if plan.seed is None else f", --seed {plan.seed}"
     of = f" of {plan.times}" if len(result.timelines) < plan.times else ""
-    output.data(f"{len(result.timelines)}{of} kill{'s' * (plan.times > 1)}{seed}")
+    output.print_line(f"{len(result.timelines)}{of} kill{'s' * (plan.times > 1)}{seed}")
     for name, spread in summarize_stages(result.timelines).items():
         times = f"p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
-        output.data(f"  {name.replace('_', ' '):<12} {times}")
+        output.print_line(f"  {name.replace('_', ' '):<12} {times}")
     if report is not None:
         print_report(report)
 

@@ -71,7 +71,7 @@ def learn(
     from kcluster.tui.pages.learn import Learn
 
     Learn.directory = lessons
-    run_tui(name, is_ascii=ascii, first="Learn")
+    run_tui(name, is_ascii=ascii, first_page="Learn")
 
 
 def _ensure_course_cluster(cluster: str) -> str:

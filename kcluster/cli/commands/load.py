@@ -114,7 +114,7 @@ def load(
     kcluster load --transactions --producers 3
     kcluster load --share --readers 4 --partitions 2
     """
-    from kcluster.cli.reports import waiting
+    from kcluster.cli.reports import wait_reasons
     from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
     from kcluster.tools.chaos.load.run import run_load
 
@@ -151,7 +151,7 @@ def load(
     brokers = connection_options.broker_target(cluster, bootstrap)
     task = LoadTask(plan, rebuild_command_line(context), cluster, bootstrap, brokers)
     printer = _ProgressPrinter(as_json=progress and is_json, has_transactions=transactions)
-    with waiting.show_reasons():
+    with wait_reasons.show_reasons():
         report = run_load(task, printer.print, catch_interrupts)
     print_verdict(report, output_format)
     return exit_code(report)

@@ -58,11 +58,11 @@ def logs(
     merged = [line for tail in tails for line in tail.read_new_lines()]
     merged.sort(key=lambda line: line[0])
     for _, text in merged[-lines:] if lines else []:
-        output.data(text)
+        output.print_line(text)
     while follow:
         time.sleep(FOLLOW_S)
         for _, text in sorted(line for tail in tails for line in tail.read_new_lines()):
-            output.data(text)
+            output.print_line(text)
 
 
 class _LogFileTail:

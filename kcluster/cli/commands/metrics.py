@@ -40,10 +40,10 @@ def metrics(
 
     if once:
         with ClusterCollector(cluster) as collector:
-            output.document(generate_latest(collector).decode().rstrip())
+            output.print_document(generate_latest(collector).decode().rstrip())
         return
     with serve_metrics(cluster, port, host) as (url, collector):
-        output.data(url)
+        output.print_line(url)
         collector.wait()
 
 

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli.framework import kafka, output
+from kcluster.cli.framework import admin_access, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -23,7 +23,7 @@ from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
 from kcluster.client import positions, trimming
 from kcluster.client.admin import Admin
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
 from kcluster.client_core.results import Offset
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy
@@ -56,9 +56,11 @@ def offsets(
     \b
     kcluster topic offsets orders --at @-5m
     """
-    time = None if at is None else _parse_position(at, "--at @-5m", Place.TIME)
-    with kafka.open_admin(cluster, bootstrap) as admin:
-        partitions = kafka.find_partitions(admin, [name], kafka.target_options(cluster, bootstrap))
+    time = None if at is None else _parse_position(at, "--at @-5m", OffsetSpecType.TIME)
+    with admin_access.open_admin(cluster, bootstrap) as admin:
+        partitions = admin_access.find_partitions(
+            admin, [name], admin_access.target_options(cluster, bootstrap)
+        )
         topic = partitions[0].topic
         with _report_offset_errors(topic):
             earliest = admin.offsets(partitions, EARLIEST)
@@ -87,11 +89,15 @@ def _none_if_negative(value: int) -> int | None:
     return value if value >= 0 else None
 
 
-def _parse_position(text: str, example: str, *places: Place) -> From:
+def _parse_position(text: str, example: str, *places: OffsetSpecType) -> OffsetSpec:
     """Parse a position from the command line. Raises UsageError if its type is not in `places`."""
     parsed = positions.parse_position(text, example)
     if parsed.place not in places:
-        known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
+        known = {
+            OffsetSpecType.END: "end",
+            OffsetSpecType.OFFSET: "an offset",
+            OffsetSpecType.TIME: "@TIME",
+        }
         why = f"it must be {' or '.join(known[place] for place in places)}"
         raise InvalidInput(f"{text!r} cannot be used here", why, example)
     return parsed
@@ -146,12 +152,14 @@ def trim(
     \b
     kcluster topic trim orders-0 --before 1000
     """
-    allowed = Place.END, Place.OFFSET, Place.TIME
+    allowed = OffsetSpecType.END, OffsetSpecType.OFFSET, OffsetSpecType.TIME
     position = _parse_position(before, "kcluster topic trim --help", *allowed)
-    with kafka.open_admin(cluster, bootstrap) as admin:
-        partitions = kafka.find_partitions(admin, [name], kafka.target_options(cluster, bootstrap))
+    with admin_access.open_admin(cluster, bootstrap) as admin:
+        partitions = admin_access.find_partitions(
+            admin, [name], admin_access.target_options(cluster, bootstrap)
+        )
         topic = partitions[0].topic
-        if position.place is Place.OFFSET and len(partitions) > 1:
+        if position.place is OffsetSpecType.OFFSET and len(partitions) > 1:
             what = f"--before {before} needs a single partition"
             why = f"{name} has {len(partitions)} partitions, and each has its own offsets"
             raise InvalidInput(what, why, f"kcluster topic trim {name}-0 --before {before}")
@@ -171,5 +179,7 @@ def trim(
     display(output_format, Table(columns, rows, numbers=columns[:3]), topic=topic, partitions=rows)
     for tp, result in results:
         if isinstance(result, ApiError):
-            hint = f"kcluster topic offsets {topic}{kafka.target_options(cluster, bootstrap)}"
-            raise kafka.to_usage_error(f"{tp} was not trimmed", result, hint)
+            hint = (
+                f"kcluster topic offsets {topic}{admin_access.target_options(cluster, bootstrap)}"
+            )
+            raise admin_access.to_usage_error(f"{tp} was not trimmed", result, hint)

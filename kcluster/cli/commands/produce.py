@@ -11,7 +11,7 @@ from contextlib import closing, nullcontext, suppress
 import typer
 
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.kafka import target_options
+from kcluster.cli.framework.admin_access import target_options
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Acks,
@@ -22,7 +22,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.records import options
+from kcluster.cli.records import transport_and_errors
 from kcluster.cli.records.sender import Sender
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
@@ -187,7 +187,7 @@ def produce(
         key_bytes = None
     checks_subject = schema is None
     with (
-        options.open_transport(cluster, bootstrap) as transport,
+        transport_and_errors.open_transport(cluster, bootstrap) as transport,
         # Its background thread must not use the transport while that is closed.
         closing(Producer(transport, settings)) as producer,
     ):
@@ -208,7 +208,7 @@ def produce(
                     raise reader.problem
 
         scope = nullcontext() if transaction is None else sender.in_transaction(aborts=abort)
-        with sender.sending(), scope:
+        with sender.flush_and_report_on_exit(), scope:
             if transaction is not None and is_typed:
                 ends = "aborts" if abort else "commits"
                 output.note(f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it")

@@ -11,7 +11,7 @@ import typer
 
 from kcluster.basics.quantities import parse_number, parse_size
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import local_admin
+from kcluster.cli.framework.admin_access import open_local_admin
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
@@ -74,7 +74,7 @@ def ls(
     """
     named = {CLIENT_ID: client_id, USER: user}
     entity = {kind: name for kind, name in named.items() if name is not None}
-    with local_admin(cluster, "the quotas could not be read", "") as admin:
+    with open_local_admin(cluster, "the quotas could not be read", "") as admin:
         rows = sorted(admin.describe_client_quotas(entity), key=_quota_sort_key)
     cells = [
         [_entity_name(row.entity, kind) for kind in (USER, CLIENT_ID)]
@@ -213,5 +213,5 @@ def _alter_quotas(
     cluster: str, entity: Entity, values: dict[str, float], removed: Sequence[str]
 ) -> None:
     what = f"the quotas of {_format_entity(entity)} were not changed"
-    with local_admin(cluster, what, f"kcluster quota ls -c {cluster}") as admin:
+    with open_local_admin(cluster, what, f"kcluster quota ls -c {cluster}") as admin:
         admin.alter_client_quotas(dict(entity), values, removed)

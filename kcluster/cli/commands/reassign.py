@@ -106,7 +106,7 @@ def reassign(
     from kcluster.cluster.operations.reassign import (
         check_assignment,
         choose_moves,
-        partitions_named,
+        resolve_partition_names,
     )
 
     with open_reassigner(cluster, output_format) as reassigner:
@@ -121,7 +121,7 @@ def reassign(
             if dry_run:
                 return
         elif cancel:
-            reassigner.cancel(partitions_named(names or [], reassigner.image(), cluster))
+            reassigner.cancel(resolve_partition_names(names or [], reassigner.image(), cluster))
         elif rate:
             reassigner.throttle_ongoing(rate)
             output.success(f"copying is limited to {output.size(rate)}/s to and from each broker")
@@ -163,7 +163,7 @@ def open_reassigner(cluster: str, output_format: Format) -> Iterator[Reassigner]
                 took = duration_text(elapsed_s * 1000)
                 output.success(f"all reassignments are complete after {took}")
             case MovesCancelled():
-                view, names = partial(_print_cancelled, step), list(map(str, step.partitions))
+                view, names = partial(_print_cancelled_moves, step), list(map(str, step.partitions))
                 display(output_format, view, cancelled=names, refused=step.refused)
 
     with ProcessConnections.for_cluster(cluster) as connections, closing(_CopyProgressBar()) as bar:
@@ -181,12 +181,12 @@ def throttle_rate(text: str | None) -> int | None:
 
 
 def _read_assignment(file: Path) -> dict[TopicPartition, list[int]]:
-    from kcluster.cluster.operations.reassignment_plan import from_json
+    from kcluster.cluster.operations.reassignment_plan import parse_reassignment_file
 
     if str(file) == "-":
-        return from_json(sys.stdin.buffer.read(), "standard input")
+        return parse_reassignment_file(sys.stdin.buffer.read(), "standard input")
     try:
-        return from_json(file.read_bytes(), str(file))
+        return parse_reassignment_file(file.read_bytes(), str(file))
     except OSError as error:
         why = error.strerror or ""
         raise InvalidInput(f"cannot read {file}", why, "kcluster reassign --help") from None
@@ -218,7 +218,7 @@ def _print_plan(plan: MovesPlanned, *, is_wide: bool) -> None:
     output.note(f"{pluralize(len(moves), 'partition')}, {replicas} to copy: {copied}{limit}{dry}")
 
 
-def _print_cancelled(step: MovesCancelled) -> None:
+def _print_cancelled_moves(step: MovesCancelled) -> None:
     if step.partitions:
         output.success(f"{len(step.partitions) - len(step.refused)} reassignments are cancelled")
     else:

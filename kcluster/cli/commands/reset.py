@@ -22,7 +22,7 @@ from kcluster.cli.framework.traits import traits
 from kcluster.cluster.project.content import cluster_named_in
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.reset import consumers_warning
-from kcluster.supervisor_client.find import locate, running_cluster
+from kcluster.supervisor_client.find import cluster_directory, running_cluster
 
 app = typer.Typer()
 
@@ -57,7 +57,7 @@ def reset(
 
     is_ephemeral = running_cluster(cluster).is_ephemeral
     added = _new_project_file(cluster, is_named=source_of(context, "cluster") == TYPED)
-    files = ClusterOrigin.load(locate(cluster)).files_for_reset(added)
+    files = ClusterOrigin.load(cluster_directory(cluster)).files_for_reset(added)
     for file in files:
         output.note(f"the reset applies {file}")
     if not is_ephemeral or confirm is not None:
@@ -78,7 +78,7 @@ def reset(
 def _new_project_file(cluster: str, *, is_named: bool) -> Path | None:
     """Return ./kcluster.toml if it is meant for this cluster, and was written after its start.
     `is_named` says whether the command line has chosen the cluster."""
-    file, directory = defaults.PROJECT_FILE.absolute(), locate(cluster)
+    file, directory = defaults.PROJECT_FILE.absolute(), cluster_directory(cluster)
     applied = filter(Path.is_file, ClusterOrigin.load(directory).files)
     if not file.is_file() or any(map(file.samefile, applied)):
         return None

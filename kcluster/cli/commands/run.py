@@ -71,8 +71,8 @@ def run(
     kcluster run -- sh -c 'kcluster kill-broker 1 && ./check.sh'
     """
     from kcluster.cluster import Cluster
-    from kcluster.cluster.description import ClusterSpec, parse_topic_option
     from kcluster.cluster.program_env import program_environment
+    from kcluster.cluster.spec import ClusterSpec, parse_topic_option
     from kcluster.processes.programs import ProgramRunner, shell_exit_code
 
     check_program(program, "kcluster run -- COMMAND")
@@ -81,7 +81,7 @@ def run(
         topics=[*map(parse_topic_option, topic or ())], timeout=parse_duration_ms(timeout) / 1000,
         **start.cluster_arguments(context),
     )  # fmt: skip
-    with Cluster._from_description(description) as cluster, closing(ProgramRunner()) as programs:
+    with Cluster._from_spec(description) as cluster, closing(ProgramRunner()) as programs:
         output.note(f"cluster {cluster.name} accepts writes at {cluster.bootstrap}")
         environment = program_environment(cluster, env or ())
         process = programs.start(program, environment, in_foreground=True)

@@ -28,8 +28,8 @@ from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, NotFound
 from kcluster.registry.client import RegistryRefused, SchemaEntry
-from kcluster.registry.errors import Code
-from kcluster.registry.file_checks import CheckedFiles, compare_schema_files
+from kcluster.registry.errors import RegistryErrorCode
+from kcluster.registry.file_checks import SchemaFilesWithTypeSearch, compare_schema_files
 from kcluster.registry.find_version import find_version
 from kcluster.registry.formats.schema import SchemaType
 from kcluster.registry.schema_files import FileCheckResult, SchemaFiles
@@ -58,8 +58,8 @@ Type = Annotated[
 ]
 FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
 
-SOFT_DELETED = (Code.SUBJECT_SOFT_DELETED, Code.VERSION_SOFT_DELETED)
-MISSING = (Code.NO_SUBJECT, Code.NO_VERSION, *SOFT_DELETED)
+SOFT_DELETED = (RegistryErrorCode.SUBJECT_SOFT_DELETED, RegistryErrorCode.VERSION_SOFT_DELETED)
+MISSING = (RegistryErrorCode.NO_SUBJECT, RegistryErrorCode.NO_VERSION, *SOFT_DELETED)
 
 
 @app.command()
@@ -133,7 +133,7 @@ def _print_schema(entry: SchemaEntry, headline: str) -> None:
     if entry.type is not SchemaType.PROTOBUF:
         with contextlib.suppress(ValueError, RecursionError):
             text = msgspec.json.format(text)
-    output.document(text.rstrip())
+    output.print_document(text.rstrip())
 
 
 @app.command()
@@ -175,7 +175,7 @@ def register(
             if output_format is not Format.JSON:
                 state = "registered as" if result.is_new else "is already"
                 text = f"{result.path}: {state} version {result.version} of {result.subject}"
-                output.data(f"{text}, id {result.id}")
+                output.print_line(f"{text}, id {result.id}")
     display(output_format, None, files=rows)
 
 
@@ -222,7 +222,7 @@ def check(
         raise InvalidInput("--level needs --against", why, "kcluster schema config")
     else:
         with connection_options.required_registry(cluster, bootstrap, registry) as client:
-            checked = CheckedFiles(client, files, subject, kind)
+            checked = SchemaFilesWithTypeSearch(client, files, subject, kind)
             for note in checked.notes:
                 output.note(note)
             results = list(checked.check())
@@ -238,9 +238,9 @@ def check(
     def print_text() -> None:
         for result in results:
             for line in _compatibility_lines(result, earlier, same.get(result.subject, {})):
-                output.data(line)
+                output.print_line(line)
         for path in only_old:
-            output.data(f"! {path} has no new file, and was not compared")
+            output.print_line(f"! {path} has no new file, and was not compared")
 
     rows = [
         result._asdict()

@@ -76,7 +76,7 @@ def segments(
 
 
 def _print_segments(files: list[SegmentFile], cluster: str, *, is_wide: bool) -> None:
-    from kcluster.supervisor_client.find import locate, lock_holder_pid
+    from kcluster.supervisor_client.find import cluster_directory, lock_holder_pid
 
     if not files:
         output.note("no segments; create a topic with kcluster topic create NAME")
@@ -85,7 +85,7 @@ def _print_segments(files: list[SegmentFile], cluster: str, *, is_wide: bool) ->
     numbers = [name for name in columns if name not in ("PARTITION", "STATE", "EPOCHS", "FILE")]
     rows = [_segment_row(segment, is_wide=is_wide) for segment in files]
     output.table(columns, rows, numbers=numbers, is_whole=is_wide)
-    is_running = lock_holder_pid(locate(cluster)) is not None
+    is_running = lock_holder_pid(cluster_directory(cluster)) is not None
     for segment in files:
         # The end of an active segment may look damaged while its broker is writing there.
         if segment.problem and not (segment.is_active and is_running):
@@ -93,7 +93,11 @@ def _print_segments(files: list[SegmentFile], cluster: str, *, is_wide: bool) ->
 
 
 def _select_replicas(
-    directory: Path, known_ids: list[int], brokers: list[int], what: str | None, cluster: str
+    directory: Path,
+    known_ids: list[int],
+    brokers: list[int],
+    topic_or_partition: str | None,
+    cluster: str,
 ) -> list[tuple[TopicPartition, int]]:
     """Return the replicas to list, as (partition, broker), sorted by partition. Raises NotFound for
     a broker or topic that does not exist."""
@@ -105,14 +109,23 @@ def _select_replicas(
             why = f"brokers are {', '.join(map(str, known_ids))}"
             hint = f"kcluster segments --broker {(*known_ids, 'coordinator')[0]} -c {cluster}"
             raise NotFound(f"there is no broker {id}", why, hint)
-    is_metadata = what is not None and DIRECTORY in (what, f"{what}-0")
+    is_metadata = topic_or_partition is not None and DIRECTORY in (
+        topic_or_partition,
+        f"{topic_or_partition}-0",
+    )
     processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
     on_disk = [(tp, id) for id in processes for tp in list_stored_partitions(directory, id)]
-    replicas = [(tp, id) for tp, id in on_disk if what is None or what in (tp.topic, str(tp))]
-    if what is not None and not replicas:
+    replicas = [
+        (tp, id)
+        for tp, id in on_disk
+        if topic_or_partition is None or topic_or_partition in (tp.topic, str(tp))
+    ]
+    if topic_or_partition is not None and not replicas:
         topics = sorted({tp.topic for tp, _ in on_disk})
         why = f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions"
-        raise NotFound(f"there is no replica of {what}", why, f"kcluster segments -c {cluster}")
+        raise NotFound(
+            f"there is no replica of {topic_or_partition}", why, f"kcluster segments -c {cluster}"
+        )
     return sorted(replicas)
 
 

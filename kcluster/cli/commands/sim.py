@@ -156,11 +156,11 @@ def sim(
 
 
 def _refuse_mixed_options(some: dict[str, Any], others: dict[str, Any]) -> None:
-    def given(options: dict[str, Any]) -> list[str]:
+    def names_of_set_options(options: dict[str, Any]) -> list[str]:
         return [name for name, v in options.items() if v is not False and v not in (None, "")]
 
-    if given(some) and given(others):
-        what = f"{given(some)[0]} and {given(others)[0]} exclude each other"
+    if (first := names_of_set_options(some)) and (second := names_of_set_options(others)):
+        what = f"{first[0]} and {second[0]} exclude each other"
         raise InvalidInput(what, "they belong to different kinds of runs", "kcluster sim --help")
 
 
@@ -195,7 +195,7 @@ def _run_one_seed(trial: SimTrial, output_format: Format, *, is_traced: bool) ->
 
 def _print_lines(lines: list[str]) -> None:
     if lines:
-        output.document("\n".join(lines))
+        output.print_document("\n".join(lines))
 
 
 def _outcome_json(trial: SimTrial, outcome: TrialOutcome) -> dict[str, Any]:
@@ -216,17 +216,19 @@ def _outcome_json(trial: SimTrial, outcome: TrialOutcome) -> dict[str, Any]:
 def _print_outcome(trial: SimTrial, outcome: TrialOutcome, trace: list[str]) -> None:
     _print_lines(trace)
     what = "passed" if outcome.failure is None else f"failed: {', '.join(outcome.failure.kinds)}"
-    output.data(
+    output.print_line(
         f"seed {outcome.seed}: {what}; {outcome.simulated_ms:,} ms simulated in"
         f" {outcome.steps:,} steps, trace {outcome.digest[:12]}"
     )
-    output.data(f"faults: {_format_counts(outcome.faults)}")
-    output.data(f"rare states: {_format_counts(outcome.reached)}")
+    output.print_line(f"faults: {_format_counts(outcome.faults)}")
+    output.print_line(f"rare states: {_format_counts(outcome.reached)}")
     if outcome.failure is None:
-        output.data(f"recovered {duration_text(outcome.converged_ms)} after the end of the faults")
+        output.print_line(
+            f"recovered {duration_text(outcome.converged_ms)} after the end of the faults"
+        )
         return
-    output.document(outcome.failure.message)
-    output.data(f"replay: {trial.command('--trace')}")
+    output.print_document(outcome.failure.message)
+    output.print_line(f"replay: {trial.command('--trace')}")
     output.note(f"find the fewest faults: {trial.command('--shrink')}")
 
 
@@ -254,11 +256,11 @@ def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, output_forma
     try:
         with WorkerPool(1, limit_s) as workers:
 
-            def attempt(each: SimTrial) -> TrialOutcome:
-                [(_, outcome)] = workers.run([each])
+            def run_in_worker(candidate: SimTrial) -> TrialOutcome:
+                [(_, outcome)] = workers.run([candidate])
                 return outcome
 
-            shrunk = shrink(trial, attempt, runs_max=runs_max, tell=print_attempt)
+            shrunk = shrink(trial, run_in_worker, runs_max=runs_max, on_attempt=print_attempt)
     except KeyboardInterrupt:
         output.note(f"stopped; fewest faults so far: {smallest.command('--trace')}")
         return EXIT_INTERRUPTED
@@ -278,15 +280,15 @@ def _print_shrink_result(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -
     failure = shrunk.outcome.failure or shrunk.first.failure
     assert failure is not None
     reports = shrunk.outcome.fault_reports
-    output.data(
+    output.print_line(
         f"seed {trial.seed}: {', '.join(failure.kinds)}, with {len(reports)} of"
         f" {pluralize(len(shrunk.first.fault_reports), 'fault')}, in {shrunk.trial.fault_ms:,} of"
         f" {trial.fault_ms:,} ms"
     )
     for report in reports:
-        output.data(str(report))
-    output.document(failure.message)
-    output.data(f"replay: {shrunk.trial.command('--trace')}")
+        output.print_line(str(report))
+    output.print_document(failure.message)
+    output.print_line(f"replay: {shrunk.trial.command('--trace')}")
 
 
 # --- many seeds -------------------------------------------------------------------------------
@@ -373,8 +375,8 @@ class _SeedProgress:
         self._task = progress.add_task("", total=total) if progress is not None else None
         self._shown_s = time.monotonic()
 
-    def show(self, done: int, bad: int, per_s: float) -> None:
-        text = f"{bad} failed, {per_s * 60:.0f}/min"
+    def show(self, done: int, failed: int, per_s: float) -> None:
+        text = f"{failed} failed, {per_s * 60:.0f}/min"
         if self._progress is not None and self._task is not None:
             self._progress.update(self._task, completed=done, description=text, refresh=True)
         elif time.monotonic() - self._shown_s >= PROGRESS_S:
@@ -406,18 +408,20 @@ def _open_progress(total: int) -> Iterator[_SeedProgress]:
 
 
 def _print_summary(summary: SimRunSummary) -> None:
-    output.data(
+    output.print_line(
         f"{summary.seeds:,} of {pluralize(summary.seeds_wanted, 'seed')} from {summary.first_seed},"
         f" {len(summary.failures)} failed; {summary.seeds_now:,} of them in this run, at"
         f" {summary.seeds_per_minute:,.0f} per minute"
     )
-    output.data(f"{summary.steps:,} steps, {duration_text(summary.simulated_ms)} of simulated time")
+    output.print_line(
+        f"{summary.steps:,} steps, {duration_text(summary.simulated_ms)} of simulated time"
+    )
     for heading, counts in (("FAULT", summary.faults), ("RARE STATE", summary.reached)):
-        output.data("")
+        output.print_line("")
         rows = [[name, f"{count:,}"] for name, count in counts.items()]
         output.table([heading, "TIMES"], rows, numbers=["TIMES"])
     for failure in summary.failures:
         lines = failure.message.splitlines()
-        output.document(f"\nseed {failure.seed}: {', '.join(failure.kinds)}")
-        output.document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
-        output.data(f"  replay: {failure.replay}")
+        output.print_document(f"\nseed {failure.seed}: {', '.join(failure.kinds)}")
+        output.print_document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
+        output.print_line(f"  replay: {failure.replay}")

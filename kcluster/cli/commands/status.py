@@ -104,7 +104,9 @@ def status(
     """
     timeout_s = optional_seconds(timeout)
     save_request = connection_options.parse_save_options(save, save_read_only)
-    cluster, external = connection_options.resolve_external(cluster, bootstrap, save_request)
+    cluster, external = connection_options.resolve_external_cluster(
+        cluster, bootstrap, save_request
+    )
     if watch:
         with until_terminated():
             _watch_status(cluster, external, output_format)
@@ -149,7 +151,7 @@ def _open_snapshot_source(
             yield lambda: request_snapshot(control, servers)
     else:
         with watch_cluster(cluster, interval_ms=interval_ms) as watching:
-            yield lambda: watching.look().snapshot
+            yield lambda: watching.next_update().snapshot
 
 
 def _watch_status(cluster: str, external: Target | None, output_format: Format) -> NoReturn:
@@ -265,13 +267,13 @@ def _broker_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
 
 
 def _external_broker_table(
-    snapshot: ClusterSnapshot, silent: Container[int], *, is_wide: bool
+    snapshot: ClusterSnapshot, unresponsive_ids: Container[int], *, is_wide: bool
 ) -> Any:
     columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
                "DISK USED", "DISK FREE"]  # fmt: skip
     rows = []
     for node in snapshot.brokers:
-        state = "no response" if node.id in silent else node.state
+        state = "no response" if node.id in unresponsive_ids else node.state
         address = format_address(node.host, node.port) if node.host else None
         figures = node.leads, node.replicas, _format_size(node.size), node.max_lag
         disk = (node.disk_used, node.disk_free) if is_wide else (None, None)

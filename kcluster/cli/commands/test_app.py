@@ -18,7 +18,7 @@ from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput
 from kcluster.cluster import starting
-from kcluster.cluster.description import ClusterSpec, parse_topic_option
+from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, InvalidInput, UsageError
 
 if TYPE_CHECKING:
@@ -235,20 +235,22 @@ def _parse_topic_files(name: str, texts: list[str] | None, *, has_topics: bool) 
 
 
 def _print_report(report: Report, output_format: VerdictFormat) -> None:
-    from kcluster.tools.trials import documents
+    from kcluster.tools.trials import report_formats
 
     match output_format:
         case VerdictFormat.JSON:
             output.json(report)
         case VerdictFormat.JUNIT:
-            output.document(documents.junit_document(report))
+            output.print_document(report_formats.junit_document(report))
         case VerdictFormat.HTML:
-            output.document(documents.html_document(report))
+            output.print_document(report_formats.html_document(report))
         case _:
-            lines = [*documents.report_lines(report, is_wide=output_format is VerdictFormat.WIDE)]
-            conclusion = documents.conclusion(report)
+            lines = [
+                *report_formats.report_lines(report, is_wide=output_format is VerdictFormat.WIDE)
+            ]
+            conclusion = report_formats.conclusion(report)
             for line in [conclusion, *lines] if report.problem else [*lines, conclusion]:
-                output.data(line)
+                output.print_line(line)
 
 
 def _restart_kept_cluster(name: str) -> None:

@@ -100,7 +100,7 @@ def top(
         raise InvalidInput(f"{other} cannot be used with --allow-changes", why)
     name, new = cluster, connection_options.parse_save_options(save, save_read_only)
     new = None if IS_TAB else new  # The server of --web has saved the name.
-    cluster, external = connection_options.resolve_external(name, bootstrap, new, registry)
+    cluster, external = connection_options.resolve_external_cluster(name, bootstrap, new, registry)
     problem = "" if web or IS_TAB else why_no_tui()
     if problem:
         hint = f"kcluster status --watch{cluster_option(cluster) if external is None else ''}"
@@ -146,10 +146,10 @@ def run_tui(
     interval_ms: int = 250,
     is_ascii: bool = False,
     has_mouse: bool = True,
-    first: str = "Overview",
+    first_page: str = "Overview",
 ) -> None:
     """Show the TUI until the user leaves it, then stop the cluster if the user chose that.
-    `first` is the name of the page that is shown first. With `external`, the TUI shows that
+    `first_page` is the name of the page that is shown first. With `external`, the TUI shows that
     cluster, and `cluster` is only its title. With `registry`, it decodes keys and values."""
     for name in () if IS_TAB else ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
@@ -173,9 +173,11 @@ def run_tui(
                 watch, palette, is_read_only=is_read_only, is_ascii=is_ascii, registry=registry
             )
             with FirstPicture() as picture:
-                if first == "Overview" and not IS_TAB:
-                    opening.draw(picture)
-                app = opening.create_app(first, is_drawn=picture.is_shown, ending=ending)
+                if first_page == "Overview" and not IS_TAB:
+                    opening.draw_first_picture(picture)
+                app = opening.create_app(
+                    first_page, is_drawn=picture.is_shown, shutdown_guard=ending
+                )
             gc.freeze()
             gc.enable()
         app.run(mouse=has_mouse)
@@ -186,7 +188,7 @@ def run_tui(
 
 
 def _handle_tui_exit(
-    app: Top, ending: TuiShutdownGuard, cluster: str, *, is_external: bool
+    app: Top, shutdown_guard: TuiShutdownGuard, cluster: str, *, is_external: bool
 ) -> None:
     """Do what the user chose on leaving the TUI, and say whether the cluster still runs."""
     from kcluster.tui.app import STOP_CLUSTER
@@ -198,7 +200,7 @@ def _handle_tui_exit(
     if is_external:
         return
     if app.load_left is not None:
-        _print_verdict(app.load_left, ending)
+        _print_verdict(app.load_left, shutdown_guard)
     if app.return_value == STOP_CLUSTER:
         from kcluster.cli.commands.clusters import stop_cluster
 
@@ -210,7 +212,7 @@ def _handle_tui_exit(
         output.note(f"cluster {cluster} is still running; to stop it: {down}")
 
 
-def _print_verdict(load: LoadFeed, ending: TuiShutdownGuard) -> None:
+def _print_verdict(load: LoadFeed, shutdown_guard: TuiShutdownGuard) -> None:
     """Wait until the load that the user started in the TUI ends, and print its report.
 
     The report is that of `kcluster load`.
@@ -222,7 +224,7 @@ def _print_verdict(load: LoadFeed, ending: TuiShutdownGuard) -> None:
             "the load is ending: it waits up to 20 s until all replicas are in sync, then reads"
             " every replica to look for lost records; Ctrl-C skips this check"
         )
-    while load.is_alive() and not ending.signal:
+    while load.is_alive() and not shutdown_guard.signal:
         load.join(POLL_S)
     if load.is_alive():
         load.kill()

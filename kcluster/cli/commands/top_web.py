@@ -39,7 +39,7 @@ def serve_web_tui(name: str, host: str | None, port: int | None, *, is_read_only
         server = TuiWebServer(command, host, title=title, is_read_only=is_read_only)
 
         def print_address() -> None:
-            output.data(f"http://{format_address(host, port)}/{server.token}")
+            output.print_line(f"http://{format_address(host, port)}/{server.token}")
             may = "read all records" if is_read_only else "do all that the TUI can do"
             output.note(f"open this address in a browser; whoever has it can {may}")
             if not bound.is_loopback:

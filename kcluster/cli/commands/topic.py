@@ -12,14 +12,14 @@ from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import NO_LEADER, TopicPartition, pluralize
 from kcluster.cli.commands import cleanup, offsets
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.broker_settings import note_ineffective_configs
-from kcluster.cli.framework.kafka import (
+from kcluster.cli.framework.admin_access import (
     explain_errors,
     ignore_missing_topic,
     open_admin,
     target_options,
     to_usage_error,
 )
+from kcluster.cli.framework.ineffective_configs import note_ineffective_configs
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -97,7 +97,7 @@ def create(
     output.success(f"topic {name}: {count}, replication factor {created.replication_factor}")
 
 
-def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, at: str) -> str:
+def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, hint_options: str) -> str:
     """Return the command to try after the cluster has refused to create the topic."""
     name, partitions, replicas = topic.name, topic.partitions, topic.replicas
 
@@ -105,17 +105,21 @@ def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, at: str) -> s
         counts = {"-p": partitions, "-r": replicas}
         flags = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
         configs = options or format_x_options(topic.configs)
-        return command_with_name("topic create", name, f"{flags}{configs}{at}")
+        return command_with_name("topic create", name, f"{flags}{configs}{hint_options}")
 
     match error.code:
         case ErrorCode.TOPIC_ALREADY_EXISTS:
-            return command_with_name("topic describe", name, at)
+            return command_with_name("topic describe", name, hint_options)
         case ErrorCode.INVALID_REPLICATION_FACTOR if replicas != -1 and replicas < 1:
             return retry_command(name, partitions, -1)
         case ErrorCode.INVALID_REPLICATION_FACTOR:
-            brokers = len(admin.ids())
+            brokers = len(admin.broker_ids())
             is_fewer = replicas == -1 or brokers < replicas
-            return retry_command(name, partitions, brokers) if is_fewer else f"kcluster status{at}"
+            return (
+                retry_command(name, partitions, brokers)
+                if is_fewer
+                else f"kcluster status{hint_options}"
+            )
         case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
             return retry_command(name, -1, replicas)
         case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
@@ -124,7 +128,7 @@ def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, at: str) -> s
             if options := corrected_options("topic", topic.configs, [], error):
                 return retry_command(name, partitions, replicas, options)
             return "kcluster topic create --help"
-    return f"kcluster topic ls{at}"
+    return f"kcluster topic ls{hint_options}"
 
 
 @app.command()
@@ -171,7 +175,7 @@ def describe(
     \b
     kcluster topic describe orders
     """
-    with ignore_missing_topic(name, is_wanted=if_exists):
+    with ignore_missing_topic(name, if_exists=if_exists):
         _describe_topic(name, cluster, bootstrap, output_format)
 
 
@@ -186,10 +190,10 @@ def _describe_topic(name: str, cluster: str, bootstrap: str | None, output_forma
     overrides = {config.name: config.value or "" for config in changed}
 
     def print_text() -> None:
-        output.data(f"{name}  id {topic.id}")
+        output.print_line(f"{name}  id {topic.id}")
         for key, value in sorted(overrides.items()):
             why = f"  (without effect: {idle[key]})" if key in idle else ""
-            output.data(f"  {key}={value}{why}")
+            output.print_line(f"  {key}={value}{why}")
         columns = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "LOG START", "HIGH WATERMARK"]
         numbers = ["PARTITION", "LEADER", "EPOCH", "LOG START", "HIGH WATERMARK", "SIZE"]
         output.table([*columns, "SIZE"] if is_local else columns, listing.rows, numbers=numbers)
@@ -245,8 +249,10 @@ def _remote_partitions(admin: Admin, topic: Topic) -> _PartitionListing:
     return _PartitionListing(values, [list(row.values())[1:] for row in shown])
 
 
-def _topic_configs(admin: Admin, name: str, at: str) -> list[Config]:
-    with explain_errors(f"cannot describe topic {name}", f"kcluster topic ls{at}", admin, name):
+def _topic_configs(admin: Admin, name: str, hint_options: str) -> list[Config]:
+    with explain_errors(
+        f"cannot describe topic {name}", f"kcluster topic ls{hint_options}", admin, name
+    ):
         return admin.configs(name)
 
 
@@ -268,7 +274,7 @@ def config(
     """
     changes = parse_settings(pairs)
     at = target_options(cluster, bootstrap)
-    with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, is_wanted=if_exists):
+    with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, if_exists=if_exists):
         if changes or removed:
             _alter_configs(admin, name, changes, removed or [], at)
             output.success(f"topic {name} changed")
@@ -301,7 +307,7 @@ def alter(
         why = "-p, -X or --delete-config is required"
         raise InvalidInput(what, why, command_with_name("topic alter", name, " -p 12"))
     at = target_options(cluster, bootstrap)
-    with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, is_wanted=if_exists):
+    with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, if_exists=if_exists):
         if partitions is not None:
             what = f"no partitions were added to topic {name}"
             with explain_errors(what, lambda error: _topic_hint(name, at, error), admin, name):
@@ -312,13 +318,13 @@ def alter(
 
 
 def _alter_configs(
-    admin: Admin, name: str, pairs: dict[str, str], removed: list[str], at: str
+    admin: Admin, name: str, pairs: dict[str, str], removed: list[str], hint_options: str
 ) -> None:
     def hint_for_error(error: ApiError) -> str:
         if error.code is not ErrorCode.INVALID_CONFIG:
-            return _topic_hint(name, at, error)
+            return _topic_hint(name, hint_options, error)
         options = corrected_options("topic", pairs, removed, error) or " -o wide"
-        return command_with_name("topic config", name, f"{options}{at}")
+        return command_with_name("topic config", name, f"{options}{hint_options}")
 
     what = f"the settings of topic {name} were not changed"
     with explain_errors(what, hint_for_error, admin, name):
@@ -326,12 +332,12 @@ def _alter_configs(
     note_ineffective_configs(pairs)
 
 
-def _topic_hint(name: str, at: str, error: ApiError) -> str:
+def _topic_hint(name: str, hint_options: str, error: ApiError) -> str:
     """Return a command that shows the topic, or that lists all topics if the error says that it
     does not exist."""
     if error.code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
-        return f"kcluster topic ls{at}"
-    return command_with_name("topic describe", name, at)
+        return f"kcluster topic ls{hint_options}"
+    return command_with_name("topic describe", name, hint_options)
 
 
 @app.command()

@@ -13,10 +13,10 @@ from msgspec.structs import asdict
 from kcluster.basics.command_hints import command_with_name, rewrite_commands, shell_quote
 from kcluster.basics.model import TopicPartition, duration_text, similar_names
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import (
-    coordinators_admin,
+from kcluster.cli.framework.admin_access import (
     find_partitions,
     format_partitions,
+    open_coordinator_admin,
     partitions_json,
     similar_names_text,
     target_options,
@@ -58,7 +58,7 @@ def ls(
     \b
     kcluster transaction ls
     """
-    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+    with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
         transactions = admin.describe_transactions()
         hanging = [txn for txn in admin.open_transactions() if txn.transaction is None]
     now_ms = _now_ms()
@@ -114,12 +114,14 @@ def describe(
     kcluster transaction describe orders-0
     """
     at = target_options(cluster, bootstrap)
-    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+    with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
         described = admin.describe_transactions(names)
         partitions = {tp for txn in described for tp in txn.partitions}
         for name in set(names) - {txn.transactional_id for txn in described}:
             partitions.update(_find_partitions(admin, name, at))
-        held: dict[TopicPartition, list[OpenTransaction]] = {tp: [] for tp in admin.led(partitions)}
+        held: dict[TopicPartition, list[OpenTransaction]] = {
+            tp: [] for tp in admin.partitions_with_leader(partitions)
+        }
         for txn in admin.open_transactions(list(held)):
             held[_partition_of(txn)].append(txn)
         ends = {tp: end.offset for tp, end in admin.offsets(list(held)).items()}
@@ -127,9 +129,9 @@ def describe(
 
     def print_text() -> None:
         for transaction in described:
-            output.data(_transaction_headline(transaction, now_ms))
+            output.print_line(_transaction_headline(transaction, now_ms))
         for tp in sorted(partitions - held.keys()):
-            output.data(f"{tp}: it has no leader, or its topic was deleted")
+            output.print_line(f"{tp}: it has no leader, or its topic was deleted")
         for tp, transactions in held.items():
             explain_stable_offset(tp, transactions, ends[tp])
         _print_open_transactions([txn for tp in held for txn in held[tp]], now_ms)
@@ -202,7 +204,9 @@ def explain_stable_offset(
     """Print why the last stable offset of a partition does not advance, and how to abort the
     cause."""
     if not transactions:
-        output.data(f"{tp}: no transaction is open; the last stable offset is {high_watermark}")
+        output.print_line(
+            f"{tp}: no transaction is open; the last stable offset is {high_watermark}"
+        )
         return
     first = transactions[0]
     offset = _last_stable_offset(transactions, high_watermark)
@@ -210,11 +214,11 @@ def explain_stable_offset(
     if first.transaction:
         whose = f"transactional id {first.transaction.transactional_id}"
     age = _format_age(_start_time_ms(first), _now_ms())
-    output.data(
+    output.print_line(
         f"{tp}: the last stable offset has been {offset} for {age}, because of {whose};"
         f" the high watermark is {high_watermark}"
     )
-    output.data(f"  to end it: {rewrite_commands(_abort_command(first))}")
+    output.print_line(f"  to end it: {rewrite_commands(_abort_command(first))}")
 
 
 def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark: int) -> int:
@@ -235,21 +239,21 @@ def _abort_command(txn: OpenTransaction) -> str:
     return command_with_name("transaction abort", partition, f" --offset {txn.first_offset}")
 
 
-def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
+def _find_partitions(admin: Admin, name: str, hint_options: str) -> list[TopicPartition]:
     """Return the partitions that `TOPIC` or `TOPIC-PARTITION` names. Raises UsageError if there are
     none."""
     topics = {topic.name for topic in admin.topics(internal=True)}
     if topics.isdisjoint((name, name.rpartition("-")[0])):
-        raise _unknown_id_error(admin, name, at)
-    return find_partitions(admin, [name], at)
+        raise _unknown_id_error(admin, name, hint_options)
+    return find_partitions(admin, [name], hint_options)
 
 
-def _unknown_id_error(admin: Admin, id: str, at: str) -> UsageError:
+def _unknown_id_error(admin: Admin, id: str, hint_options: str) -> UsageError:
     near = similar_names(id, [txn.transactional_id for txn in admin.transactions()])
     what = f"there is no transactional id {id}"
     if not near:
-        return NotFound(what, "no coordinator knows it", f"kcluster transaction ls{at}")
-    hint = command_with_name("transaction describe", near[0], at)
+        return NotFound(what, "no coordinator knows it", f"kcluster transaction ls{hint_options}")
+    hint = command_with_name("transaction describe", near[0], hint_options)
     return NotFound(what, similar_names_text(id, near), hint)
 
 
@@ -283,7 +287,7 @@ def abort(
         tp = parse_partition(name, f"kcluster transaction abort orders-0 --offset {offset}")
         options = f" --offset {offset}{at}"
         _confirm_abort(f"abort the transaction at offset {offset} of {tp}?", name, confirm, options)
-        with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+        with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
             _find_partitions(admin, name, at)
             try:
                 admin.abort_transaction(tp, offset)
@@ -294,7 +298,7 @@ def abort(
                 raise UsageError("nothing was aborted", str(error), hint) from None
         output.success(f"the transaction at offset {offset} of {tp} is aborted")
         return
-    with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
+    with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
         transactions = admin.describe_transactions([name])
         if not transactions:
             _find_partitions(admin, name, at)

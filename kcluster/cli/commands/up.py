@@ -43,7 +43,7 @@ from kcluster.cli.framework.start_options import (
 )
 from kcluster.cli.reports.recovery import RecoveryLine
 from kcluster.cluster import starting
-from kcluster.cluster.description import ClusterSpec, parse_topic_option
+from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
 from kcluster.processes.launch import SupervisorProcess
 
@@ -163,10 +163,10 @@ def up(
     typed = {name for name in context.params if source_of(context, name) == TYPED}
     if attached:
         if "KCLUSTER_RUN" in os.environ and typed <= {"attached", "ephemeral", "quiet"}:
-            from kcluster.cli.attached import serve
+            from kcluster.cli.attached import serve_stdin_commands
 
             prestart.take_supervisor().close()
-            serve(os.environ.get("KCLUSTER_CLUSTER", cluster), is_shared=True)
+            serve_stdin_commands(os.environ.get("KCLUSTER_CLUSTER", cluster), is_shared=True)
             return 0
         if other := typed & {"detach", "dir"}:
             why = "an attached cluster ends with this command"
@@ -303,7 +303,7 @@ class _UpCommand(msgspec.Struct):
                 self._is_up = self._was_running = True
                 directory = line["directory"]
                 output.note(f"cluster {name} is already running; its data is in {directory}")
-                output.data(line["bootstrap"])
+                output.print_line(line["bootstrap"])
             case "waiting":
                 output.note(line["text"])
             case "recovering":
@@ -319,7 +319,7 @@ class _UpCommand(msgspec.Struct):
                 self._is_up = True
                 output.note(f"cluster {name} accepts writes; its data is in {line['text']}")
                 output.note("bootstrap address:")
-                output.data(line["bootstrap"])
+                output.print_line(line["bootstrap"])
                 for note in line["notes"]:
                     output.note(note)
                 self._print_dropped_configs()
@@ -339,11 +339,11 @@ class _UpCommand(msgspec.Struct):
     def _serve_commands(self, *, is_complete: bool) -> None:
         """Run the commands on standard input, then kill the cluster. If the start was not complete,
         run none, so that no test gets a partly set up cluster."""
-        from kcluster.cli.attached import serve
+        from kcluster.cli.attached import serve_stdin_commands
 
         try:
             if is_complete:
-                serve(self._description.name)
+                serve_stdin_commands(self._description.name)
         finally:
             output.be_quiet_if(is_wanted=True)
             self._launch.write(b"kill")  # Data that is deleted needs no clean shutdown.

@@ -12,7 +12,7 @@ import typer
 
 from kcluster.basics.command_hints import command_with_name
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import local_admin, similar_names_text
+from kcluster.cli.framework.admin_access import open_local_admin, similar_names_text
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -169,13 +169,13 @@ def _read_or_make_password(file: Path | None) -> str:
 
 
 def _list_users(cluster: str) -> dict[str, list[ScramCredentialInfo]]:
-    with local_admin(cluster, "the users could not be read", "") as admin:
+    with open_local_admin(cluster, "the users could not be read", "") as admin:
         return admin.describe_user_scram_credentials()
 
 
 def _admin_for_user_change(name: str, cluster: str) -> AbstractContextManager[Admin]:
     hint = f"kcluster user ls{cluster_option(cluster)}"
-    return local_admin(cluster, f"the user {name} was not changed", hint)
+    return open_local_admin(cluster, f"the user {name} was not changed", hint)
 
 
 def _check_user_exists(name: str, users: Collection[str], cluster: str) -> None:

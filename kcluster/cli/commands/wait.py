@@ -87,7 +87,7 @@ def group(
     topics = sorted({*(topic or ()), *(p.topic for p in described.partitions)})
     text = f"group {name} has {pluralize(count, 'member')}"
     text += f", and no lag in {', '.join(topics)}" * no_lag
-    view = partial(output.data, text)
+    view = partial(output.print_line, text)
     display(output_format, view, group=name, state=described.state, members=count, topics=topics)
 
 
@@ -106,7 +106,7 @@ def leader(
     """
     with attach_with_timeout(cluster, timeout) as (running, seconds):
         id = running.wait_for_leader(partition, seconds)
-    view = partial(output.data, f"broker {id} leads {partition}")
+    view = partial(output.print_line, f"broker {id} leads {partition}")
     display(output_format, view, partition=partition, leader=id)
 
 
@@ -128,7 +128,7 @@ def isr(
     with attach_with_timeout(cluster, timeout) as (running, seconds):
         running.wait_for_isr(partition, seconds)
     text = f"all replicas of {partition or 'all partitions'} are in sync"
-    display(output_format, partial(output.data, text), partition=partition)
+    display(output_format, partial(output.print_line, text), partition=partition)
 
 
 @app.command()
@@ -149,5 +149,5 @@ def records(
     """
     with attach_with_timeout(cluster, timeout) as (running, seconds):
         total = running.wait_for_records(topic, count, seconds)
-    view = partial(output.data, f"topic {topic} has {pluralize(total, 'record')}")
+    view = partial(output.print_line, f"topic {topic} has {pluralize(total, 'record')}")
     display(output_format, view, topic=topic, records=total)

@@ -106,9 +106,9 @@ def why(
     def print_text() -> None:
         for history in histories:
             if history is not histories[0]:
-                output.data("")
+                output.print_line("")
             _print_history(history, since_ms)
-            _print_unaccepted(returned[history.tp])
+            _print_unaccepted_records(returned[history.tp])
         led = [history.tp for history in histories if _may_have_leader(history)]
         if led and lock_holder_pid(directory) is not None:
             _explain_open_transactions(led, cluster)
@@ -157,37 +157,39 @@ def _unaccepted_since(returned: Iterable[ReturnedRecords], since_ms: int) -> lis
     return [records for records in returned if records.last.at_ms >= since_ms]
 
 
-def _print_unaccepted(returned: Sequence[ReturnedRecords]) -> None:
+def _print_unaccepted_records(returned: Sequence[ReturnedRecords]) -> None:
     from kcluster.observe.redeliveries import redelivery_lines
 
     if returned:
-        output.data("")
-        output.data("records that were not accepted, those with the most deliveries first:")
+        output.print_line("")
+        output.print_line("records that were not accepted, those with the most deliveries first:")
         _print_lines(redelivery_lines(returned))
 
 
 def _print_lines(lines: Iterable[tuple[int | None, str, str]]) -> None:
     for at_ms, kind, text in lines:
         at = " " * len(format_local_time(0)) if at_ms is None else format_local_time(at_ms)
-        output.line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
+        output.print_buffered_line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
 
 
-def _explain_in_flight(cluster: str, group: str | None, only: Sequence[TopicPartition]) -> None:
+def _explain_in_flight(
+    cluster: str, group: str | None, partitions: Sequence[TopicPartition]
+) -> None:
     """Print which records block a share group at present. A `group` of None means all groups, and
-    an empty `only` means all partitions."""
-    from kcluster.cli.reports.share_group import in_flight
+    an empty `partitions` means all partitions."""
+    from kcluster.cli.reports.share_group import request_in_flight_records
     from kcluster.observe.shares import describe_full_partition, describe_most_redelivered
 
     try:
-        groups = in_flight(cluster, group)
+        groups = request_in_flight_records(cluster, group)
     except KclusterError as error:
         output.note(f"the records in flight are unknown: {error}")
         return
     for name, by_partition in sorted(groups.items()):
-        states = [state for tp, state in by_partition.items() if not only or tp in only]
+        states = [state for tp, state in by_partition.items() if not partitions or tp in partitions]
         texts = describe_most_redelivered(states), describe_full_partition(states)
         for text in filter(None, texts):
-            output.line(f"now in group {name}: {text}")
+            output.print_buffered_line(f"now in group {name}: {text}")
 
 
 def _explain_open_transactions(partitions: list[TopicPartition], cluster: str) -> None:
@@ -213,13 +215,13 @@ def _changes_since(history: PartitionHistory, since_ms: int) -> list[PartitionCh
 def _print_history(history: PartitionHistory, since_ms: int) -> None:
     changes = _changes_since(history, since_ms)
     state = f" {_format_state(history.changes[-1])}" if history.changes else ""
-    output.data(f"{history.tp}:{state}")
+    output.print_line(f"{history.tp}:{state}")
     for end in history.earlier_ends:
         if end.at_ms >= since_ms:
-            output.data(f"{format_local_time(end.at_ms)}  {end}")
+            output.print_line(f"{format_local_time(end.at_ms)}  {end}")
     _print_journal_start(history, "partitions")
     for change in changes:
-        output.data(f"{format_local_time(change.at_ms)}  {change}")
+        output.print_line(f"{format_local_time(change.at_ms)}  {change}")
     if not changes:
         output.note("no changes in that time" if since_ms else "no changes are stored")
 
@@ -228,7 +230,9 @@ def _print_journal_start(history: PartitionHistory | GroupHistory, kind: str) ->
     """Print when the stored events begin, if earlier ones were deleted."""
     if not history.is_whole:
         begins = format_local_time(history.journal_begins_ms)
-        output.data(f"the stored events of {kind} begin at {begins}; earlier changes are not known")
+        output.print_line(
+            f"the stored events of {kind} begin at {begins}; earlier changes are not known"
+        )
 
 
 def _format_state(change: PartitionChange) -> str:
@@ -298,16 +302,16 @@ def _explain_group_not_ready(cluster: str, group: str) -> None:
         output.note(f"its present state is unknown: {error}")
         return
     if reason:
-        output.line(f"now the group is not ready: {reason}")
+        output.print_buffered_line(f"now the group is not ready: {reason}")
 
 
 def _refuse_bare_group_name(name: str, cluster: str) -> None:
     """Raise UsageError if `name` is the name of a group that the user has typed without the prefix
     `group:`."""
     from kcluster.processes.datadir.journal import groups_in_journal
-    from kcluster.supervisor_client.find import locate
+    from kcluster.supervisor_client.find import cluster_directory
 
-    if name in groups_in_journal(locate(cluster) / "logs"):
+    if name in groups_in_journal(cluster_directory(cluster) / "logs"):
         why = "a group is written as group:NAME"
         hint = command_with_name("why", GROUP_PREFIX + name, f" -c {cluster}")
         raise InvalidInput(f"{name!r} names a group, not a topic or partition", why, hint)
@@ -331,4 +335,4 @@ def _print_group(history: GroupHistory, since_ms: int) -> None:
     _print_lines(line for entry in history.entries for line in entry_lines(entry))
     if not history.entries:
         output.note("no rebalances in that time" if since_ms else "no rebalances are stored")
-    _print_unaccepted(history.returned)
+    _print_unaccepted_records(history.returned)

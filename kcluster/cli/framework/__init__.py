@@ -7,7 +7,7 @@ parameters             declares options and arguments, and reads their values
 numbers                reads the values that are numbers, sizes and durations
 options                declares options that several commands have
 start_options          declares the options of `up` and `run`
-broker_settings        warns about topic configs that have no effect
+ineffective_configs    warns about topic configs that have no effect
 defaults               takes option values from config files and environment variables
 
 Choosing and using a cluster:
@@ -15,7 +15,7 @@ precedence             chooses the cluster when several places name one
 connection_options     says how a command connects and authenticates to brokers
 registry_options       says how a command authenticates to a schema registry
 read_only_guard        refuses, announces or confirms a change of a cluster with a saved name
-kafka                  opens an Admin, and turns its errors into messages for the user
+admin_access           opens an Admin, and turns its errors into messages for the user
 prestart               starts the supervisor before `up` has parsed its command line
 signal_handlers        handles signals while a command runs
 

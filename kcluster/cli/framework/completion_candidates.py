@@ -152,7 +152,7 @@ def _selected_cluster(before: Sequence[str]) -> str:
         return joined[-1] if joined else os.environ["KCLUSTER_CLUSTER"]
     from kcluster.cli.framework import defaults
 
-    values = defaults.read_values(defaults.existing_files())
+    values = defaults.read_values(defaults.existing_config_files())
     value, _ = values.get((defaults.CLUSTER,), (DEFAULT_CLUSTER, None))
     return str(value)
 
@@ -170,9 +170,9 @@ def _cluster_candidates() -> Candidates:
 
 
 def _broker_candidates(cluster: str) -> Candidates:
-    from kcluster.supervisor_client.find import locate, read_cluster
+    from kcluster.supervisor_client.find import cluster_directory, read_cluster
 
-    known = read_cluster(locate(cluster))
+    known = read_cluster(cluster_directory(cluster))
     for broker in known.brokers if known is not None else []:
         yield str(broker.id), f"port {broker.port}"
 
@@ -185,19 +185,19 @@ def _link_candidates(cluster: str) -> Candidates:
 
 def _snapshot_candidates(cluster: str) -> Candidates:
     from kcluster.processes.datadir.snapshot_files import list_snapshots
-    from kcluster.supervisor_client.find import locate
+    from kcluster.supervisor_client.find import cluster_directory
 
-    for snapshot in list_snapshots(locate(cluster)):
+    for snapshot in list_snapshots(cluster_directory(cluster)):
         yield snapshot.name, ""
 
 
 def _group_candidates(cluster: str, current: str) -> Candidates:
     """Yield the groups that occur in the stored events, each as group:NAME."""
     from kcluster.processes.datadir.journal import groups_in_journal
-    from kcluster.supervisor_client.find import locate
+    from kcluster.supervisor_client.find import cluster_directory
 
     if "group:".startswith(current[: len("group:")]):
-        names = groups_in_journal(locate(cluster) / "logs")
+        names = groups_in_journal(cluster_directory(cluster) / "logs")
         yield from ((f"group:{name}", "") for name in sorted(names) if name.isprintable())
 
 
@@ -206,9 +206,9 @@ def _topic_candidates(cluster: str, current: str, *, only_partitions: bool) -> C
 
     Partitions follow when the name of a topic is complete, or with `only_partitions`.
     """
-    from kcluster.supervisor_client.find import locate
+    from kcluster.supervisor_client.find import cluster_directory
 
-    brokers = locate(cluster).glob("broker-*")
+    brokers = cluster_directory(cluster).glob("broker-*")
     partitions = sorted({tp for directory in brokers for tp in _partitions_on_disk(directory)})
     is_internal = current.startswith("_")
     counts = Counter(topic for topic, _ in partitions if is_internal or not topic.startswith("__"))

@@ -110,14 +110,14 @@ def broker_target(cluster: str, bootstrap: str | None) -> Target:
     return _apply_read_only(to, cluster) if command_hints.is_saved_cluster() else to
 
 
-def _apply_read_only(to: Target, name: str) -> Target:
+def _apply_read_only(target: Target, name: str) -> Target:
     """Return the target, marked as read-only if the cluster `name` was saved as read-only."""
     from dataclasses import replace
 
     from kcluster.supervisor_client.saved_clusters import read_saved_cluster
 
     saved = read_saved_cluster(name)
-    return replace(to, is_read_only=saved is not None and saved.is_read_only)
+    return replace(target, is_read_only=saved is not None and saved.is_read_only)
 
 
 def is_local(bootstrap: str | None) -> bool:
@@ -174,26 +174,26 @@ def parse_save_options(save: str | None, save_read_only: str | None) -> SaveRequ
     return SaveRequest(save_read_only, is_read_only=True)
 
 
-def resolve_external(
-    cluster: str, bootstrap: str | None, new: SaveRequest | None, url: str | None = None
+def resolve_external_cluster(
+    cluster: str, bootstrap: str | None, save_request: SaveRequest | None, url: str | None = None
 ) -> tuple[str, Target | None]:
     """Return the cluster's display name and its connection settings, or None in place of the
     settings for a local cluster. This is for commands that show a local cluster in more detail than
     any other.
 
-    With `new`, also save the cluster under that name. `url` is the value of --registry.
+    With `save_request`, also save the cluster under that name. `url` is the value of --registry.
     """
     if bootstrap is None and command_hints.is_local_cluster():
-        if _given or new is not None:
-            saving = "save-read-only" if new and new.is_read_only else "save"
+        if _given or save_request is not None:
+            saving = "save-read-only" if save_request and save_request.is_read_only else "save"
             name = next(iter(_given), saving).replace("_", "-")
             why = "a cluster of this machine has a name, and is shown without authentication"
             raise InvalidInput(f"--{name} needs --bootstrap", why, "-b HOST:PORT")
         return cluster, None
     to = broker_target(cluster, bootstrap)
-    if new is not None:
-        _save_cluster(new, cluster, to, url)
-        return new.name, _apply_read_only(to, new.name)
+    if save_request is not None:
+        _save_cluster(save_request, cluster, to, url)
+        return save_request.name, _apply_read_only(to, save_request.name)
     return cluster if command_hints.is_saved_cluster() else str(to.where).split(",")[0], to
 
 
@@ -242,34 +242,39 @@ def resolve_copy_side(
     return to, client or (None if address else local_registry(str(name)))
 
 
-def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | None:
-    """Return the registry that the options in `given` or the properties `file` name, if any."""
+def _named_registry(option_values: Mapping[str, Any], file: str) -> RegistryClient | None:
+    """Return the registry that the options in `option_values` or the properties `file` name, if
+    any."""
     settings = _read_properties(file) if file else {}
     file_url = settings.get("schema.registry.url", "").strip()
-    if "registry" not in given and not file_url:
+    if "registry" not in option_values and not file_url:
         return None
     from kcluster.cli.framework.registry_options import remote_client
 
-    return remote_client(given, file_url, settings, file)
+    return remote_client(option_values, file_url, settings, file)
 
 
-def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -> None:
+def _save_cluster(save_request: SaveRequest, cluster: str, target: Target, url: str | None) -> None:
     """Check that the cluster is reachable, then save its address and connection options under the
-    name in `new`, for later use with -c."""
+    name in `save_request`, for later use with -c."""
     from kcluster.cli.framework import output
     from kcluster.processes.datadir.small_files import replace_file
     from kcluster.supervisor_client import find, saved_clusters
 
-    name = new.name
-    if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
+    name = save_request.name
+    if (
+        find.has_cluster(find.cluster_directory(name))
+        or find.is_data_missing(name)
+        or name == "dev"
+    ):
         why = "a local cluster has this name, or it is the default name"
         raise InvalidInput(f"the name {name} is taken", why, "kcluster ls")
-    if not new.is_read_only:
+    if not save_request.is_read_only:
         saved_clusters.require_writable(name, "--save", f"kcluster forget -c {name}")
-        if to.is_read_only:
+        if target.is_read_only:
             hint = "the option --save-read-only in its place"
             saved_clusters.require_writable(cluster, "--save", hint)
-    to.connect().close()
+    target.connect().close()
     values = _security_values(cluster) | _registry_values(cluster, url)
     if "registry" in values:
         from kcluster.registry.client import split_url
@@ -287,10 +292,10 @@ def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -
         values[key] = str(path)
     file = find.saved_cluster_file(name)
     file.parent.mkdir(parents=True, exist_ok=True)
-    values |= {"is_read_only": new.is_read_only, "confirms_deletion": True}
-    replace_file(file, saved_clusters.SavedCluster(str(to.where), **values).to_json())
-    limit = "; nothing can be changed through this name" if new.is_read_only else ""
-    output.success(f"-c {name} means the Kafka cluster at {to.where} from now on{limit}")
+    values |= {"is_read_only": save_request.is_read_only, "confirms_deletion": True}
+    replace_file(file, saved_clusters.SavedCluster(str(target.where), **values).to_json())
+    limit = "; nothing can be changed through this name" if save_request.is_read_only else ""
+    output.success(f"-c {name} means the Kafka cluster at {target.where} from now on{limit}")
 
 
 def _security_values(cluster: str) -> dict[str, Any]:
@@ -327,24 +332,24 @@ def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
 @functools.cache
 def _read_properties(file: str) -> dict[str, str]:
     """Return the settings of a properties file. It is read only once, because it may be a pipe."""
-    from kcluster.cli.reports import waiting
+    from kcluster.cli.reports import wait_reasons
     from kcluster.client.security import properties
 
-    with waiting.show_reasons():
+    with wait_reasons.show_reasons():
         return properties.read_properties(Path(file))
 
 
-def _build_target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
+def _build_target(cluster: str, bootstrap: str | None, option_values: Mapping[str, Any]) -> Target:
     from kcluster.client.transport.connect import Target
 
-    if not given:
+    if not option_values:
         return Target(bootstrap) if bootstrap is not None else Target(cluster=cluster)
-    if "client_config" in given:
-        return _target_from_file(cluster, bootstrap, given)
+    if "client_config" in option_values:
+        return _target_from_file(cluster, bootstrap, option_values)
     from kcluster.client.security.settings import ClientSecurity
 
-    user, password = given.get("user", ""), _read_password(given)
-    has_tls, ca = "tls" in given, given.get("ca", "")
+    user, password = option_values.get("user", ""), _read_password(option_values)
+    has_tls, ca = "tls" in option_values, option_values.get("ca", "")
     if bootstrap is None:
         from dataclasses import replace
 
@@ -361,17 +366,19 @@ def _build_target(cluster: str, bootstrap: str | None, given: Mapping[str, Any])
     return Target(bootstrap, security=security)
 
 
-def _target_from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
-    from kcluster.cli.reports import waiting
+def _target_from_file(
+    cluster: str, bootstrap: str | None, option_values: Mapping[str, Any]
+) -> Target:
+    from kcluster.cli.reports import wait_reasons
     from kcluster.client.security import properties
     from kcluster.client.transport.connect import Target
 
-    if len(given) > 1:
-        other = next(name for name in given if name != "client_config").replace("_", "-")
+    if len(option_values) > 1:
+        other = next(name for name in option_values if name != "client_config").replace("_", "-")
         why = "the file has all security settings"
         raise InvalidInput(f"--{other} cannot be used with --client-config", why)
-    file = given["client_config"]
-    with waiting.show_reasons():
+    file = option_values["client_config"]
+    with wait_reasons.show_reasons():
         security = properties.parse_security(_read_properties(file), str(Path(file)))
     if bootstrap is None and command_hints.cluster_option()[:1] != ("-c",):
         bootstrap = bootstrap_from_file(file) or _local_bootstrap(cluster, file)
@@ -392,12 +399,12 @@ def _local_bootstrap(cluster: str, file: str) -> str:
         ) from None
 
 
-def _read_password(given: Mapping[str, Any]) -> str:
+def _read_password(option_values: Mapping[str, Any]) -> str:
     """Return the first line of --password-file, or "" without that option."""
-    path = given.get("password_file")
+    path = option_values.get("password_file")
     if path is None:
         return ""
-    if "user" not in given:
+    if "user" not in option_values:
         why = "a password belongs to a user"
         raise InvalidInput("--password-file needs --user", why, "--user NAME")
     from kcluster.supervisor_client.passwords import read_password_file

@@ -66,7 +66,7 @@ def user_config_file() -> Path:
     return platformdirs.user_config_path("kcluster", appauthor=False) / "config.toml"
 
 
-def existing_files(*, without_project: bool = False) -> list[Path]:
+def existing_config_files(*, without_project: bool = False) -> list[Path]:
     """Return the config files that exist. Later ones override earlier ones."""
     config_files = [user_config_file()] if without_project else [user_config_file(), PROJECT_FILE]
     return [file for file in config_files if file.is_file()]
@@ -201,18 +201,23 @@ def _to_option_value(param: Any, path: Keys, value: Any, file: Path) -> Any:
     raise InvalidInput(what, why, "kcluster config path") from None
 
 
-def _raise_unknown_key(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
-    """Raise UsageError because `keys[at]` is none of `known`, or is not a table as it should be."""
+def _raise_unknown_key(keys: Keys, index: int, file: Path, known: list[str]) -> NoReturn:
+    """Raise UsageError because `keys[index]` is none of `known`, or is not a table as it should
+    be."""
     import difflib
 
-    own_name = SYNONYMS.get(" ".join(keys[: at + 1]), "").split()[-1:]
-    near = own_name or difflib.get_close_matches(keys[at], known, 3, 0.5)
+    own_name = SYNONYMS.get(" ".join(keys[: index + 1]), "").split()[-1:]
+    near = own_name or difflib.get_close_matches(keys[index], known, 3, 0.5)
     why = f"did you mean {' or '.join(near)}?" if near else f"known keys: {', '.join(known[:12])}"
     if keys[0] in PROJECT_TABLES:
         why = f"only the {PROJECT_FILE} of a project describes a cluster"
-    elif keys[at] in known:
-        is_value = len(keys) == at + 1
-        why = f"{keys[at]} is a table, not a value" if is_value else f"{keys[at]} is not a table"
+    elif keys[index] in known:
+        is_value = len(keys) == index + 1
+        why = (
+            f"{keys[index]} is a table, not a value"
+            if is_value
+            else f"{keys[index]} is not a table"
+        )
     what = f"{locate_key(file, keys)}: unknown key {'.'.join(keys)}"
     raise InvalidInput(what, why, "kcluster config --help")
 
@@ -237,7 +242,7 @@ def use_config_file(context: Any, file: Path | None) -> Path | None:
     Click calls it before it reads the other options.
     """
     if file is not None:
-        values = read_values([*existing_files(without_project=True), file])
+        values = read_values([*existing_config_files(without_project=True), file])
         root = context.find_root().command
         context.default_map = default_map(root, context.info_name, values)[context.info_name]
     return file

@@ -45,7 +45,7 @@ def load_commands(name: str = "") -> Any:
     parameters.list_in_sections(root, SECTIONS)
     for path, command in parameters.commands_in(root):
         parameters.ignore_config_values(command, partial(precedence.overridden_params, path))
-        parameters.before_invoke(command, partial(_before_command, path))
+        parameters.before_invoke(command, partial(_report_and_guard_cluster, path))
     return root
 
 
@@ -68,8 +68,8 @@ def _added_options(command: Any) -> Iterator[Callable[..., None]]:
     yield _common_options
 
 
-def _before_command(command: str, context: Any) -> None:
-    precedence.report_choice(context)
+def _report_and_guard_cluster(command: str, context: Any) -> None:
+    precedence.report_cluster_choice(context)
     read_only_guard.check_change_allowed(command, context)
 
 

@@ -20,7 +20,7 @@ SECONDS: Final = "SECONDS"
 """Metavar of options that take a duration."""
 
 
-def read(text: str, metavar: str | None, *, is_whole: bool) -> int | float:
+def parse_by_metavar(text: str, metavar: str | None, *, is_whole: bool) -> int | float:
     """Parse an option's value as a duration in seconds, a size or a count, depending on its
     metavar. Raises ValueError or UsageError when it is not valid."""
     if metavar == SECONDS:

@@ -2,7 +2,8 @@
 
 Clients and other Kafka clusters choose many of the names and texts that commands print. So each
 function here that prints a line shows control characters and line breaks in it as escapes. Only
-`document` and `write_bytes` print several lines, and leave them unchanged for a pipe or a file.
+`print_document` and `write_bytes` print several lines, and leave them unchanged for a pipe or a
+file.
 
 When the output is not a terminal, it has no colours and no line is cut off. Rich is imported only
 for what needs it, because its import takes longer than most commands do.
@@ -53,18 +54,18 @@ def is_quiet() -> bool:
     return _is_quiet
 
 
-def data(text: str) -> None:
+def print_line(text: str) -> None:
     """Print a line of the command's result at once."""
-    line(text)
+    print_buffered_line(text)
     sys.stdout.flush()
 
 
-def line(text: str) -> None:
+def print_buffered_line(text: str) -> None:
     """Print one of many lines of the command's result. It is buffered, not written at once."""
     sys.stdout.write(printable(text) + "\n")
 
 
-def document(text: str) -> None:
+def print_document(text: str) -> None:
     """Print a result that has several lines, or that programs read, such as JSON or a script.
 
     A terminal gets control characters other than line breaks and tabs as escapes of JSON, so that
@@ -90,7 +91,7 @@ def json(value: object) -> None:
     import msgspec
 
     encoded = msgspec.json.encode(value)
-    document((msgspec.json.format(encoded) if sys.stdout.isatty() else encoded).decode())
+    print_document((msgspec.json.format(encoded) if sys.stdout.isatty() else encoded).decode())
 
 
 def note(text: str) -> None:
@@ -141,9 +142,9 @@ def print_check(verdict: str, subject: str, text: str, hint: str = "") -> None:
     `verdict` is ok, warning or wrong. `hint` says what to do about it, in a second line.
     """
     sys.stdout.write(f"{_verdict_mark(verdict, sys.stdout)} ")
-    data(f"{printable(subject):<13} {text}")
+    print_line(f"{printable(subject):<13} {text}")
     if hint:
-        data(f"  {'':<13} try: {rewrite_commands(hint)}")
+        print_line(f"  {'':<13} try: {rewrite_commands(hint)}")
 
 
 _MARKS = {"ok": ("✓", 32), "warning": ("!", 33), "wrong": ("✗", 31)}

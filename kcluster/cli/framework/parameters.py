@@ -180,10 +180,10 @@ def list_in_sections(group: Any, sections: Mapping[str, Iterable[str]]) -> None:
 
 
 def ignore_config_values(
-    command: Any, choose: Callable[[Any, dict[str, Any]], Container[str]]
+    command: Any, ignored_params: Callable[[Any, dict[str, Any]], Container[str]]
 ) -> None:
     """Make a command ignore the values that config files and environment variables have for some
-    options. `choose` returns the names of these options, which then keep their defaults.
+    options. `ignored_params` returns the names of these options, which then keep their defaults.
 
     It is called once, before any value is read, with the context and the values of those options
     whose source is the command line.
@@ -196,7 +196,7 @@ def ignore_config_values(
         if key not in context.meta:
             values = {name: consumer(context, parsed) for name, consumer in consumers.items()}
             typed = {name: value for name, (value, place) in values.items() if place.name == TYPED}
-            context.meta[key] = choose(context, typed)
+            context.meta[key] = ignored_params(context, typed)
         value, source = consumers[param.name](context, parsed)
         if param.name in context.meta[key]:
             return param.default, type(source).DEFAULT
@@ -308,7 +308,7 @@ def _convert_value(value: Any, declared: ParamDeclaration, metavar: str | None) 
     if kind not in (int, float):
         return kind(value)
     if isinstance(value, str):
-        value = numbers.read(value, metavar, is_whole=kind is int)
+        value = numbers.parse_by_metavar(value, metavar, is_whole=kind is int)
     number = kind(value)
     low, high = declared.low, declared.high
     if (low is not None and number < low) or (high is not None and number > high):

@@ -82,7 +82,7 @@ used together."""
 
 
 _NOTES: Final = "kcluster.unused"
-"""Key in Click's `Context.meta` for the values that `report_choice` lists."""
+"""Key in Click's `Context.meta` for the values that `report_cluster_choice` lists."""
 
 
 def overridden_params(command: str, context: Any, typed: Mapping[str, Any]) -> set[str]:
@@ -111,7 +111,7 @@ def overridden_params(command: str, context: Any, typed: Mapping[str, Any]) -> s
     return unused
 
 
-def report_choice(context: Any) -> None:
+def report_cluster_choice(context: Any) -> None:
     """Record which cluster the command line names, so that hints can repeat it. Then print a note
     about a project file, or values from config files and variables, that the command does not
     use."""
@@ -119,7 +119,9 @@ def report_choice(context: Any) -> None:
     for option, name in (("-c", "cluster"), ("-b", "bootstrap")):
         if source_of(context, name) == TYPED:
             target = option, context.params[name]
-    command_hints.remember_target(target, has_file=source_of(context, "client_config") != "DEFAULT")
+    command_hints.remember_cluster_option(
+        target, has_file=source_of(context, "client_config") != "DEFAULT"
+    )
     # Only commands that start a cluster have --like-kafka.
     reads_file = "like_kafka" in context.params or source_of(context, "cluster") == "DEFAULT"
     # A reset names the files that it applies, and the parent's may be one of them.
@@ -138,7 +140,7 @@ def _options_by_source(command: str, context: Any, typed: Mapping[str, Any]) -> 
         if value := os.environ.get(param.envvar or ""):
             variables[param.name] = SourcedValue(value, OptionSource.VARIABLE, param.envvar)
     places = [typed_values, variables]
-    for file in reversed(defaults.existing_files() if context.default_map else []):
+    for file in reversed(defaults.existing_config_files() if context.default_map else []):
         is_user_file = file == defaults.user_config_file()
         place = OptionSource.USER_FILE if is_user_file else OptionSource.PROJECT_FILE
         in_file = {}
@@ -156,16 +158,22 @@ def _overridden_by(given: Options, name: str, others: tuple[str, ...]) -> set[st
     return {other for other in others if other in given and given[other].place < given[name].place}
 
 
-def _unused_params(given: Options, choice: TargetParams) -> set[str]:
-    """Return the parameters of `choice` to ignore, because a source with higher precedence names a
-    different cluster or registry. The module's docstring has the rules."""
-    options = {n: given[n] for n in (*choice.names, choice.file, *choice.dependents) if n in given}
+def _unused_params(given: Options, target_params: TargetParams) -> set[str]:
+    """Return the parameters of `target_params` to ignore, because a source with higher precedence
+    names a different cluster or registry. The module's docstring has the rules."""
+    options = {
+        n: given[n]
+        for n in (*target_params.names, target_params.file, *target_params.dependents)
+        if n in given
+    }
     if len({option.place for option in options.values()}) < 2:
         return set()
-    named = [option for place in given.maps for option in _named_targets(place, choice)]
+    named = [option for place in given.maps for option in _named_targets(place, target_params)]
     # A properties file that another one overrides chooses no cluster.
     visible = ({n: place[n] for n in place if place[n] is given[n]} for place in given.maps)
-    chosen = next((option for place in visible for option in _named_targets(place, choice)), None)
+    chosen = next(
+        (option for place in visible for option in _named_targets(place, target_params)), None
+    )
     if chosen is None:
         return set()
 
@@ -181,18 +189,18 @@ def _unused_params(given: Options, choice: TargetParams) -> set[str]:
         return "registry" not in name and not is_saved_name(chosen.value)
 
     weaker = {name: option.place for name, option in options.items() if option.place < chosen.place}
-    return {n for n in weaker if n in choice.names or not applies_to_chosen(n, weaker[n])}
+    return {n for n in weaker if n in target_params.names or not applies_to_chosen(n, weaker[n])}
 
 
 def _named_targets(
-    given: Mapping[str, SourcedValue], choice: TargetParams
+    given: Mapping[str, SourcedValue], target_params: TargetParams
 ) -> Iterator[SourcedValue]:
     """Yield the cluster names and addresses in one source, in order of precedence. The address in a
     properties file overrides -c, unless -c is on the command line."""
-    names = [name for name in choice.names if name in given]
+    names = [name for name in target_params.names if name in given]
     is_weak = "cluster" in names and given["cluster"].place is not OptionSource.COMMAND_LINE
     yield from (given[name] for name in names if name != "cluster" or not is_weak)
-    if (file := given.get(choice.file)) is not None:
+    if (file := given.get(target_params.file)) is not None:
         try:
             address = connection_options.bootstrap_from_file(file.value)
         except UsageError:

@@ -37,12 +37,12 @@ def local_client(
 
 
 def remote_client(
-    given: Mapping[str, Any], own: str, settings: Mapping[str, str], file: str
+    given: Mapping[str, Any], file_url: str, settings: Mapping[str, str], file: str
 ) -> RegistryClient:
     """Return a client for the registry that the options in `given` name, or else for the one at
-    `own`, which is the URL in the `settings` of the properties file."""
-    url = given.get("registry") or own
-    is_for_it = not own or split_url(own)[0] == split_url(url)[0]
+    `file_url`, which is the URL in the `settings` of the properties file."""
+    url = given.get("registry") or file_url
+    is_for_it = not file_url or split_url(file_url)[0] == split_url(url)[0]
     security = _security_from_file(settings, file) if is_for_it else ClientSecurity()
     if "registry" in given and split_url(url)[2]:
         security = replace(security, user="", password="", mechanism="")

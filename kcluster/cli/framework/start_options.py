@@ -154,14 +154,16 @@ def cluster_arguments(context: typer.Context) -> dict[str, Any]:
     }
 
 
-def has_registry(context: typer.Context, wish: bool | None, schemas: Path | None) -> bool | None:
+def has_registry(
+    context: typer.Context, schema_registry: bool | None, schemas: Path | None
+) -> bool | None:
     """Whether the cluster shall have a schema registry; None when no option says so.
 
     Of --schemas and --no-schema-registry, the one on the command line overrides the one from a
     config file or a variable. Raises UsageError when both come from the same place.
     """
-    if schemas is None or wish is not False:
-        return True if schemas is not None else wish
+    if schemas is None or schema_registry is not False:
+        return True if schemas is not None else schema_registry
     on, off = (source_of(context, name) == TYPED for name in ("schemas", "schema_registry"))
     if on == off:
         what = "--schemas and --no-schema-registry cannot be used together"

@@ -130,7 +130,7 @@ def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     leading, rest = _leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
-    if typed and typed[0].lower() in DELETE and _are_clusters(typed[1:]):
+    if typed and typed[0].lower() in DELETE and _are_cluster_names(typed[1:]):
         why = "topic delete, group delete and purge each delete another kind of thing"
         return _error_with_suggestion(f"there is no command {typed[0]!r}", why, ["--help"])
     candidates = list(_guess_commands(typed, [*rest[end:], *leading], commands))
@@ -185,7 +185,7 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         return
     if typed and typed[0].lower() in DELETE and " ".join(typed[:2]).lower() not in WORDS:
         # With several words, one may be the kind of thing, as in `delete offsets billing`.
-        name = ["remove-broker"] if _are_brokers(typed[1:]) else ["topic", "delete"]
+        name = ["remove-broker"] if _are_broker_ids(typed[1:]) else ["topic", "delete"]
         yield CommandCandidate(name, typed[1:], tail if len(typed) == 2 else ["--help"])
         return
     for count in range(min(WORDS_MAX, len(typed)), 0, -1):
@@ -196,7 +196,7 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
             yield from _guess_commands([*target.split()[:-1], *rest], tail, commands)
             return
-        if _are_brokers(rest):
+        if _are_broker_ids(rest):
             target = BROKER_COMMANDS.get(target, target)
         yield CommandCandidate(target.split(), rest, tail)
         if count == 1 and not commands.traits(target.split()).deletes:  # `describe orders`
@@ -232,14 +232,14 @@ def _matching_subcommand(word: str, group: Any) -> str:
     return next((name for name in group.commands if name in same), word)
 
 
-def _are_clusters(words: Words) -> bool:
+def _are_cluster_names(words: Words) -> bool:
     """Whether each word is the name of a cluster. The result is True without any word."""
     from kcluster.supervisor_client.find import list_recorded_clusters
 
     return {*words} <= {name for name, _ in list_recorded_clusters()}
 
 
-def _are_brokers(words: Words) -> bool:
+def _are_broker_ids(words: Words) -> bool:
     return bool(words) and all(re.fullmatch(r"(broker-)?\d+(,\d+)*", word) for word in words)
 
 
@@ -304,7 +304,7 @@ def extra_argument_error(arguments: Sequence[str]) -> UsageError | None:
         return None
     what = f"{' '.join(name)} takes no argument"
     other = BROKER_COMMANDS.get(name[0])
-    if other is not None and _are_brokers(rest[:1]):
+    if other is not None and _are_broker_ids(rest[:1]):
         line = commands.best_suggestion([CommandCandidate([other], rest[:1], rest[1:])])
         return _error_with_suggestion(what, f"the command for a broker is called {other!r}", line)
     if name == ["reset"]:
@@ -411,7 +411,7 @@ def config_as_cluster_error(arguments: Sequence[str], value: str) -> UsageError:
     return _error_with_suggestion(f"{value!r} is not the name of a cluster", why, line)
 
 
-def complete_hint(hint: str, value: str | None, arguments: Sequence[str]) -> str:
+def expand_hint_to_command(hint: str, value: str | None, arguments: Sequence[str]) -> str:
     """Complete a hint that has only a value or an option to a whole command line.
 
     For `load --duration soon` and the hint `5s`, the result is `kcluster load --duration 5s`.

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from kcluster.cli.framework import output
 from kcluster.client.admin import connect_admin
-from kcluster.client_core.consumer_types import ConsumerRecord, From, Place
+from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
 from kcluster.tools.copy.records import RecordCopier
@@ -23,7 +23,12 @@ from kcluster.tools.copy.task import RecordSelection, TopicCopyTask
 
 @contextmanager
 def open_masker(
-    source: CopyEndpoint, topics: Sequence[str], start: From, file: Path, *, strict: bool | None
+    source: CopyEndpoint,
+    topics: Sequence[str],
+    start: OffsetSpec,
+    file: Path,
+    *,
+    strict: bool | None,
 ) -> Iterator[Callable[[Sequence[ConsumerRecord]], list[ConsumerRecord]]]:
     """Check the masking rules in `file` against a sample of each topic, and yield a function that
     masks records. The check and that function raise UsageError if the rules are refused.
@@ -40,13 +45,13 @@ def open_masker(
                 output.warning(line)
 
     def refuse_or_warn(
-        doubts: list[MaskWarning], what: str, *, is_strict: bool = strict is not False
+        warnings: list[MaskWarning], what: str, *, is_strict: bool = strict is not False
     ) -> None:
-        if refusals := [doubt for doubt in doubts if doubt.is_mistake or is_strict]:
+        if refusals := [doubt for doubt in warnings if doubt.is_mistake or is_strict]:
             why = "\n".join(f"{doubt.topic}: {doubt.text}" for doubt in refusals)
             hints = (doubt.hint for doubt in refusals if doubt.hint)
             raise _mask_error(what, why, next(hints, "--no-strict, which makes this a warning"))
-        warn_once((doubt.topic, doubt.text) for doubt in doubts)
+        warn_once((doubt.topic, doubt.text) for doubt in warnings)
 
     def mask_record(consumed: ConsumerRecord) -> ConsumerRecord:
         change = masks.mask_function(consumed.topic)
@@ -68,7 +73,7 @@ def open_masker(
         here = admin.topics(internal=True)
     names = [topic.name for topic in named_topics(source, topics, here)]
     # A rule that finds its field only in the oldest records proves nothing about later ones.
-    selection = RecordSelection(last=None if start.place is Place.START else 1)
+    selection = RecordSelection(last=None if start.place is OffsetSpecType.START else 1)
     tasks = [TopicCopyTask(name, selection, masks.mask_function(name)) for name in names]
     with RecordCopier(source.brokers, source.brokers, tasks, follows=False) as reader:
         reader.sample(masks.try_record)  # This only reads, so it needs no other target.

@@ -7,14 +7,14 @@ from typing import Final
 
 from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import open_admin
+from kcluster.cli.framework.admin_access import open_admin
 from kcluster.cli.framework.signal_handlers import catch_interrupts
-from kcluster.cli.records.reading import MEMBER_POLL_MS, WAIT_FOR_TOPIC, ConsumeSession
+from kcluster.cli.records.consume_session import MEMBER_POLL_MS, WAIT_FOR_TOPIC, ConsumeSession
 from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
-from kcluster.client_core.consumer_types import Place
+from kcluster.client_core.consumer_types import OffsetSpecType
 from kcluster.client_core.share_consumer import ShareSettings
-from kcluster.client_core.share_records import Acknowledged
+from kcluster.client_core.share_records import AcknowledgeResult
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
@@ -57,7 +57,7 @@ def prepare_group(
             return
         kinds = [entry.type for entry in admin.groups() if entry.group == group]
         if not kinds:
-            begin = "earliest" if reading.position.place is Place.START else "latest"
+            begin = "earliest" if reading.position.place is OffsetSpecType.START else "latest"
             admin.alter_configs(group, {OFFSET_RESET: begin}, kind="group")
         elif kinds[0].lower() == "share":
             output.note(f"group {group} exists and keeps its position: --from has no effect")
@@ -67,7 +67,7 @@ def read_share_group(transport: Transport, reading: ConsumeSession, group: str, 
     """Print records, and then acknowledge them as `ack` says. The records that were not printed are
     released at the end, also after Ctrl-C. A second Ctrl-C ends the command at once."""
 
-    def note_failure(result: Acknowledged) -> None:
+    def note_failure(result: AcknowledgeResult) -> None:
         if result.error is not None:
             first, last = result.first_offset, result.last_offset
             offsets = f"offset {first}" if first == last else f"offsets {first} to {last}"
@@ -98,7 +98,7 @@ def read_share_group(transport: Transport, reading: ConsumeSession, group: str, 
                 acknowledge(record)
             if reading.is_idle and consumer.assignment:
                 reading.note_idle("")
-                if reading.position.place is Place.END:
+                if reading.position.place is OffsetSpecType.END:
                     output.note(
                         "a share group begins at the end, unless its first member has --from start;"
                         f" without members, this moves it: kcluster group reset {named} --to start"

@@ -18,10 +18,10 @@ from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import handle_signals
-from kcluster.cli.records import options
+from kcluster.cli.records import transport_and_errors
 from kcluster.client.producer import Producer
 from kcluster.client.runners.interrupts import uninterrupted
-from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
+from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch, ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.wire.records.batches import Header
@@ -83,7 +83,7 @@ class Sender:
         self._due = time.monotonic()
         self._sent = 0
         self._acknowledged = 0
-        self._last: Delivered | None = None
+        self._last: DeliveredBatch | None = None
         self._failed: InputRecord | None = None
         """The first record that was refused, if it was large or named its partition."""
         self._has_partition = False
@@ -95,7 +95,7 @@ class Sender:
         """What has become of the transaction, if the settings have a transactional id."""
 
     @contextmanager
-    def sending(self) -> Iterator[None]:
+    def flush_and_report_on_exit(self) -> Iterator[None]:
         """At the end of the block, wait for the records that it has sent, and report the result.
 
         SIGTERM and SIGHUP abort a transaction as Ctrl-C does, because readers would otherwise wait
@@ -193,7 +193,7 @@ class Sender:
             size = len(failed.value or b"") + len(failed.key or b"") + OVERHEAD_BYTES
         if problem.__class__ is ApiError:
             refused = problem.code, str(problem), self.topic, self.at
-            problem = options.error_for_code(
+            problem = transport_and_errors.error_for_code(
                 *refused, lacks_topic=not self._has_partition, size=size
             )
         if isinstance(problem, ApiError):
@@ -229,16 +229,16 @@ class Sender:
         self.producer.flush(GIVE_UP_S)
         self._count_deliveries(self.producer.take())
 
-    def _check_deliveries(self, events: list[Delivered | Failed]) -> None:
+    def _check_deliveries(self, events: list[DeliveredBatch | FailedBatch]) -> None:
         """Count acknowledged records. A refused one raises ApiError, which ends the command."""
         if refused := self._count_deliveries(events):
             raise _RecordRefused if self._commits else ApiError(refused.code, refused.message)
 
-    def _count_deliveries(self, events: list[Delivered | Failed]) -> Failed | None:
+    def _count_deliveries(self, events: list[DeliveredBatch | FailedBatch]) -> FailedBatch | None:
         """Count acknowledged records, and return the first batch that was refused."""
         refused = None
         for event in events:
-            if isinstance(event, Delivered):
+            if isinstance(event, DeliveredBatch):
                 self._acknowledged += event.count
                 self._last = event
             else:

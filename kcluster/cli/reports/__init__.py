@@ -9,5 +9,5 @@ settings         the settings of a topic or a group
 share_group      the records in flight of a share group
 start_plan       the changes that `up --dry-run` lists
 streams_group    the topology and the tasks of a streams group
-waiting          the reason why a command waits
+wait_reasons     the reason why a command waits
 """

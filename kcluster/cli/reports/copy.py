@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
-from kcluster.basics.model import duration_text, join_first_names, pluralize, printable
+from kcluster.basics.model import duration_text, join_truncated, pluralize, printable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.errors import UsageError
@@ -29,7 +29,7 @@ INTERRUPTED: Final = "interrupted: the same command resumes the copy, and sets t
 
 def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) -> None:
     only = f", only {request.label}" if request.label else ""
-    output.data(f"{pluralize(len(plan.topics), 'topic')} from {source} to {target}{only}")
+    output.print_line(f"{pluralize(len(plan.topics), 'topic')} from {source} to {target}{only}")
     rows = []
     for topic in plan.topics:
         state = "exists" if topic.partitions_before else "new"
@@ -46,7 +46,7 @@ def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) ->
     if plan.acls is not None:
         lines.append(f"ACLs: all {plan.acls:,} of the source.")
     for line in lines:
-        output.data(line)
+        output.print_line(line)
     _print_problems("warning", _plan_warnings(plan))
     _print_problems("wrong", plan.refusals)
 
@@ -106,7 +106,7 @@ def _print_problems(verdict: str, problems: Iterable[CopyProblem]) -> None:
 
 
 def _abbreviate_names(names: Sequence[str]) -> str:
-    return join_first_names(names, NAMED_MAX)
+    return join_truncated(names, NAMED_MAX)
 
 
 class CopyProgressPrinter(CopyWatcher):

@@ -63,28 +63,30 @@ class LessonDialog:
         lesson, course = session.lesson, session.course
         guess, end = lesson.lesson.guess, lesson.lesson.end
         number = course.lessons.index(lesson.read) + 1
-        output.document(f"\nLesson {number}: {lesson.lesson.title}\n\n{lesson.lesson.see}")
-        output.document(guess.question)
+        output.print_document(f"\nLesson {number}: {lesson.lesson.title}\n\n{lesson.lesson.see}")
+        output.print_document(guess.question)
         for place, choice in enumerate(guess.choices, 1):
-            output.data(f"  {place}  {choice}")
+            output.print_line(f"  {place}  {choice}")
         answer = self.ask("Type the number of your guess.")
         course.submit_guess(_parse_choice(answer, len(guess.choices)), time.monotonic_ns())
         while lesson.step is not None:
             self._run_step()
-        output.document(f"\n{lesson.guess_feedback()}\n\n{course.fill_in(end.why)}")
+        output.print_document(f"\n{lesson.guess_feedback()}\n\n{course.fill_in(end.why)}")
         if skipped := lesson.skipped_steps_note():
             output.note(skipped)
-        output.document(f"\nNot true: {end.untrue}\n\n{end.question}")
+        output.print_document(f"\nNot true: {end.untrue}\n\n{end.question}")
         self.ask("Enter shows the answer.")
-        output.document(f"{end.answer}\n\nRemember: {lesson.lesson.learn}")
+        output.print_document(f"{end.answer}\n\nRemember: {lesson.lesson.learn}")
         course.go_forward(time.monotonic_ns())
 
     def _run_step(self) -> None:
         session = self._session
         lesson, course = session.lesson, session.course
-        output.document(f"\nStep {lesson.place} of {lesson.end - 1}: {course.current_task()}")
+        output.print_document(
+            f"\nStep {lesson.place} of {lesson.last_position - 1}: {course.current_task()}"
+        )
         for command in course.commands():
-            output.data(f"  {session.commands.to_shell_command(command)}")
+            output.print_line(f"  {session.commands.to_shell_command(command)}")
         output.note("x runs the command, s skips the step, q ends the course.")
         session.printed.clear()
         while (noticed := session.poll()) is None:
@@ -96,13 +98,13 @@ class LessonDialog:
                 output.note(why)
         self._print_step_result(noticed)
 
-    def _print_step_result(self, noticed: StepCompleted) -> None:
+    def _print_step_result(self, completion: StepCompleted) -> None:
         printed = self._session.printed
         for step in sorted({step for step, _ in printed}):
-            output.data(f"  Output of the commands of step {step}:")
+            output.print_line(f"  Output of the commands of step {step}:")
             for line in [line for of, line in printed if of == step][-LINES_SHOWN:]:
-                output.data(f"    {clean(line)}")
-        output.document(noticed.text)
+                output.print_line(f"    {clean(line)}")
+        output.print_document(completion.text)
 
 
 def _parse_choice(answer: str, count: int) -> int:

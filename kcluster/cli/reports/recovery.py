@@ -35,8 +35,8 @@ class RecoveryLine:
         done, total = output.size(done_bytes), output.size(total_bytes)
         self.show_activity(broker, f"is recovering its logs: {done} of {total}")
 
-    def show_activity(self, broker: int, doing: str) -> None:
-        self._brokers[broker] = f"broker {broker} {doing}"
+    def show_activity(self, broker: int, activity: str) -> None:
+        self._brokers[broker] = f"broker {broker} {activity}"
         now = time.monotonic()
         if sys.stderr.isatty() or now - self._printed_s >= REPEATED_S:
             output.show_progress("; ".join(self._brokers.values()))

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.cli.framework import output
 from kcluster.client.consumer import Consumer
-from kcluster.client_core.consumer_types import Progress
+from kcluster.client_core.consumer_types import ReadProgress
 from kcluster.errors import UsageError
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class GrepSearch:
         self._matches = 0
         self._deleted = 0
         """How many offsets were deleted before the search reached them."""
-        self._progress: dict[TopicPartition, Progress] = {}
+        self._progress: dict[TopicPartition, ReadProgress] = {}
         """The position in each partition up to which matches have been printed. At Ctrl-C, the
         consumer may already be further."""
         self._every_s = LIVE_S if sys.stderr.isatty() else LOGGED_S
@@ -53,7 +53,7 @@ class GrepSearch:
         """Whether the last line of the terminal shows the progress."""
 
     @contextmanager
-    def searching(self, consumer: Consumer) -> Iterator[None]:
+    def search_with(self, consumer: Consumer) -> Iterator[None]:
         """Make the consumer search during the `with` block, and print how far it got, even after an
         error."""
         self._consumer = consumer

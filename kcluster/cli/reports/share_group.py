@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import (
     TopicPartition,
     duration_text,
-    join_first_names,
+    join_truncated,
     member_name,
     pluralize,
 )
@@ -21,7 +21,7 @@ from kcluster.observe import shares
 from kcluster.observe.local_time import format_local_time
 from kcluster.observe.shares import InFlight
 from kcluster.supervisor_client.control import BusClient
-from kcluster.supervisor_client.find import connect, locate
+from kcluster.supervisor_client.find import cluster_directory, connect
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
@@ -34,7 +34,7 @@ RANGES_SHOWN: Final = 10
 """How many offset ranges of each partition are printed without `-o wide`."""
 
 
-def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:
+def request_in_flight_records(cluster: str, group: str | None = None) -> dict[str, InFlight]:
     """Return the records in flight in a running local cluster, by the name of the share group."""
     with connect(cluster) as control, BusClient() as servers:
         return shares.request_in_flight(control, servers, group)
@@ -48,7 +48,7 @@ def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetterE
     from kcluster.observe import rebalances, redeliveries
     from kcluster.processes.datadir.journal import read_events
 
-    events = read_events(locate(cluster) / "logs")
+    events = read_events(cluster_directory(cluster) / "logs")
     of_group = (event for event in events if rebalances.is_about_group(event, group))
     return redeliveries.dead_letter_events(of_group)
 
@@ -57,12 +57,14 @@ def print_dead_letters(letters: list[DeadLetterEvent], states: InFlight, *, is_w
     topic = max((state.dead_letter_topic for state in states.values()), default="")
     if not topic:
         return
-    output.data("")
-    output.line(f"dead-letter topic: {topic}")
+    output.print_line("")
+    output.print_buffered_line(f"dead-letter topic: {topic}")
     shown = letters if is_wide else letters[-RANGES_SHOWN:]
     for letter in shown:
         when = format_local_time(letter.at_ms)
-        output.line(f"{when}  {letter.topic}-{letter.partition} {describe_dead_letters(letter)}")
+        output.print_buffered_line(
+            f"{when}  {letter.topic}-{letter.partition} {describe_dead_letters(letter)}"
+        )
     if left_out := len(letters) - len(shown):
         output.note(f"and {pluralize(left_out, 'earlier range')}; -o wide shows them")
     if len(letters) >= SHOWN:
@@ -105,7 +107,7 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
         rows.append([
             *tp, partition.committed, partition.log_end, partition.lag,
             None if state is None else shares.count_offsets(state.ranges),
-            join_first_names(names, len(names) if is_wide else 1) or None,
+            join_truncated(names, len(names) if is_wide else 1) or None,
         ])  # fmt: skip
     columns = ["TOPIC", "PARTITION", "START", "LOG END", "LAG", "IN FLIGHT", "MEMBERS"]
     output.table(columns, rows, numbers=columns[1:6])
@@ -128,7 +130,7 @@ def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
             for span in shown
         ]  # fmt: skip
     if rows:
-        output.data("")
+        output.print_line("")
         columns = ["PARTITION", "OFFSETS", "STATE", "DELIVERIES", "HELD BY", "LOCK LEFT"]
         output.table(columns, rows, numbers=["DELIVERIES", "LOCK LEFT"])
     if left_out:

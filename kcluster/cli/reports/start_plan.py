@@ -7,8 +7,8 @@ import msgspec
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
 from kcluster.cluster.clients import ClientMethods
-from kcluster.cluster.description import ClusterSpec
-from kcluster.cluster.project.plan import Plan
+from kcluster.cluster.project.plan import ProjectPlan
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.cluster.starting import check_same_options
 from kcluster.processes.network.broker_ports import check_broker_count
 from kcluster.processes.supervisor.startup import describe_if_running, normalize_request
@@ -22,10 +22,10 @@ def print_plan(description: ClusterSpec) -> None:
     as that is known in advance."""
     name, content, place = description.name, description.content, description.data_dir
     request = normalize_request(msgspec.convert(description.up_request(), Up))
-    recorded, expected = read_cluster(place), description.expected_state()
+    recorded, expected = read_cluster(place), description.expected_cluster_file()
     if running := describe_if_running(request, place, lock_holder_pid(place), recorded):
         check_same_options(msgspec.to_builtins(running))
-        output.data(f"cluster {name} is already running")
+        output.print_line(f"cluster {name} is already running")
         if content:
             with (
                 ClientMethods._connected_to(name) as cluster,
@@ -34,25 +34,27 @@ def print_plan(description: ClusterSpec) -> None:
                 _print_changes(plan)
     else:
         if recorded and description.fresh:
-            output.data(f"would delete the data of cluster {name} in {place}")
+            output.print_line(f"would delete the data of cluster {name} in {place}")
         elif recorded:
             require_same_release(recorded, request.like_kafka)
             check_broker_count(recorded, len(expected.brokers))
-        output.data(f"would start cluster {name} with {pluralize(len(expected.brokers), 'broker')}")
-        changed = expected.options.items() - description.last_start.options.items()
+        output.print_line(
+            f"would start cluster {name} with {pluralize(len(expected.brokers), 'broker')}"
+        )
+        changed = expected.options.items() - description.previous_cluster_file.options.items()
         for config, value in sorted(changed):
-            output.data(f"would set {config}={value} for the brokers")
+            output.print_line(f"would set {config}={value} for the brokers")
         for config, value in description.dropped_configs().items():
-            output.data(f"would drop -X {config}={value} of the last start")
+            output.print_line(f"would drop -X {config}={value} of the last start")
         if content and not description.is_new:
             output.warning("the cluster is stopped, so this list also has what it may have already")
         if content:
-            _print_changes(content.plan_for_empty(expected, output.warning))
+            _print_changes(content.plan_for_empty_cluster(expected, output.warning))
     if content and content.conflict:
         raise content.conflict
 
 
-def _print_changes(plan: Plan) -> None:
+def _print_changes(plan: ProjectPlan) -> None:
     for change in plan.changes:
         if change.what:
-            output.data(f"would {change.verb} {change.what}")
+            output.print_line(f"would {change.verb} {change.what}")

@@ -42,8 +42,8 @@ def print_details(group: Group) -> None:
             [part.id, ", ".join(part.reads), ", ".join(part.changelogs) or None]
             for part in group.topology
         ]
-        output.data("")
+        output.print_line("")
         output.table(["SUBTOPOLOGY", "READS", "CHANGELOGS"], rows, is_whole=True)
     if group.members:
-        output.data("")
+        output.print_line("")
         print_tasks(group)

@@ -49,17 +49,17 @@ def store_report(report: LoadReport, cluster: str, command: str) -> LoadReport:
     return report
 
 
-def rebuild_command_line(context: typer.Context, **further: object) -> str:
+def rebuild_command_line(context: typer.Context, **random_options: object) -> str:
     """Return the command line of this command, with the options that the user has set in any way.
 
-    `further` has options that were chosen at random, such as a seed.
+    `random_options` has options that were chosen at random, such as a seed.
     """
     words = ["kcluster", *context.command_path.split()[1:]]
     arguments: list[str] = []
     for param in context.command.params:
         name = param.name or ""
-        value = further.get(name, context.params.get(name))
-        is_given = name in further or source_of(context, name) != "DEFAULT"
+        value = random_options.get(name, context.params.get(name))
+        is_given = name in random_options or source_of(context, name) != "DEFAULT"
         if not is_given or value is None or name in NOT_REPEATED:
             continue
         items = value if isinstance(value, list | tuple) else [value]
@@ -80,11 +80,11 @@ def print_verdict(report: LoadReport, output_format: VerdictFormat) -> None:
         case VerdictFormat.JUNIT:
             from kcluster.tools.chaos.reports import junit
 
-            output.document(junit.render_junit(report))
+            output.print_document(junit.render_junit(report))
         case VerdictFormat.HTML:
             from kcluster.tools.chaos.reports import html_page
 
-            output.document(html_page.render_html(report))
+            output.print_document(html_page.render_html(report))
         case _:
             print_report(report)
 
@@ -105,61 +105,61 @@ def print_report(report: LoadReport) -> None:
     from kcluster.tools.chaos.reports import wording
 
     if struck := wording.fault_count_sentence(report):
-        output.data(f"warning: {struck}" if wording.few_faults_warning(report) else struck)
+        output.print_line(f"warning: {struck}" if wording.few_faults_warning(report) else struck)
     load = report.load
     rate = f"{report.records_per_s:,.0f} records/s"
-    output.data(f"{rate} of {load.value_bytes} bytes to {load.topic}, {load.seconds:.1f} s")
+    output.print_line(f"{rate} of {load.value_bytes} bytes to {load.topic}, {load.seconds:.1f} s")
     if report.transactions is None:
-        output.data(
+        output.print_line(
             f"sent {report.sent:,}  acknowledged {report.acknowledged:,}  failed {report.failed:,}"
             f"  unknown {report.unknown:,} ({report.unknown_written:,} written)"
         )
     else:
         ended = report.transactions
-        output.data(
+        output.print_line(
             f"transactions: committed {ended.committed:,}  aborted {ended.aborted:,}"
             f"  unknown {ended.unknown:,}"
         )
-        output.data(
+        output.print_line(
             f"records: sent {report.sent:,}  committed {report.acknowledged:,}  others in the log"
             f" {report.unknown_written:,}"
         )
     if report.p50_ms is not None and report.p99_ms is not None:
         what = "acknowledge" if report.transactions is None else "commit a transaction"
-        output.data(f"time to {what}: p50 {report.p50_ms:.1f} ms  p99 {report.p99_ms:.1f} ms")
+        output.print_line(f"time to {what}: p50 {report.p50_ms:.1f} ms  p99 {report.p99_ms:.1f} ms")
     if report.longest_gap_ms is not None and report.longest_partition_gap_ms is not None:
-        output.data(
+        output.print_line(
             f"longest time without an acknowledgement: {report.longest_gap_ms:,.0f} ms; in a single"
             f" partition {report.longest_partition_gap_ms:,.0f} ms"
         )
     for who, outage in wording.outages(report):
-        output.data(f"time without service for {who}: {wording.describe_outage(outage)}")
+        output.print_line(f"time without service for {who}: {wording.describe_outage(outage)}")
     if load.readers:
         records = pluralize(report.polled, "record")
-        output.data(f"read {records}, {report.repeated:,} of them repeatedly")
+        output.print_line(f"read {records}, {report.repeated:,} of them repeatedly")
     if report.share is not None:
-        output.data(f"share group {load.group}:")
+        output.print_line(f"share group {load.group}:")
         for name, count, note in wording.share_outcomes(report.share):
-            output.data(f"    {name} {count:,}: {note}")
+            output.print_line(f"    {name} {count:,}: {note}")
     for error, count in sorted(report.errors.items()):
-        output.data(f"failed with {error}: {count:,}")
-    output.data(
+        output.print_line(f"failed with {error}: {count:,}")
+    output.print_line(
         f"lost {report.lost:,}  duplicated {report.duplicated:,}  reordered {report.reordered:,}"
         f"  diverged {report.diverged:,}"
         + (f"  expired {report.expired:,}" if report.expired else "")
     )
-    if scope := wording.scope_note(report):
-        output.data(scope)
+    if scope := wording.own_load_note(report):
+        output.print_line(scope)
     for name, anomaly in wording.sorted_anomalies(report):
-        output.data(wording.anomaly_heading(name, anomaly, report))
+        output.print_line(wording.anomaly_heading(name, anomaly, report))
         for line in wording.anomaly_details(name, anomaly, report):
-            output.data(f"    {line}")
+            output.print_line(f"    {line}")
     for hazard in report.program_warnings:
-        output.data(f"warning: {hazard.text}")
+        output.print_line(f"warning: {hazard.text}")
     # The last note of a run with a program says how that ended, which --quiet must not hide.
     has_program = report.has_program or report.program_exit_code is not None
     for number, note in enumerate(report.notes, 1):
-        (output.data if has_program and number == len(report.notes) else output.note)(note)
+        (output.print_line if has_program and number == len(report.notes) else output.note)(note)
     whole = [replica for replica in report.replicas if not replica.problem]
     replicas = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
-    output.data(f"{replicas} read to their high watermark; {wording.conclusion(report)}")
+    output.print_line(f"{replicas} read to their high watermark; {wording.conclusion(report)}")

@@ -119,9 +119,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         )
 
     @public
-    def led(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
+    def partitions_with_leader(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
         """Return those of these partitions that exist and have a leader, sorted."""
-        return self._run(self._do(operations.led(partitions)))
+        return self._run(self._do(operations.partitions_with_leader(partitions)))
 
     @public
     def offsets(

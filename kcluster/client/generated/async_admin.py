@@ -123,9 +123,11 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         )
 
     @public
-    async def led(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
+    async def partitions_with_leader(
+        self, partitions: Iterable[TopicPartition]
+    ) -> list[TopicPartition]:
         """Return those of these partitions that exist and have a leader, sorted."""
-        return await self._run(self._do(operations.led(partitions)))
+        return await self._run(self._do(operations.partitions_with_leader(partitions)))
 
     @public
     async def offsets(

@@ -20,8 +20,8 @@ from typing import Protocol, runtime_checkable
 from kcluster.basics import clock
 from kcluster.client.read_only import require_read_only
 from kcluster.client_core.exchange import Exchange, OutgoingRequest
-from kcluster.client_core.explanation import WaitExplainer
 from kcluster.client_core.negotiation import CORRELATION, OnUnsupported, VersionNegotiator
+from kcluster.client_core.wait_explainer import WaitExplainer
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.codec.frame import parse_response_header, request_frame
 from kcluster.wire.codec.message import decode
@@ -47,7 +47,7 @@ RESPONSE_OBJECTS_MAX = 4_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Arrived:
+class ResponseReceived:
     """A response that a `Transport` has received. The frame has no length prefix."""
 
     broker_id: int
@@ -55,7 +55,7 @@ class Arrived:
 
 
 @dataclass(frozen=True, slots=True)
-class Lost:
+class ConnectionLost:
     """The connection to a broker was lost. Outstanding responses will not arrive."""
 
     broker_id: int
@@ -93,7 +93,7 @@ class Transport(Protocol):
         address. It is empty when the reason is not known."""
         ...
 
-    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+    def wait(self, timeout_ms: int) -> list[ResponseReceived | ConnectionLost]:
         """Wait until a response arrives or a connection is lost, for up to `timeout_ms`."""
         ...
 
@@ -206,9 +206,9 @@ class Driver:
         with self.lock:
             return self._process_events(events)
 
-    def _process_events(self, events: list[Arrived | Lost]) -> bool:
+    def _process_events(self, events: list[ResponseReceived | ConnectionLost]) -> bool:
         for event in events:
-            if isinstance(event, Lost):
+            if isinstance(event, ConnectionLost):
                 self._on_connection_lost(event.broker_id)
             else:
                 self._on_response(event)
@@ -269,7 +269,7 @@ class Driver:
         why = why or self._transport.why_lost(broker_id)
         self._exchange.on_connection_lost(broker_id, self.now_ms(), why)
 
-    def _on_response(self, event: Arrived) -> None:
+    def _on_response(self, event: ResponseReceived) -> None:
         frame = memoryview(event.frame)
         if len(frame) < 4:
             what = f"broker {event.broker_id} sent a response of {len(frame)} bytes"
@@ -290,7 +290,7 @@ class Driver:
             self._send(wanted)
             return
         response = decode(
-            sent.response, frame, sent.version, position, objects=RESPONSE_OBJECTS_MAX
+            sent.response, frame, sent.version, position, max_objects=RESPONSE_OBJECTS_MAX
         )
         if isinstance(response, MetadataResponse):
             for broker in response.brokers:

@@ -17,7 +17,6 @@ from typing import (
     TYPE_CHECKING,
     Any,
     Final,
-    TypedDict,
     TypeVar,
 )
 
@@ -25,8 +24,7 @@ from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound, watch_for_fork
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import ClientStateMachine, Driver, Transport
-from kcluster.client.transport.connect import Target, Where
-from kcluster.client_core.pending_requests import Timeouts
+from kcluster.client.transport.connect import Target
 
 if TYPE_CHECKING:
     from kcluster.client_core.admin import AdminCore, Operation
@@ -41,14 +39,6 @@ method. It may use the state machine freely, because no other thread does at the
 CALLBACKS: Final = -1.0
 """A waiting method yields this in place of a time, to have the program's pending callbacks run.
 Other threads may use the client meanwhile, and so may the callbacks."""
-
-
-class LegacyArguments(TypedDict, total=False):
-    """The old names of the arguments of all clients, for type checkers. `arguments.checked`
-    replaces them before a constructor runs."""
-
-    where: Where | None
-    patience: Timeouts | None
 
 
 class Runner(ProcessBound):

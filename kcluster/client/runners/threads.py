@@ -99,7 +99,7 @@ class BlockingRunner(Runner):
                         return result
                     if HELD:
                         raise_deferred()
-                    drives = timeout_ms != CALLBACKS and self._drive_or_wait(timeout_ms)
+                    drives = timeout_ms != CALLBACKS and self._claim_io_or_wait(timeout_ms)
                 if drives:
                     self._step(int(timeout_ms))
                 elif timeout_ms == CALLBACKS:
@@ -110,14 +110,14 @@ class BlockingRunner(Runner):
                 if not self._is_closed:
                     self._hand_over_io()
 
-    def _drive_or_wait(self, timeout_ms: float) -> bool:
+    def _claim_io_or_wait(self, timeout_ms: float) -> bool:
         """Return True if this thread becomes the one that does the I/O. Otherwise wait for the next
         step of the thread that does. The caller holds the lock. Raises UsageError if the client is
         closed."""
         if self._is_closed:
             raise self._closed_error()
         self._raise_background_error()
-        if self._try_become_driver():
+        if self._try_claim_io():
             return True
         if self._driven_by == BACKGROUND or self._driver.has_requests:
             self._driver.wake()
@@ -134,7 +134,7 @@ class BlockingRunner(Runner):
             failure, self._failure = self._failure, None
             raise failure
 
-    def _try_become_driver(self) -> bool:
+    def _try_claim_io(self) -> bool:
         """Make this thread the one that does the I/O, unless another one does, and return whether
         that succeeded. The caller holds the lock."""
         self._stepped_ms = self._now_ms()
@@ -146,7 +146,7 @@ class BlockingRunner(Runner):
         return True
 
     def _step(self, timeout_ms: int) -> None:
-        """Run one step of the driver. The caller must have succeeded in `_try_become_driver`."""
+        """Run one step of the driver. The caller must have succeeded in `_try_claim_io`."""
         try:
             self._driver.step(timeout_ms)
         finally:
@@ -162,7 +162,7 @@ class BlockingRunner(Runner):
         wake that thread instead."""
         wrap_signal_handlers()
         with self._lock:
-            drives = self._try_become_driver()
+            drives = self._try_claim_io()
         if drives:
             self._step(0)
         else:
@@ -334,14 +334,14 @@ def _start_background_thread(client: BlockingRunner) -> _WakeupQueue:
     return wakeups
 
 
-def _background_loop(watched: weakref.ref[BlockingRunner], wakeups: _WakeupQueue) -> None:
+def _background_loop(client_ref: weakref.ref[BlockingRunner], wakeups: _WakeupQueue) -> None:
     wait_s: float | None = None
     while True:
         client: BlockingRunner | None
         try:
             client = wakeups.get(timeout=wait_s)
         except queue.Empty:
-            client = watched()
+            client = client_ref()
         if client is None or client._is_closed:
             return
         wait_s = client._run_background_steps()

@@ -1,7 +1,7 @@
 """This package has the settings with which a client encrypts its connections and authenticates.
 
 settings      ClientSecurity, the public class with these settings: begin here
-access        applies the settings to a connection: the TLS handshake and SASL
+connection_security  applies the settings to a connection: the TLS handshake and SASL
 properties    reads the settings from the properties file of a Java client
 jaas          reads the value of `sasl.jaas.config`
 key_stores    reads certificates and keys from Java's trust stores and key stores

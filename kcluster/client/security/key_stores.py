@@ -27,34 +27,36 @@ UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 Warn = Callable[[str], None]
 
 
-def load_trust_store(given: Mapping[str, str], warn: Warn) -> str:
+def load_trust_store(properties: Mapping[str, str], warn: Warn) -> str:
     """Return the certificates that these settings trust as PEM, or "" if they name none."""
-    return _load_store(given, "trust", ("ssl.truststore.certificates",), warn)
+    return _load_store(properties, "trust", ("ssl.truststore.certificates",), warn)
 
 
-def load_key_store(given: Mapping[str, str], warn: Warn) -> str:
+def load_key_store(properties: Mapping[str, str], warn: Warn) -> str:
     """Return the private key and the certificates of these settings as PEM, or "" if they name
     none."""
     inline = ("ssl.keystore.key", "ssl.keystore.certificate.chain")
-    key_pem = _load_store(given, "key", inline, warn)
+    key_pem = _load_store(properties, "key", inline, warn)
     if re.search(f"{PEM}(RSA|EC|DSA) PRIVATE KEY", key_pem):
         warn("the private key has to be PKCS8, which `openssl pkcs8 -topk8` makes of it")
-    if "ssl.key.password" in given and f"{PEM}PRIVATE KEY" in key_pem:
-        if given.get("ssl.keystore.type") == "PEM":
+    if "ssl.key.password" in properties and f"{PEM}PRIVATE KEY" in key_pem:
+        if properties.get("ssl.keystore.type") == "PEM":
             warn("ssl.key.password is set, but the private key is not encrypted")
-        elif given["ssl.key.password"] != given.get("ssl.keystore.password"):
+        elif properties["ssl.key.password"] != properties.get("ssl.keystore.password"):
             warn("ssl.key.password is not the password of the private key")
     return key_pem
 
 
-def _load_store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: Warn) -> str:
+def _load_store(
+    properties: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: Warn
+) -> str:
     """Load a trust store or key store as PEM. `kind` is "trust" or "key", and `inline` names the
     settings that can contain the PEM text itself."""
     store = f"ssl.{kind}store"
-    location, password = given.get(f"{store}.location"), given.get(f"{store}.password")
-    texts = {name: given[name] for name in inline if name in given}
+    location, password = properties.get(f"{store}.location"), properties.get(f"{store}.password")
+    texts = {name: properties[name] for name in inline if name in properties}
     for name in (f"{store}.location", *texts):
-        if given.get(name) == "":
+        if properties.get(name) == "":
             warn(f"{name} is empty; leave it out")
     if location:
         if texts:
@@ -65,7 +67,7 @@ def _load_store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], wa
         content = _read_store_file(path, f"{kind} store")
         if PEM not in decode_text(content):
             converted = _pkcs12_to_pem(path, content, password or "", kind, warn)
-            if given.get(f"{store}.type", "JKS").upper() not in ("JKS", "PKCS12"):
+            if properties.get(f"{store}.type", "JKS").upper() not in ("JKS", "PKCS12"):
                 warn(f"{path} needs {store}.type=PKCS12")
             if kind == "key" and password is None:
                 warn(f"{path} needs {store}.password")
@@ -77,7 +79,7 @@ def _load_store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], wa
         if password is not None:
             warn(f"{store}.password is set without {store}.location")
         return ""
-    if given.get(f"{store}.type") != "PEM":
+    if properties.get(f"{store}.type") != "PEM":
         warn(f"a {kind} store in the format PEM needs {store}.type=PEM")
     if password is not None:
         warn(f"{store}.password cannot be set for the format PEM")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.supervisor_client.client_settings import client_settings
-from kcluster.supervisor_client.find import locate, running_cluster
+from kcluster.supervisor_client.find import cluster_directory, running_cluster
 
 
 def local_security(
@@ -12,7 +12,7 @@ def local_security(
 ) -> tuple[str, ClientSecurity]:
     """Return the addresses of a running cluster, and the settings with which `user` connects to
     them. See `client_settings`."""
-    settings = client_settings(locate(cluster), running_cluster(cluster), user, password)
+    settings = client_settings(cluster_directory(cluster), running_cluster(cluster), user, password)
     return settings.bootstrap, ClientSecurity(
         ca=settings.ca_file,
         certificate=settings.certificate,

@@ -118,14 +118,14 @@ _ESCAPE: Final = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))")
 _LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
-def parse_properties(content: bytes, place: str) -> dict[str, str]:
+def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
     """Parse the content of a Java properties file. For a repeated name, the last value counts.
     Raises UsageError, which names the line, for characters of an uncertain encoding."""
-    text, properties, position = _decode_content(content, place), {}, 0
+    text, properties, position = _decode_content(content, file_name), {}, 0
     is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
 
     def current_location() -> str:
-        return f"{place}, line {text.count(chr(10), 0, start) + 1}"
+        return f"{file_name}, line {text.count(chr(10), 0, start) + 1}"
 
     def warn(why: str) -> None:
         _warn_java_incompatible(current_location(), why)
@@ -193,25 +193,25 @@ def _warn_java_incompatible(place: str, why: str) -> None:
 # --- Kafka's settings -----------------------------------------------------------------------------
 
 
-def parse_security(given: Mapping[str, str], place: str) -> ClientSecurity:
-    """Convert the settings of a Java client to a ClientSecurity. `place` is the file's name in
+def parse_security(properties: Mapping[str, str], file_name: str) -> ClientSecurity:
+    """Convert the settings of a Java client to a ClientSecurity. `file_name` is the file's name in
     error messages."""
 
     def refuse_setting(name: str, why: str, hint: str = "") -> NoReturn:
-        raise InvalidInput(f"{place}: {name} cannot be applied", why, hint)
+        raise InvalidInput(f"{file_name}: {name} cannot be applied", why, hint)
 
-    warn = cache(partial(_warn_java_incompatible, place))  # It gives each reason once.
+    warn = cache(partial(_warn_java_incompatible, file_name))  # It gives each reason once.
     # Kafka removes blanks around each value, also around a password.
-    given = {name: value.strip(BLANKS) for name, value in given.items()}
-    protocol = given.get("security.protocol", PROTOCOLS[0]).upper()
+    properties = {name: value.strip(BLANKS) for name, value in properties.items()}
+    protocol = properties.get("security.protocol", PROTOCOLS[0]).upper()
     if protocol not in PROTOCOLS:
         refuse_setting("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")
-    _check_supported(given, protocol, refuse_setting)
+    _check_supported(properties, protocol, refuse_setting)
     result = ClientSecurity()
     if protocol.endswith("SSL"):
-        result = _parse_tls_settings(given, refuse_setting, warn)
+        result = _parse_tls_settings(properties, refuse_setting, warn)
     if protocol.startswith("SASL"):
-        result = _with_sasl(result, given, refuse_setting, warn)
+        result = _with_sasl(result, properties, refuse_setting, warn)
     return result
 
 
@@ -219,17 +219,17 @@ Refuse = Callable[..., NoReturn]
 """Called with the name of a setting, why it cannot be applied, and what to do."""
 
 
-def _check_supported(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
+def _check_supported(properties: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
     """Refuse unsupported security settings, and log which other settings have no effect."""
     unused = tuple(f"{layer.lower()}." for layer in ("SSL", "SASL") if layer not in protocol)
     others = []
-    for name, value in given.items():
+    for name, value in properties.items():
         if name in FOLLOWED or name == BOOTSTRAP or HARMLESS.fullmatch(name) or not value:
             continue
         if name in ACCEPTED and not name.startswith(unused):
             if not re.fullmatch(ACCEPTED[name], value, re.IGNORECASE):
                 refuse(name, "this client does not support its value")
-        elif name in LIBRDKAFKA and LIBRDKAFKA[name] not in given:
+        elif name in LIBRDKAFKA and LIBRDKAFKA[name] not in properties:
             why = f"librdkafka has it; this file is read as one for Java, with {LIBRDKAFKA[name]}"
             options = "--ca, --user and --password-file, without --client-config"
             refuse(name, why, ConnectionOptions(options))
@@ -243,32 +243,32 @@ def _check_supported(given: Mapping[str, str], protocol: str, refuse: Refuse) ->
 
 
 def _parse_tls_settings(
-    given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
+    properties: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
 ) -> ClientSecurity:
-    algorithm = given.get("ssl.endpoint.identification.algorithm", "https").lower()
+    algorithm = properties.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("https", ""):
         refuse("ssl.endpoint.identification.algorithm", "it has to be https, or empty")
     return ClientSecurity(
         has_tls=True,
-        tls_version=_tls_version(given, refuse, warn),
-        ca=key_stores.load_trust_store(given, warn),
+        tls_version=_tls_version(properties, refuse, warn),
+        ca=key_stores.load_trust_store(properties, warn),
         checks_host=bool(algorithm),
-        certificate=key_stores.load_key_store(given, warn),
-        key_password=given.get("ssl.key.password", ""),
+        certificate=key_stores.load_key_store(properties, warn),
+        key_password=properties.get("ssl.key.password", ""),
     )
 
 
-def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> str:
+def _tls_version(properties: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> str:
     """Return the only TLS version that the settings allow, or "" if they allow both."""
     known = {version.lower(): version for version in ("SSLv2Hello", *OLD_TLS, *TLS_VERSIONS)}
-    listed = given.get("ssl.enabled.protocols", "").replace(",", " ").split() or TLS_VERSIONS
+    listed = properties.get("ssl.enabled.protocols", "").replace(",", " ").split() or TLS_VERSIONS
     enabled = {known.get(version.lower()) for version in listed}
     versions = [version for version in TLS_VERSIONS if version in enabled]
     if not versions:
         refuse("ssl.enabled.protocols", f"it has neither {' nor '.join(TLS_VERSIONS)}")
     if not enabled.issuperset(listed):
         warn(f"ssl.enabled.protocols can only have {', '.join(known.values())}")
-    highest = (given.get("ssl.protocol") or "TLS").lower()
+    highest = (properties.get("ssl.protocol") or "TLS").lower()
     if highest not in ("tls", "ssl", *known):
         refuse("ssl.protocol", f"it is not one of TLS, {', '.join(TLS_VERSIONS)}")
     if known.get(highest) in OLD_TLS:
@@ -282,18 +282,18 @@ def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
 
 
 def _with_sasl(
-    tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
+    tls: ClientSecurity, properties: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
 ) -> ClientSecurity:
 
-    mechanism = given.get("sasl.mechanism", "").strip().upper()
+    mechanism = properties.get("sasl.mechanism", "").strip().upper()
     if mechanism not in MECHANISMS:
         what = repr(mechanism) if mechanism else "Kafka's default, GSSAPI (Kerberos),"
         why = f"{what} is not one of {', '.join(MECHANISMS)}"
         refuse("sasl.mechanism", why, "sasl.mechanism=SCRAM-SHA-256")
-    if mechanism != given["sasl.mechanism"]:
+    if mechanism != properties["sasl.mechanism"]:
         warn(f"sasl.mechanism has to be written as {mechanism}")
     try:
-        login = jaas.parse(given.get("sasl.jaas.config", ""), warn)
+        login = jaas.parse(properties.get("sasl.jaas.config", ""), warn)
     except ValueError as problem:
         refuse("sasl.jaas.config", str(problem))
     options = login.options
@@ -301,7 +301,7 @@ def _with_sasl(
         if any(name.startswith("unsecuredLogin") for name in options):
             refuse("sasl.jaas.config", "this client makes no unsigned tokens")
         setting = "sasl.oauthbearer.token.endpoint.url"
-        url = urlsplit(given.get(setting, ""))
+        url = urlsplit(properties.get(setting, ""))
         if url.scheme.lower() != "file":
             hint = f"{setting}=file:///home/alice/token.jwt"
             refuse(setting, "this client takes a token only from a file", hint)

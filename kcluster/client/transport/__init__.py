@@ -4,7 +4,7 @@ connect      chooses the transport for an address or the name of a cluster: begi
 tcp          the transport to any Kafka cluster
 secure_tcp   adds TLS and authentication to it
 zmq          the transport to a local cluster over ZeroMQ
-lookup       resolves host names in threads
+host_resolver  resolves host names in threads
 tls_probe    finds out whether a port uses TLS
 wakeup       ends the wait for sockets from another thread
 """

@@ -21,8 +21,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final, cast
 
 from kcluster.basics import clock
-from kcluster.client.runners.driver import Arrived, Lost
-from kcluster.client.security.access import ConnectionSecurity, authentication_error
+from kcluster.client.runners.driver import ConnectionLost, ResponseReceived
+from kcluster.client.security.connection_security import ConnectionSecurity, authentication_error
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.tcp import CONNECT_S, Address, TcpConnection, TcpTransport
 from kcluster.client.transport.tls_probe import speaks_tls
@@ -32,7 +32,7 @@ from kcluster.client_core.authentication import (
     UnsupportedMechanism,
 )
 from kcluster.client_core.exchange import broker_of_connection
-from kcluster.client_core.mechanisms import SaslRefused
+from kcluster.client_core.sasl_mechanisms import SaslRefused
 from kcluster.errors import RemoteProtocolError, UsageError
 
 SECURE_S: Final = 10.0
@@ -175,10 +175,10 @@ class SecureTcpTransport(TcpTransport):
         if not is_begun or not all(self.send(broker_id, frame) for frame in requests):
             self._report_connect_failure(broker_id)
 
-    def _on_connect_failed(self, connection: TcpConnection, number: int) -> None:
+    def _on_connect_failed(self, connection: TcpConnection, error_number: int) -> None:
         assert isinstance(connection, _SecureConnection)
         connection.unsent = connection.unsent_requests()
-        super()._on_connect_failed(connection, number)
+        super()._on_connect_failed(connection, error_number)
 
     def _fail_authentication(self, connection: TcpConnection, error: Exception) -> None:
         """Record that TLS or authentication has failed, and close the connection. Other addresses
@@ -232,7 +232,9 @@ class SecureTcpTransport(TcpTransport):
         if self._is_open(connection):
             super()._flush(connection)
 
-    def _on_readable(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
+    def _on_readable(
+        self, connection: TcpConnection, events: list[ResponseReceived | ConnectionLost]
+    ) -> None:
         assert isinstance(connection, _SecureConnection)
         if connection.is_shaking_hands:
             self._continue_handshake(connection)
@@ -247,15 +249,17 @@ class SecureTcpTransport(TcpTransport):
         opened = cast("ssl.SSLSocket", connection.socket)
         return self._is_open(connection) and opened.pending() > 0
 
-    def _extract_frames(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
+    def _extract_frames(
+        self, connection: TcpConnection, events: list[ResponseReceived | ConnectionLost]
+    ) -> None:
         assert isinstance(connection, _SecureConnection)
         if connection.sasl is None:
             super()._extract_frames(connection, events)
             return
-        arrived: list[Arrived | Lost] = []
+        arrived: list[ResponseReceived | ConnectionLost] = []
         super()._extract_frames(connection, arrived)
         for event in arrived:
-            if isinstance(event, Lost) or event.frame[:4] != CORRELATION_BYTES:
+            if isinstance(event, ConnectionLost) or event.frame[:4] != CORRELATION_BYTES:
                 events.append(event)
             elif self._is_open(connection):
                 self._continue_authentication(connection, event.frame)

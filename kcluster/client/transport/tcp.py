@@ -25,8 +25,8 @@ from dataclasses import dataclass, field
 
 from kcluster.basics import clock
 from kcluster.basics.model import format_address
-from kcluster.client.runners.driver import LOGGER, Arrived, Lost
-from kcluster.client.transport.lookup import HostResolver, SocketAddress
+from kcluster.client.runners.driver import LOGGER, ConnectionLost, ResponseReceived
+from kcluster.client.transport.host_resolver import HostResolver, SocketAddress
 from kcluster.client.transport.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.client_core.negotiation import CORRELATION
@@ -107,7 +107,7 @@ class TcpTransport:
         """Unsent requests to brokers whose names are being looked up, by broker id."""
         self._why: dict[int, str] = {}
         """Why the last connection to a broker was lost, by broker id."""
-        self._lost: list[Arrived | Lost] = []
+        self._lost: list[ResponseReceived | ConnectionLost] = []
         self._chunk = bytearray(RECEIVE_BYTES)
 
     def brokers(self) -> list[int]:
@@ -205,7 +205,7 @@ class TcpTransport:
         if connection is not None:
             self._close_connection(connection)
 
-    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+    def wait(self, timeout_ms: int) -> list[ResponseReceived | ConnectionLost]:
         events, self._lost = self._lost, []
         timeout_s = 0.0 if events else timeout_ms / 1000
         due = self.next_deadline_s()
@@ -274,11 +274,11 @@ class TcpTransport:
             if unsent is not None and not self._try_addresses(broker_id, found, unsent):
                 self._report_connect_failure(broker_id)
 
-    def _record_loss_reason(self, broker_id: int, number: int) -> None:
-        """Remember why a broker was lost. `number` is an errno, or 0 when it closed the
+    def _record_loss_reason(self, broker_id: int, error_number: int) -> None:
+        """Remember why a broker was lost. `error_number` is an errno, or 0 when it closed the
         connection."""
         at = format_address(*self._addresses[broker_of_connection(broker_id)])
-        match number:
+        match error_number:
             case errno.ECONNREFUSED:
                 why = f"{at} refused the connection"
             case errno.ETIMEDOUT:
@@ -286,7 +286,7 @@ class TcpTransport:
             case 0 | errno.ECONNRESET | errno.EPIPE:
                 why = f"{at} closed the connection"
             case _:
-                why = f"{at}: {os.strerror(number)}"
+                why = f"{at}: {os.strerror(error_number)}"
         self._why[broker_of_connection(broker_id)] = why
 
     def _try_addresses(
@@ -314,19 +314,19 @@ class TcpTransport:
             opened.close()
         return False
 
-    def _on_connect_failed(self, connection: TcpConnection, number: int) -> None:
+    def _on_connect_failed(self, connection: TcpConnection, error_number: int) -> None:
         """A connection could not be opened: try the host's next address, or report the broker as
         lost."""
         broker_id, others = connection.broker_id, connection.others
         self._close_connection(connection)
-        self._record_loss_reason(broker_id, number)
+        self._record_loss_reason(broker_id, error_number)
         if not others or not self._try_addresses(broker_id, others, connection.unsent):
             self._report_connect_failure(broker_id)
 
     def _report_connect_failure(self, broker_id: int) -> None:
         """Report that no connection to this broker could be opened."""
         self._untried.discard(broker_id)
-        self._lost.append(Lost(broker_id))
+        self._lost.append(ConnectionLost(broker_id))
 
     def _is_open(self, connection: TcpConnection) -> bool:
         return self._open.get(connection.broker_id) is connection
@@ -349,7 +349,7 @@ class TcpTransport:
         if connection.connecting_until is not None:
             self._untried.discard(connection.broker_id)
         self._close_connection(connection)
-        self._lost.append(Lost(connection.broker_id))
+        self._lost.append(ConnectionLost(connection.broker_id))
 
     def _diagnose_disconnect(self, connection: TcpConnection) -> None:
         """Find out whether a broker expects TLS or authentication. This is called when a connection
@@ -424,7 +424,9 @@ class TcpTransport:
             unsent.popleft()
         self._update_selector(connection)
 
-    def _on_readable(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
+    def _on_readable(
+        self, connection: TcpConnection, events: list[ResponseReceived | ConnectionLost]
+    ) -> None:
         frame = connection.frame
         buffer = self._chunk if frame is None else frame[connection.filled :]
         try:
@@ -441,10 +443,12 @@ class TcpTransport:
         else:
             connection.filled += count
             if connection.filled == len(frame):
-                events.append(Arrived(connection.broker_id, frame))
+                events.append(ResponseReceived(connection.broker_id, frame))
                 connection.frame = None
 
-    def _extract_frames(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
+    def _extract_frames(
+        self, connection: TcpConnection, events: list[ResponseReceived | ConnectionLost]
+    ) -> None:
         """Report the complete frames in `received`. An incomplete large frame is moved to a buffer
         of its own size, so that its remaining bytes are received without copying."""
         received, position = connection.received, 0
@@ -463,18 +467,18 @@ class TcpTransport:
                     position = len(received)
                 break
             position = begin + size
-            events.append(Arrived(connection.broker_id, bytes(received[begin:position])))
+            events.append(ResponseReceived(connection.broker_id, bytes(received[begin:position])))
         connection.received = received[position:]
         if not self._is_served and position:
             self._record_response_kinds(connection, events)
 
     def _record_response_kinds(
-        self, connection: TcpConnection, events: list[Arrived | Lost]
+        self, connection: TcpConnection, events: list[ResponseReceived | ConnectionLost]
     ) -> None:
         """Remember whether the broker has responded to ApiVersions or anything else."""
         self._is_served = connection.frame is not None
         for event in events:
-            if isinstance(event, Arrived) and event.broker_id == connection.broker_id:
+            if isinstance(event, ResponseReceived) and event.broker_id == connection.broker_id:
                 correlation = int.from_bytes(event.frame[:4], "big", signed=True)
                 connection.has_versions |= correlation == CORRELATION
                 self._is_served |= correlation > CORRELATION

@@ -27,12 +27,12 @@ def speaks_tls(address: tuple[str, int]) -> bool:
     return False
 
 
-def probe_in_background(address: tuple[str, int], found: Callable[[], None]) -> None:
-    """Call `speaks_tls` in a thread, and call `found` there if the port speaks TLS."""
+def probe_in_background(address: tuple[str, int], on_tls_detected: Callable[[], None]) -> None:
+    """Call `speaks_tls` in a thread, and call `on_tls_detected` there if the port speaks TLS."""
 
     def run_probe() -> None:
         if speaks_tls(address):
-            found()
+            on_tls_detected()
 
     threading.Thread(target=run_probe, name="probe for TLS", daemon=True).start()
 

@@ -18,7 +18,7 @@ from zmq.utils.monitor import recv_monitor_message
 
 from kcluster.basics import clock
 from kcluster.basics.limits import LIMITS
-from kcluster.client.runners.driver import Arrived, Lost
+from kcluster.client.runners.driver import ConnectionLost, ResponseReceived
 from kcluster.client.transport.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.supervisor_client.control import ClientContext, SupervisorStopped
@@ -62,7 +62,7 @@ class BusTransport:
         """The last known state of each broker: running, paused, killed and so on."""
         self._open: dict[int, _BusConnection] = {}
         self._by_socket: dict[zmq.Socket[bytes], _BusConnection] = {}
-        self._lost: list[Arrived | Lost] = []
+        self._lost: list[ResponseReceived | ConnectionLost] = []
         self._refreshed_s = 0.0
         self._wakeup = Wakeup()
         self._poller.register(self._wakeup.fileno(), zmq.POLLIN)
@@ -106,7 +106,7 @@ class BusTransport:
         state = self._states.get(broker_of_connection(broker_id))
         return "it does not exist" if state is None else f"it is {state}"
 
-    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+    def wait(self, timeout_ms: int) -> list[ResponseReceived | ConnectionLost]:
         events, self._lost = self._lost, []
         for socket, _ in self._poller.poll(0 if events else timeout_ms):
             connection = self._by_socket.get(socket)
@@ -116,16 +116,16 @@ class BusTransport:
             if socket is connection.monitor:
                 recv_monitor_message(socket)
                 self._close_connection(connection)
-                events.append(Lost(connection.id))
+                events.append(ConnectionLost(connection.id))
                 continue
             while socket.get(zmq.EVENTS) & zmq.POLLIN:
                 _, *payload = socket.recv_multipart()
                 if not payload:
                     # The broker has closed the connection.
                     self._close_connection(connection)
-                    events.append(Lost(connection.id))
+                    events.append(ConnectionLost(connection.id))
                     break
-                events.append(Arrived(connection.id, b"".join(payload)))
+                events.append(ResponseReceived(connection.id, b"".join(payload)))
         return events
 
     def fileno(self) -> int:

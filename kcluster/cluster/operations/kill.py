@@ -124,10 +124,10 @@ def execute_plan(
     cluster: ClusterFile,
     plan: KillPlan,
     on_step: Callable[[Timeline | LeaderAheadResult], None] = lambda _: None,
-    is_over: Callable[[], bool] = lambda: False,
+    should_stop: Callable[[], bool] = lambda: False,
 ) -> KillResult:
     """Carry out the kills of the plan. `on_step` gets the timeline of each kill, or each step with
-    `pauses_followers`. `is_over` says whether the caller wants no more kills."""
+    `pauses_followers`. `should_stop` says whether the caller wants no more kills."""
     result, hint = KillResult(), f"kcluster status -c {cluster.name}"
     timeout_ms = plan.timeout_ms
     timeout_ms = TIMEOUT_MS + plan.detection_delay_ms(cluster) if timeout_ms is None else timeout_ms
@@ -142,23 +142,23 @@ def execute_plan(
                 raise TimedOut(f"{what} within {format_duration(timeout_ms)}", "", hint)
             return result
         with connections.connect() as follower:
-            failover = Failover(connections.control, follower, connections.servers, is_over)
+            failover = Failover(connections.control, follower, connections.servers, should_stop)
             choose = partial(_choose_victims, plan, connections, random.Random(plan.seed))
-            for timeline in _repeat_kills(plan, timeout_ms, failover, choose, is_over):
+            for timeline in _repeat_kills(plan, timeout_ms, failover, choose, should_stop):
                 result.timelines.append(timeline)
                 on_step(timeline)
-                if not has_reached_stage(timeline, plan.until) and not is_over():
+                if not has_reached_stage(timeline, plan.until) and not should_stop():
                     limit = format_duration(timeout_ms)
                     what = f"the step {plan.until!r} was not reached within {limit}"
                     raise TimedOut(what, f"the last step was {timeline.describe_stage()}", hint)
     except UsageError as error:
         result.error = error
-    result.is_interrupted = is_over()
+    result.is_interrupted = should_stop()
     return result
 
 
 def _choose_victims(
-    plan: KillPlan, connections: ProcessConnections, chance: random.Random
+    plan: KillPlan, connections: ProcessConnections, rng: random.Random
 ) -> list[int]:
     victims = list(plan.ids)
     if plan.seed is not None:
@@ -169,7 +169,7 @@ def _choose_victims(
                 "--random chooses among running brokers",
                 "kcluster start-broker --all",
             )
-        victims.append(chance.choice(running))
+        victims.append(rng.choice(running))
     if plan.leader_of is not None:
         victims.append(leader_of(plan.leader_of, connections.image()))
     return list(dict.fromkeys(victims))
@@ -179,18 +179,18 @@ def _repeat_kills(
     plan: KillPlan,
     timeout_ms: int,
     failover: Failover,
-    choose: Callable[[], list[int]],
-    is_over: Callable[[], bool] = lambda: False,
+    choose_victims: Callable[[], list[int]],
+    should_stop: Callable[[], bool] = lambda: False,
 ) -> Iterator[Timeline]:
     """Kill as often as the plan says, and yield the timeline of each kill when its stage is
     reached. A kill that does not reach the stage within the timeout is the last one."""
     for number in range(plan.times):
-        if is_over():
+        if should_stop():
             return
         begun = clock.monotonic()
         command = c.Kill(
-            choose(), signal.Signals[f"SIG{plan.signal}"].value, plan.restart_after_ms, timeout_ms,
-            plan.loses_power, is_silent=plan.is_silent,
+            choose_victims(), signal.Signals[f"SIG{plan.signal}"].value, plan.restart_after_ms,
+            timeout_ms, plan.loses_power, is_silent=plan.is_silent,
         )  # fmt: skip
         timeline = failover.kill(command, plan.until, timeout_ms)
         yield timeline
@@ -199,8 +199,8 @@ def _repeat_kills(
         failover.discard_events_until(begun + plan.interval_ms / 1000)
 
 
-def has_reached_stage(timeline: Timeline, until: str) -> bool:
-    return until == "none" or timeline.is_reached(until)
+def has_reached_stage(timeline: Timeline, stage: str) -> bool:
+    return stage == "none" or timeline.is_reached(stage)
 
 
 def failover_steps(timeline: Timeline, first_id: int) -> list[FailoverStep]:

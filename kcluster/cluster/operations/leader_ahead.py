@@ -129,19 +129,19 @@ def _partition_events(
             return
 
 
-def _apply_event(happened: LeaderAheadResult, event: ClusterEvent, epoch_before: int) -> bool:
+def _apply_event(result: LeaderAheadResult, event: ClusterEvent, epoch_before: int) -> bool:
     """Update the result from this event, and return whether the event is a step to report."""
     match trace := trace_of(event):
-        case BecameLeader() if happened.leader < 0 and trace.leader_epoch > epoch_before:
-            happened.leader, happened.log_end_offset = event.process, trace.log_end_offset
-        case Truncated() if event.process == happened.killed:
-            happened.lost = trace.from_offset - trace.to_offset
-        case LogRecovered() if event.process == happened.killed:
-            happened.recovered_end_offset = trace.log_end_offset
+        case BecameLeader() if result.leader < 0 and trace.leader_epoch > epoch_before:
+            result.leader, result.log_end_offset = event.process, trace.log_end_offset
+        case Truncated() if event.process == result.killed:
+            result.lost = trace.from_offset - trace.to_offset
+        case LogRecovered() if event.process == result.killed:
+            result.recovered_end_offset = trace.log_end_offset
             return False
-        case IsrExpanded() if happened.leader >= 0 and happened.killed in trace.isr:
+        case IsrExpanded() if result.leader >= 0 and result.killed in trace.isr:
             # Another process reports this, so it may arrive before the truncation.
-            happened.lost = max(0, happened.recovered_end_offset - happened.log_end_offset)
+            result.lost = max(0, result.recovered_end_offset - result.log_end_offset)
         case _:
             return False
     return True

@@ -29,10 +29,10 @@ def choose_moves(
     or an id that the cluster does not have, and TooFewBrokers."""
     image, sizes, cluster = reassigner.image(), reassigner.sizes(), reassigner.cluster
     current = reassignment_plan.assignments(image)
-    partitions = partitions_named(names, image, cluster)
+    partitions = resolve_partition_names(names, image, cluster)
     targets: Assignments
     if assignment is not None:
-        partitions_named(list(assignment), image, cluster)
+        resolve_partition_names(list(assignment), image, cluster)
         targets = {tp: assignment[tp] for tp in partitions if tp in assignment}
     elif not (to or from_brokers or replicas):
         chosen = {tp: current[tp] for tp in partitions}
@@ -42,7 +42,7 @@ def choose_moves(
         if from_brokers:
             partitions = [tp for tp in partitions if set(from_brokers) & set(current[tp])]
         brokers = {id for id in to or usable_brokers(image) if id not in from_brokers}
-        targets = reassignment_plan.to_brokers(current, partitions, brokers, replicas)
+        targets = reassignment_plan.assign_to_brokers(current, partitions, brokers, replicas)
     return reassignment_plan.diff_assignments(current, targets, sizes)
 
 
@@ -51,7 +51,7 @@ def usable_brokers(image: ClusterImage) -> list[int]:
     return [broker.id for broker in image.alive_brokers() if not broker.is_shutting_down]
 
 
-def partitions_named(
+def resolve_partition_names(
     names: Sequence[PartitionName], image: ClusterImage, cluster: str
 ) -> list[TopicPartition]:
     """Return the partitions that these names stand for; without names, all. The name of a topic

@@ -116,9 +116,11 @@ class Reassigner:
         self.control = connections.control
         self.cluster = self.control.name
 
-    def _call_admin(self, call: Callable[[Admin], T], failure: str, *also_retried: ErrorCode) -> T:
+    def _call_admin(
+        self, call: Callable[[Admin], T], failure_message: str, *also_retried: ErrorCode
+    ) -> T:
         """Return the result of `call`, which must do no harm when it is repeated. Raises UsageError
-        with the text `failure` when the cluster refuses it."""
+        with the text `failure_message` when the cluster refuses it."""
         from kcluster.client.admin import Admin  # noqa: PLC0415
         from kcluster.client.transport.connect import connect_over_bus  # noqa: PLC0415
         from kcluster.client_core.exchange import TRANSIENT  # noqa: PLC0415
@@ -131,7 +133,7 @@ class Reassigner:
             return _retry(attempt, TRANSIENT.union(also_retried))
         except ApiError as error:
             kind = ClusterTimeout if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
-            raise kind(failure, str(error), f"kcluster status -c {self.cluster}") from None
+            raise kind(failure_message, str(error), f"kcluster status -c {self.cluster}") from None
 
     # --- state ----------------------------------------------------------------------------
 

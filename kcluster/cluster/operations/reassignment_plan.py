@@ -1,8 +1,8 @@
 """Plans which brokers get the replicas of partitions. It does no I/O.
 
-    to_brokers   moves partitions to the given brokers
+    assign_to_brokers   moves partitions to the given brokers
     balance      distributes replicas evenly over brokers, and then preferred leaders
-    from_json    reads a plan in the format of Kafka's kafka-reassign-partitions
+    parse_reassignment_file    reads a plan in the format of Kafka's kafka-reassign-partitions
 
 A plan moves as few replicas as possible. A new replica goes to the broker with the fewest replicas.
 It takes the position of the old replica in the partition's list of replicas, and so also becomes
@@ -75,21 +75,21 @@ class TooFewBrokers(UsageError):
     """Raised when a partition needs more replicas than there are brokers."""
 
 
-def to_brokers(
-    all: Assignments,
+def assign_to_brokers(
+    current: Assignments,
     partitions: Iterable[TopicPartition],
     brokers: Collection[int],
     replicas: int | None = None,
 ) -> dict[TopicPartition, list[int]]:
     """Return new replicas for `partitions`, on `brokers` only.
 
-    `all` has the current replicas of all partitions. `replicas` is the new replication factor; None
-    keeps that of each partition. Raises TooFewBrokers.
+    `current` has the current replicas of all partitions. `replicas` is the new replication factor;
+    None keeps that of each partition. Raises TooFewBrokers.
     """
-    load = Counter(id for ids in all.values() for id in ids)
+    load = Counter(id for ids in current.values() for id in ids)
     wanted = {}
     for tp in partitions:
-        have = list(all[tp])
+        have = list(current[tp])
         count = replicas or len(have)
         if count > len(brokers):
             raise TooFewBrokers(
@@ -115,14 +115,14 @@ def to_brokers(
 
 
 def balance(
-    all: Assignments, brokers: Collection[int], sizes: Sizes
+    current: Assignments, brokers: Collection[int], sizes: Sizes
 ) -> dict[TopicPartition, list[int]]:
     """Return an assignment that spreads replicas and preferred leaders evenly over `brokers`.
 
-    `all` has the current replicas, `sizes` the size of each partition in bytes. Small partitions
-    are moved first.
+    `current` has the current replicas, `sizes` the size of each partition in bytes. Small
+    partitions are moved first.
     """
-    wanted = {tp: list(ids) for tp, ids in all.items()}
+    wanted = {tp: list(ids) for tp, ids in current.items()}
     if brokers:
         _balance_replicas(wanted, brokers, sizes)
         _balance_leaders(wanted, brokers)
@@ -130,12 +130,12 @@ def balance(
 
 
 def _balance_replicas(
-    wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int], sizes: Sizes
+    targets: Mapping[TopicPartition, list[int]], brokers: Collection[int], sizes: Sizes
 ) -> None:
     """Move replicas from the broker with the most to the one with the fewest, until their numbers
     differ by at most one. So no broker both gives and takes replicas."""
-    load = Counter(id for ids in wanted.values() for id in ids)
-    of_topic = Counter((tp.topic, id) for tp, ids in wanted.items() for id in ids)
+    load = Counter(id for ids in targets.values() for id in ids)
+    of_topic = Counter((tp.topic, id) for tp, ids in targets.items() for id in ids)
     movable: dict[tuple[int, int], Iterator[TopicPartition]] = {}
     while True:
         ordered = sorted(brokers, key=lambda broker: (load[broker], broker))
@@ -143,33 +143,37 @@ def _balance_replicas(
         if load[source] - load[target] < 2:
             return
         if (source, target) not in movable:
-            movable[source, target] = _move_candidates(wanted, source, target, of_topic, sizes)
+            movable[source, target] = _move_candidates(targets, source, target, of_topic, sizes)
         tp = next(movable[source, target])
-        wanted[tp][wanted[tp].index(source)] = target
+        targets[tp][targets[tp].index(source)] = target
         for id, change in ((source, -1), (target, 1)):
             load[id] += change
             of_topic[tp.topic, id] += change
 
 
 def _move_candidates(
-    wanted: Mapping[TopicPartition, list[int]],
+    targets: Mapping[TopicPartition, list[int]],
     source: int,
     target: int,
-    of_topic: Counter[tuple[str, int]],
+    topic_replica_counts: Counter[tuple[str, int]],
     sizes: Sizes,
 ) -> Iterator[TopicPartition]:
     """Yield the best partition to move from `source` to `target`, each time for the current
-    `wanted` and `of_topic`. That is the smallest one of the topics that are most uneven between the
-    two brokers."""
+    `targets` and `topic_replica_counts`. That is the smallest one of the topics that are most
+    uneven between the two brokers."""
 
     def can_move(tp: TopicPartition) -> bool:
-        return source in wanted[tp] and target not in wanted[tp]
+        return source in targets[tp] and target not in targets[tp]
 
     def move_priority(tp: TopicPartition) -> tuple[int, int, TopicPartition]:
-        return of_topic[tp.topic, target] - of_topic[tp.topic, source], sizes.get(tp, 0), tp
+        return (
+            topic_replica_counts[tp.topic, target] - topic_replica_counts[tp.topic, source],
+            sizes.get(tp, 0),
+            tp,
+        )
 
     largest_first: dict[str, list[TopicPartition]] = {}
-    for tp in sorted(filter(can_move, wanted), key=move_priority, reverse=True):
+    for tp in sorted(filter(can_move, targets), key=move_priority, reverse=True):
         largest_first.setdefault(tp.topic, []).append(tp)
     # The heap has the smallest partition of each topic. Moves can only raise a rank, so it is
     # enough to correct an entry when it comes to the top.
@@ -185,17 +189,17 @@ def _move_candidates(
             heapq.heappush(heap, move_priority(left[-1]))
 
 
-def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int]) -> None:
+def _balance_leaders(targets: Mapping[TopicPartition, list[int]], brokers: Collection[int]) -> None:
     """Spread the preferred leaders over the brokers by reordering the replicas of partitions. A
     follower becomes the preferred leader if its broker leads at least two partitions fewer than the
     current one."""
-    leads = Counter(ids[0] for ids in wanted.values())
+    leads = Counter(ids[0] for ids in targets.values())
     # A heap of partitions for each (preferred leader, follower). Partitions that have got another
     # leader are removed when they come to the top.
     shared: defaultdict[tuple[int, int], list[TopicPartition]] = defaultdict(list)
 
     def index_followers(tp: TopicPartition) -> None:
-        leader, *followers = wanted[tp]
+        leader, *followers = targets[tp]
         for follower in followers:
             heapq.heappush(shared[leader, follower], tp)
 
@@ -205,18 +209,18 @@ def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collec
             for source in reversed(ordered):
                 while leads[source] - leads[target] >= 2 and shared[source, target]:
                     tp = heapq.heappop(shared[source, target])
-                    if wanted[tp][0] == source:
+                    if targets[tp][0] == source:
                         return tp, target
         return None
 
-    for tp in wanted:
+    for tp in targets:
         index_followers(tp)
     while change := next_leader_change():
         tp, leader = change
-        leads[wanted[tp][0]] -= 1
+        leads[targets[tp][0]] -= 1
         leads[leader] += 1
-        wanted[tp].remove(leader)
-        wanted[tp].insert(0, leader)
+        targets[tp].remove(leader)
+        targets[tp].insert(0, leader)
         index_followers(tp)
 
 
@@ -234,7 +238,7 @@ class _ReassignmentFile(msgspec.Struct):
     version: int = 1
 
 
-def from_json(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
+def parse_reassignment_file(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
     """Parse a plan. Raises UsageError when it is not valid; `name` is that of the file."""
     try:
         file = msgspec.json.decode(text, type=_ReassignmentFile)

@@ -37,7 +37,7 @@ def remove_broker(
     and ClusterTimeout when the replicas are not moved within `timeout_ms`."""
     supervised = {process.id for process in reassigner.control.states() if process.id >= 0}
     check_brokers([broker], supervised | reassigner.image().brokers.keys(), reassigner.cluster)
-    moves = _plan_moves_off(reassigner, broker)
+    moves = _plan_broker_drain(reassigner, broker)
     reassigner.start(moves, bytes_per_s, is_dry_run=is_dry_run)
     if not is_dry_run:
         reassigner.wait(moves, timeout_ms, partial(_is_broker_drained, reassigner, broker))
@@ -47,7 +47,7 @@ def remove_broker(
     return moves
 
 
-def _plan_moves_off(reassigner: Reassigner, broker: int) -> list[Move]:
+def _plan_broker_drain(reassigner: Reassigner, broker: int) -> list[Move]:
     """Return the moves that leave `broker` without replicas, besides those that are in progress."""
     image, cluster = reassigner.image(), reassigner.cluster
     current = reassignment_plan.assignments(image)
@@ -66,7 +66,7 @@ def _plan_moves_off(reassigner: Reassigner, broker: int) -> list[Move]:
             if others
             else f"kcluster start-broker --all -c {cluster}",
         )
-    targets = reassignment_plan.to_brokers(current, held, others)
+    targets = reassignment_plan.assign_to_brokers(current, held, others)
     return reassignment_plan.diff_assignments(current, targets, reassigner.sizes())
 
 
@@ -77,6 +77,6 @@ def _is_broker_drained(
 
     The broker may have been given replicas of partitions that were created meanwhile. This function
     starts to move them."""
-    if moves := _plan_moves_off(reassigner, broker):
+    if moves := _plan_broker_drain(reassigner, broker):
         reassigner.alter_reassignments({move.tp: move.target for move in moves})
     return not moves and not any(broker in progress.replicas for progress in ongoing)

@@ -20,7 +20,7 @@ from kcluster.cluster.roles import partition_states
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import Unhealthy
 from kcluster.supervisor_client.control import ControlClient
-from kcluster.supervisor_client.find import locate
+from kcluster.supervisor_client.find import cluster_directory
 from kcluster.supervisor_client.process_commands import format_process_command, process_names
 from kcluster.wire.bus import control as c
 
@@ -50,7 +50,7 @@ def rolling_restart(
     the controller is not running, or when another rolling restart is in progress. Raises TimedOut
     when a step takes longer than `timeout_ms`."""
     control, name = connections.control, connections.control.name
-    with (locate(name) / "logs" / "restart.lock").open("a") as lock:
+    with (cluster_directory(name) / "logs" / "restart.lock").open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -63,9 +63,9 @@ def rolling_restart(
         for id in _processes_to_restart(control, ids):
             # Another broker may have failed since the last step.
             _await_in_sync(connections, None, timeout_ms)
-            stop_ms = _duration_ms(control.run_command, c.Stop([id], timeout_ms))
-            start_ms = _duration_ms(control.run_command, c.Start([id], timeout_ms))
-            in_sync_ms = _duration_ms(_await_in_sync, connections, id, timeout_ms)
+            stop_ms = _measure_call_ms(control.run_command, c.Stop([id], timeout_ms))
+            start_ms = _measure_call_ms(control.run_command, c.Start([id], timeout_ms))
+            in_sync_ms = _measure_call_ms(_await_in_sync, connections, id, timeout_ms)
             restarted.append(RestartedBroker(id, stop_ms, start_ms, in_sync_ms))
             on_step(restarted[-1])
         return restarted
@@ -92,7 +92,7 @@ def _processes_to_restart(control: ControlClient, ids: Sequence[int]) -> Sequenc
     return ids or brokers
 
 
-def _duration_ms(step: Callable[..., object], *arguments: object) -> float:
+def _measure_call_ms(step: Callable[..., object], *arguments: object) -> float:
     """Call `step` with these arguments, and return how long the call took."""
     begun = clock.monotonic()
     step(*arguments)

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
-from kcluster.cluster.project import brokers
+from kcluster.cluster.project import broker_configs
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.origin import ClusterOrigin
-from kcluster.cluster.project.plan import Note, Plan
-from kcluster.cluster.project.seeds import fingerprint
+from kcluster.cluster.project.plan import Note, ProjectPlan
+from kcluster.cluster.project.seed_records import fingerprint
 from kcluster.config.startup_settings import parse_settings
 from kcluster.errors import Unhealthy, UsageError
 from kcluster.observe.files.encodings import read_toml
@@ -42,7 +42,7 @@ class InitialContent(msgspec.Struct):
 
     @classmethod
     def for_start(
-        cls, cluster: str, before: ClusterOrigin, file: Path | None,
+        cls, cluster: str, previous_origin: ClusterOrigin, file: Path | None,
         topics: Sequence[tuple[str, int, int]], schemas: Path | None, *, is_file_named: bool,
     ) -> InitialContent:  # fmt: skip
         """Return the content for starting a cluster, from the project's `file` and the options
@@ -50,15 +50,17 @@ class InitialContent(msgspec.Struct):
         conflict with another project of the same cluster are left out."""
         files = [
             other
-            for other in before.files_for_reset(file)
+            for other in previous_origin.files_for_reset(file)
             if other == file or (other.is_file() and cluster_named_in(other) in (None, cluster))
         ]
         if is_file_named:
             files.sort(key=lambda other: other != file)
         others = [other for other in files if other != file]
-        kept = before if others else ClusterOrigin()  # The options of the other projects stay.
+        kept = (
+            previous_origin if others else ClusterOrigin()
+        )  # The options of the other projects stay.
         origin = replace(
-            before.with_files(files),
+            previous_origin.with_files(files),
             topics=[*{topic[0]: topic for topic in (*kept.topics, *topics)}.values()],
             schemas=str(schemas or kept.schemas),
         )
@@ -66,7 +68,9 @@ class InitialContent(msgspec.Struct):
         if file is None:
             return content
         content.projects.append(project := Project(file, topics))
-        if before.seeds is None and before.file:  # An earlier release has kept no fingerprints.
+        if (
+            previous_origin.seeds is None and previous_origin.file
+        ):  # An earlier release has kept no fingerprints.
             seeds = {name: fingerprint(records) for name, records in project.records.items()}
             content.origin = replace(origin, seeds=seeds)
         conflicts, fix = [], f'cluster = "{file.parent.name}" in the first line of {file}'
@@ -87,13 +91,13 @@ class InitialContent(msgspec.Struct):
     def broker_configs(
         self, cluster: str, given: dict[str, str] | None, stored: dict[str, str] | None
     ) -> dict[str, str] | None:
-        """Return the broker configs for a start, as `brokers.merge_configs` does, and remember
-        which of them the file has set."""
+        """Return the broker configs for a start, as `broker_configs.merge_configs` does, and
+        remember which of them the file has set."""
         project, earlier = self.projects[-1], self.origin.broker_configs
         if not (project.brokers.config or earlier):
             return given
         of_same_file = earlier if self.origin.files == [project.path] else {}
-        configs, differences = brokers.merge_configs(project, given, stored, of_same_file)
+        configs, differences = broker_configs.merge_configs(project, given, stored, of_same_file)
         of_file = {**earlier, **parse_settings(project.brokers.config).options}
         typed = parse_settings(given or {}).options
         remembered = {name: value for name, value in of_file.items() if name not in typed}
@@ -106,13 +110,17 @@ class InitialContent(msgspec.Struct):
 
     @classmethod
     def for_reset(
-        cls, origin: ClusterOrigin, added: Path | None, read: Sequence[Project] = ()
+        cls, origin: ClusterOrigin, added_file: Path | None, loaded_projects: Sequence[Project] = ()
     ) -> InitialContent:
-        """Return the content that a reset applies, from the files in `origin` and the `added` file.
-        The projects in `read` are not read again. If two files describe the same thing differently,
-        the earlier file wins."""
-        known = {project.path: project for project in read}
-        files = origin.files_for_reset(added) if added or not read else origin.files
+        """Return the content that a reset applies, from the files in `origin` and the `added_file`
+        file. The projects in `loaded_projects` are not read again. If two files describe the same
+        thing differently, the earlier file wins."""
+        known = {project.path: project for project in loaded_projects}
+        files = (
+            origin.files_for_reset(added_file)
+            if added_file or not loaded_projects
+            else origin.files
+        )
         projects = [
             known[file] if file in known else Project(file, origin.topics) for file in files
         ]
@@ -127,27 +135,29 @@ class InitialContent(msgspec.Struct):
         ]
         return cls([options, *projects], origin.with_files(files))
 
-    def warn_of_changed_brokers(self, recorded: ClusterFile, directory: Path) -> None:
+    def warn_of_changed_brokers(self, cluster_file: ClusterFile, directory: Path) -> None:
         """Add a warning for a table [brokers] that was changed while the cluster was running."""
         for project in self.projects:
             table = project.brokers
             is_met = (
-                table.count in (None, len(recorded.brokers))
-                and table.like_kafka in (None, recorded.like_kafka)
-                and parse_settings(table.config).options.items() <= recorded.options.items()
+                table.count in (None, len(cluster_file.brokers))
+                and table.like_kafka in (None, cluster_file.like_kafka)
+                and parse_settings(table.config).options.items() <= cluster_file.options.items()
             )
             started_s = (directory / "cluster.json").stat().st_mtime
             if not is_met and project.path and project.path.stat().st_mtime > started_s:
                 place = project.location_of("brokers")
                 project.warnings.append(f"{place}: this table takes effect at the next start")
 
-    def plan_for_empty(self, recorded: ClusterFile, warn: Note = lambda _: None) -> Plan:
-        """Return the changes that an empty cluster with the brokers and settings of `recorded`
+    def plan_for_empty_cluster(
+        self, cluster_file: ClusterFile, warn: Note = lambda _: None
+    ) -> ProjectPlan:
+        """Return the changes that an empty cluster with the brokers and settings of `cluster_file`
         would need. Raises UsageError for what the cluster would refuse."""
-        return Plan(self.projects, recorded, {}, warn)
+        return ProjectPlan(self.projects, cluster_file, {}, warn)
 
     @contextmanager
-    def open_plan(self, cluster: ClientMethods, warn: Note) -> Iterator[Plan]:
+    def open_plan(self, cluster: ClientMethods, warn: Note) -> Iterator[ProjectPlan]:
         """Yield the changes that a running cluster needs to match this content. They can be applied
         in the `with` block. Afterwards, raise Unhealthy if a difference remains."""
         recorded = cluster._read_cluster_file()
@@ -159,7 +169,7 @@ class InitialContent(msgspec.Struct):
 
             registry = local_registry(cluster.name)
         with registry or nullcontext():
-            plan = Plan(self.projects, recorded, fingerprints, warn, cluster, registry)
+            plan = ProjectPlan(self.projects, recorded, fingerprints, warn, cluster, registry)
             yield plan
         plan.check_differences()
 
@@ -171,7 +181,7 @@ class InitialContent(msgspec.Struct):
                 with self.open_plan(cluster, warn) as plan:
                     plan.apply_changes(on_change)
             else:
-                self.plan_for_empty(cluster._read_cluster_file(), warn)
+                self.plan_for_empty_cluster(cluster._read_cluster_file(), warn)
         finally:
             self.origin.save(cluster.directory)
         if self.conflict:

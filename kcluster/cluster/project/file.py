@@ -60,17 +60,17 @@ class Project:
         intended."""
         self.parsed_schemas: dict[str, Schema | None] | None = None
         self.checked_topics: set[str] = set()
-        """The topics whose seed records have been validated. `Plan` caches this and
+        """The topics whose seed records have been validated. `ProjectPlan` caches this and
         `parsed_schemas`, so that a reset does not repeat the checks."""
         self._overridden: set[Keys] = set()
         """The keys whose values come from an option --topic."""
         self._check_table_names()
         self.brokers = self._parse_brokers()
-        self.topics = self._named_tables("topics", t.TopicTable)
-        self.users = self._named_tables("users", t.UserTable)
-        self.quotas = self._listed_tables("quotas", t.QuotaTable)
-        self.schemas = self._listed_tables("schemas", t.SchemaTable)
-        acl_tables = self._listed_tables("acls", t.AclTable)
+        self.topics = self._parse_named_tables("topics", t.TopicTable)
+        self.users = self._parse_named_tables("users", t.UserTable)
+        self.quotas = self._parse_table_array("quotas", t.QuotaTable)
+        self.schemas = self._parse_table_array("schemas", t.SchemaTable)
+        acl_tables = self._parse_table_array("acls", t.AclTable)
         self.acls = [self._parse_acls(index, table) for index, table in acl_tables.items()]
         self.configs = {name: self._parse_topic_configs(name) for name in self.topics}
         self.records = {name: self._read_seed_records(name) for name in self.topics}
@@ -189,11 +189,11 @@ class Project:
                 for name in value if key == "topic" else ():
                     self._require(name in TOPIC_COMMANDS, [key, name], f"unknown key {name}", why)
 
-    def _named_tables(self, key: str, kind: type[T]) -> dict[str, T]:
+    def _parse_named_tables(self, key: str, kind: type[T]) -> dict[str, T]:
         entries = self._raw_tables(key, dict).items()
         return {name: self._parse_table((key, name), values, kind) for name, values in entries}
 
-    def _listed_tables(self, key: str, kind: type[T]) -> dict[int, T]:
+    def _parse_table_array(self, key: str, kind: type[T]) -> dict[int, T]:
         """Return the tables by their positions in the file."""
         entries = enumerate(self._raw_tables(key, list))
         return {index: self._parse_table((key, index), values, kind) for index, values in entries}
@@ -258,7 +258,7 @@ class Project:
         self._require(len(named) == 1, ["acls", index], "the ACL has no clear resource", why)
         [(kind, name)] = named.items()
         why = "brokers know the address of a client, and not the name of its host"
-        is_host = table.host == EVERYTHING or _is_address(table.host)
+        is_host = table.host == EVERYTHING or _is_ip_address(table.host)
         self._require(is_host, ["acls", index, "host"], "host is not an IP address", why)
         if kind == "topic" and name != EVERYTHING:
             is_name, why = not topic_name_problem(name.removesuffix("*")), "* can only end a name"
@@ -303,12 +303,12 @@ def _toml_heading(key: str) -> str:
     return f"[{key}.NAME]" if key in t.NAMED else f"[[{key}]]" if key in t.LISTED else f"[{key}]"
 
 
-def _suggest_key(key: str, known: Collection[str], most: int | None = None) -> str:
+def _suggest_key(key: str, known: Collection[str], max_listed: int | None = None) -> str:
     near = similar_names(key, known)
-    return f"did you mean {near[0]}?" if near else f"known keys: {', '.join([*known][:most])}"
+    return f"did you mean {near[0]}?" if near else f"known keys: {', '.join([*known][:max_listed])}"
 
 
-def _is_address(text: str) -> bool:
+def _is_ip_address(text: str) -> bool:
     try:
         ipaddress.ip_address(text)
     except ValueError:

@@ -43,10 +43,10 @@ class ClusterOrigin(msgspec.Struct, frozen=True):
         first, *later = [*map(str, files)] or [""]
         return msgspec.structs.replace(self, file=first, later_files=later)
 
-    def files_for_reset(self, added: Path | None = None) -> list[Path]:
+    def files_for_reset(self, added_file: Path | None = None) -> list[Path]:
         """Return the files that a reset applies. A missing file is dropped if another one exists.
         Otherwise it stays and makes the reset fail, because the project may have been moved."""
-        files = [*self.files, *([added] if added else [])]
+        files = [*self.files, *([added_file] if added_file else [])]
         return [*{file.resolve(): file for file in files if file.is_file()}.values()] or files
 
     @classmethod

@@ -12,12 +12,12 @@ from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from kcluster.basics.model import TopicPartition, join_first_names, pluralize
+from kcluster.basics.model import TopicPartition, join_truncated, pluralize
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.operations import EARLIEST
 from kcluster.client_core.results import NewTopic
 from kcluster.cluster import security
-from kcluster.cluster.project import seeds
+from kcluster.cluster.project import seed_records
 from kcluster.cluster.project import tables as t
 from kcluster.cluster.project.file import POLICY, Project, quota_values
 from kcluster.config.settings import Settings
@@ -55,7 +55,7 @@ class PlannedChange(NamedTuple):
     carry_out: Callable[[], object]
 
 
-class Plan:
+class ProjectPlan:
     """The changes that make a cluster match its project files. The constructor only reads, and
     raises UsageError for what the cluster would refuse."""
 
@@ -208,10 +208,10 @@ class Plan:
                     present = self._image.configs.get((TOPIC_RESOURCE, name), {})
                     configs = {**present, **project.configs[name]}
                     config_value = partial(self._settings.topic_text, overrides=configs)
-                    seeds.check_records(project, name, self._schemas, config_value)
+                    seed_records.check_records(project, name, self._schemas, config_value)
                     project.checked_topics.add(name)
             count = pluralize(sum(len(project.records[name]) for name in seeded), "record")
-            what = f"{count} to {join_first_names(seeded, NAMED_MAX)}"
+            what = f"{count} to {join_truncated(seeded, NAMED_MAX)}"
             self._add_change("write", what, self._write_records, project, seeded)
 
     def _check_new_topic(self, project: Project, name: str) -> None:
@@ -242,8 +242,10 @@ class Plan:
                         admin.create_topics([topic])
 
     def _write_records(self, project: Project, topics: list[str]) -> None:
-        seeds.write_records(project, topics, self._running_cluster, self._registry)
-        self._fingerprints |= {name: seeds.fingerprint(project.records[name]) for name in topics}
+        seed_records.write_records(project, topics, self._running_cluster, self._registry)
+        self._fingerprints |= {
+            name: seed_records.fingerprint(project.records[name]) for name in topics
+        }
 
     def _plan_existing_topics(self, project: Project, names: list[str]) -> list[str]:
         """Plan the changes that make these existing topics match their tables in the project file.
@@ -287,7 +289,7 @@ class Plan:
         for config in admin.configs(name) if wanted else ():
             if (value := wanted.get(config.name)) is None:
                 continue
-            if is_empty or not deletes_more(config.name, config.value or "", value):
+            if is_empty or not could_delete_more_records(config.name, config.value or "", value):
                 changes[config.name] = value
             else:
                 why = f"{config.name}={config.value}, and {value} could delete its records"
@@ -303,7 +305,9 @@ class Plan:
         if written < len(records):
             had = f"topic {name} has had {pluralize(written, 'record')}, fewer than the file has"
             self.differences.append(f"{project.location_of('topics', name, 'records')}: {had}")
-        elif (is_other := self._fingerprints.get(name) != seeds.fingerprint(records)) or deleted:
+        elif (
+            is_other := self._fingerprints.get(name) != seed_records.fingerprint(records)
+        ) or deleted:
             why = " any more, because its oldest ones were deleted"
             if is_other:
                 why = ", because it had others before the file had these"
@@ -314,10 +318,10 @@ class Plan:
 
 
 def _count_and_names(names: Sequence[str], noun: str) -> str:
-    return f"{pluralize(len(names), noun)}: {join_first_names(names, NAMED_MAX)}"
+    return f"{pluralize(len(names), noun)}: {join_truncated(names, NAMED_MAX)}"
 
 
-def deletes_more(name: str, old: str, new: str) -> bool:
+def could_delete_more_records(name: str, old: str, new: str) -> bool:
     """Whether the new value of this topic config can delete records that the old one keeps."""
     if name == POLICY:
         return not {*new.split(",")} <= {*old.split(",")}

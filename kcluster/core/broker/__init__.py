@@ -22,7 +22,7 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     shares/                              gives records to the members of share groups
     groups, transactions, coordinator_topic
                                          coordinators that keep their state in a topic
-    forwards, leadership, addresses, combined_response, delayed_responses, permitted_operations,
+    forwarding, leadership, addresses, combined_response, delayed_responses, permitted_operations,
     producer_ids, refused_first_batches, topic_creation
                                          what several APIs need
     roles, replicas, checkpoints         the partitions that this broker leads or follows

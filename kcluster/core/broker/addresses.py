@@ -42,24 +42,30 @@ def address_for(origin: RequestOrigin, broker: BrokerImage) -> tuple[str, int]:
 
 
 def build_endpoints(
-    origin: RequestOrigin, brokers: Iterable[BrokerImage], make: Callable[..., Endpoint]
+    origin: RequestOrigin, brokers: Iterable[BrokerImage], endpoint_class: Callable[..., Endpoint]
 ) -> list[Endpoint]:
-    """Return the id, host, port and rack of each broker, as elements of a response. `make` is the
-    element's class: Metadata, Produce and Fetch have classes of their own with the same fields."""
+    """Return the id, host, port and rack of each broker, as elements of a response.
+    `endpoint_class` is the element's class: Metadata, Produce and Fetch have classes of their own
+    with the same fields."""
     elements = []
     for broker in brokers:
         host, port = address_for(origin, broker)
-        elements.append(make(node_id=broker.id, host=host, port=port, rack=broker.rack))
+        elements.append(endpoint_class(node_id=broker.id, host=host, port=port, rack=broker.rack))
     return elements
 
 
 def leader_endpoints(
-    state: BrokerState, origin: RequestOrigin, leaders: set[int], make: Callable[..., Endpoint]
+    state: BrokerState,
+    origin: RequestOrigin,
+    leaders: set[int],
+    endpoint_class: Callable[..., Endpoint],
 ) -> list[Endpoint]:
     """Return the endpoints of the new leaders that a response names (KIP-951), in the order of
     their ids. Ids that are not registered are left out."""
     brokers = state.image.brokers
-    return build_endpoints(origin, [brokers[id] for id in sorted(leaders) if id in brokers], make)
+    return build_endpoints(
+        origin, [brokers[id] for id in sorted(leaders) if id in brokers], endpoint_class
+    )
 
 
 def advertised_controller(state: BrokerState) -> int:

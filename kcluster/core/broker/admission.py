@@ -25,7 +25,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.broker import requests
 from kcluster.core.broker.connection import OTHER_BROKER, Connection
-from kcluster.core.turn import ON_THE_BUS, Received, Timer, Turn
+from kcluster.core.turn import ON_THE_BUS, MessageReceived, Timer, Turn
 from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
@@ -69,7 +69,9 @@ class RequestAdmission:
         self._numbers: dict[int, int] = {}
         """The highest number of a request from each other broker, by broker id."""
 
-    def on_bus_request(self, message: bus.KafkaRequest, received: Received, turn: Turn) -> None:
+    def on_bus_request(
+        self, message: bus.KafkaRequest, received: MessageReceived, turn: Turn
+    ) -> None:
         """Serve a request that has arrived over ZeroMQ, from a client or another broker."""
         broker, source = self._broker, received.source
         if not received.payload or source in (SUPERVISOR, COORDINATOR):
@@ -99,7 +101,7 @@ class RequestAdmission:
                 (connection.gate is not None and not connection.gate.admits(frame, turn))
                 or requests.serve_on_fast_path(broker, connection, frame, turn)
                 or requests.serve(
-                    broker, connection, frame, turn, objects=self._large_request_threshold()
+                    broker, connection, frame, turn, max_objects=self._large_request_threshold()
                 )
             ):
                 return
@@ -143,7 +145,7 @@ class RequestAdmission:
         del self._large[connection]
         large = connection.held.pop(0)
         begun_ns = self.stopwatch()
-        requests.serve(self._broker, connection, large, turn, objects=LIMITS.request_objects)
+        requests.serve(self._broker, connection, large, turn, max_objects=LIMITS.request_objects)
         took_ns = self.stopwatch() - begun_ns
         excess_ns = max(took_ns - HARMLESS_NS, 0)
         self._free_at_ms = turn.now_ms + excess_ns * PAUSE_FACTOR // NS_PER_MS

@@ -28,9 +28,9 @@ from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.purgatory import Deadlines, DelayedCall
 from kcluster.core.sasl.exchange import (
-    Accepted,
+    AuthFailure,
+    AuthSuccess,
     Challenge,
-    Rejected,
     SaslServer,
     SlowCheck,
     StepResult,
@@ -110,7 +110,7 @@ class Authenticator(msgspec.Struct, eq=False):
     """Salts for unknown users are derived from it. All brokers share it, and no client knows it."""
     refusals: AccessFailureReporter = msgspec.field(default_factory=AccessFailureReporter)
 
-    def begin(self, connection: Connection) -> Authentication:
+    def new_authentication(self, connection: Connection) -> Authentication:
         return Authentication(self, connection)
 
     def new_exchange(self, mechanism: str, turn: Turn) -> SaslServer:
@@ -139,7 +139,7 @@ class Authenticator(msgspec.Struct, eq=False):
         )
 
 
-class BareToken:
+class HeaderlessToken:
     """A SASL token that a client has sent without a request header, after SaslHandshake version 0.
     It implements `OpenRequest`, so its response is sent in order with the others."""
 
@@ -165,7 +165,7 @@ class PasswordCheckJob(msgspec.Struct, Timer, eq=False):
     _check: SlowCheck
     reply: Reply
     refuse: Refuse
-    result: Accepted | Rejected | None = None
+    result: AuthSuccess | AuthFailure | None = None
 
     def run(self) -> None:
         self.result = self._check.run()
@@ -208,7 +208,7 @@ class Authentication(msgspec.Struct, eq=False):
                 if not may_pass and self._refuse_request(frame, turn):
                     return False
             case SaslStage.BARE_TOKENS:
-                self._handle_bare_token(bytes(frame), turn)
+                self._handle_headerless_token(bytes(frame), turn)
                 return False
             case SaslStage.CHECKING:
                 may_pass = len(frame) <= LIMITS.early_request_bytes
@@ -235,7 +235,9 @@ class Authentication(msgspec.Struct, eq=False):
             api = APIS[header.api_key]
             if not api.supports_version(header.api_version):
                 return False
-            request = decode(api.request, frame, header.api_version, position, objects=OBJECTS_MAX)
+            request = decode(
+                api.request, frame, header.api_version, position, max_objects=OBJECTS_MAX
+            )
         except RemoteProtocolError:
             return False
         key, version = header.api_key, header.api_version
@@ -243,8 +245,8 @@ class Authentication(msgspec.Struct, eq=False):
         call = Call(connections, self.connection, header, NO_BODY)
         self.connection.calls.append(call)
         refused = self._evaluate_token(b"", turn)  # it knows why the last token was refused
-        assert isinstance(refused, Rejected), "an empty token was accepted"
-        self._fail(turn, lambda later, _: call.respond(later, response), refused)
+        assert isinstance(refused, AuthFailure), "an empty token was accepted"
+        self._reject_client(turn, lambda later, _: call.respond(later, response), refused)
         return True
 
     def handshake(self, call: Call, mechanism: str, turn: Turn) -> SaslHandshakeResponse | None:
@@ -261,7 +263,9 @@ class Authentication(msgspec.Struct, eq=False):
             )
             self._mechanism = ""  # the client has chosen it, so it may be anything
             why = f"it wants a mechanism other than {', '.join(offered)}"
-            self._fail(turn, lambda later, _: call.respond(later, refusal), Rejected(why))
+            self._reject_client(
+                turn, lambda later, _: call.respond(later, refusal), AuthFailure(why)
+            )
             return None
         self._mechanism = mechanism
         has_headers = call.header.api_version > 0
@@ -289,8 +293,8 @@ class Authentication(msgspec.Struct, eq=False):
 
         self._handle_step_result(self._evaluate_token(token, turn), turn, reply, refuse)
 
-    def _handle_bare_token(self, token: bytes, turn: Turn) -> None:
-        asked = BareToken(self)
+    def _handle_headerless_token(self, token: bytes, turn: Turn) -> None:
+        asked = HeaderlessToken(self)
         self._handle_step_result(
             self._evaluate_token(token, turn),
             turn,
@@ -303,7 +307,7 @@ class Authentication(msgspec.Struct, eq=False):
     def _evaluate_token(self, token: bytes, turn: Turn) -> StepResult:
         # The TCP server applies this limit only until the first authentication of a connection.
         if 0 <= self.shared.state.settings.int("sasl.server.max.receive.size") < len(token):
-            return Rejected(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
+            return AuthFailure(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
         if self._exchange is None:
             # It begins with the first token, which a client may have made after the handshake.
             self._exchange = self.shared.new_exchange(self._mechanism, turn)
@@ -327,15 +331,15 @@ class Authentication(msgspec.Struct, eq=False):
         start a password check."""
         connection = self.connection
         has_session = self._ends_ms is not None
-        if has_session and isinstance(result, Accepted) and result.user != connection.user:
+        if has_session and isinstance(result, AuthSuccess) and result.user != connection.user:
             # A session keeps its user.
-            result = Rejected(f"the session belongs to {connection.user}", result.user)
+            result = AuthFailure(f"the session belongs to {connection.user}", result.user)
         match result:
             case Challenge(token):
                 reply(turn, token, 0)
-            case Rejected():
-                self._fail(turn, refuse, result)
-            case Accepted(user, token):
+            case AuthFailure():
+                self._reject_client(turn, refuse, result)
+            case AuthSuccess(user, token):
                 connection.user = user
                 self._exchange = None
                 lifetime_ms = self._session_lifetime_ms(result, turn)
@@ -353,7 +357,7 @@ class Authentication(msgspec.Struct, eq=False):
                 self._stage = SaslStage.CHECKING
                 self.shared.work(PasswordCheckJob(self, result, reply, refuse))
 
-    def _session_lifetime_ms(self, accepted: Accepted, turn: Turn) -> int | None:
+    def _session_lifetime_ms(self, accepted: AuthSuccess, turn: Turn) -> int | None:
         """Return how long the authenticated session lasts, in ms, or None if it never expires. It
         expires with the client's OAuth token, even without `connections.max.reauth.ms`
         (KAFKA-13848)."""
@@ -364,7 +368,7 @@ class Authentication(msgspec.Struct, eq=False):
             limits.append(max(accepted.ends_ms - turn.real_ms, 0))
         return min(limits, default=None)
 
-    def _fail(self, turn: Turn, refuse: Refuse, refused: Rejected) -> None:
+    def _reject_client(self, turn: Turn, refuse: Refuse, refused: AuthFailure) -> None:
         """Reject the client and report its failed authentication. The error is sent and the
         connection is closed only after a delay, which slows down password guessing (KIP-306)."""
         self._stage = SaslStage.FAILED

@@ -32,12 +32,12 @@ from kcluster.core.broker.context import BrokerContext
 from kcluster.core.broker.controller_channel import ControllerChannel, HeartbeatDue, RegisterDue
 from kcluster.core.broker.coordinator_topic import LoadShard, load_shard
 from kcluster.core.broker.delayed_responses import DelayedResponses
-from kcluster.core.broker.fetch_events import FetchEvents
+from kcluster.core.broker.fetch_events import FirstFetchReporter
 from kcluster.core.broker.fetch_sessions import FetchSessions
-from kcluster.core.broker.forwards import RequestForwarder
+from kcluster.core.broker.forwarding import RequestForwarder
 from kcluster.core.broker.groups import GroupCoordinator
 from kcluster.core.broker.metadata_updates import MetadataUpdates
-from kcluster.core.broker.other_brokers import OtherBrokers
+from kcluster.core.broker.other_brokers import BrokerLiveness
 from kcluster.core.broker.peers import Peers
 from kcluster.core.broker.pending_work import PendingWork
 from kcluster.core.broker.periodic_tasks import PeriodicTasks
@@ -45,7 +45,7 @@ from kcluster.core.broker.producer_ids import ProducerIds
 from kcluster.core.broker.quotas.quotas import ClientQuotas, Stopwatch
 from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
 from kcluster.core.broker.replicas import LocalReplicas
-from kcluster.core.broker.roles import ApplyDue, ReplicaRoles
+from kcluster.core.broker.roles import MetadataApplyDue, ReplicaRoles
 from kcluster.core.broker.shutdown import Shutdown, ShutdownOverdue
 from kcluster.core.broker.state import BrokerState
 from kcluster.core.broker.status import StatusReporter
@@ -55,22 +55,22 @@ from kcluster.core.broker.transactions import TransactionCoordinator
 from kcluster.core.coordinators.groups.sessions import SessionsExpired
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.purgatory import Deadlines, Expired
+from kcluster.core.purgatory import Deadlines, DeadlinesDue
 from kcluster.core.replication.follower import IncomingStreams, OpenRetryDue
 from kcluster.core.replication.push_sessions import OutgoingStreams, PushWatermarks, ThrottleDue
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import (
+    ConnectionClosed,
     ConnectionFailed,
     Delete,
-    Disconnected,
     DiskOperation,
     Event,
     Files,
+    MessageReceived,
     ProcessStalled,
-    Received,
     Rename,
     Request,
-    Synced,
+    SyncCompleted,
     Turn,
 )
 from kcluster.core.watchers import WatchersDue
@@ -160,13 +160,13 @@ class BrokerCore:
             connections=self.connections,
             quotas=ClientQuotas(settings, stopwatch),
             peers=self.peers,
-            other_brokers=OtherBrokers(lists_fenced=settings.like_kafka is None),
+            other_brokers=BrokerLiveness(lists_fenced=settings.like_kafka is None),
             delayed_responses=DelayedResponses(deadlines),
             forwards=forwards,
             bus_requests=bus_requests,
             producer_ids=producer_ids,
             refused_first_batches=RefusedFirstBatches(),
-            fetch_events=FetchEvents(state),
+            fetch_events=FirstFetchReporter(state),
             fetch_sessions=FetchSessions(state, random),
             groups=self.groups,
             transactions=self.transactions,
@@ -192,14 +192,14 @@ class BrokerCore:
                 self.connections.get_or_create(event.connection, event.origin), event.frame, turn
             ),
             LargeRequestDue: self.admission.on_large_request_due,
-            Received: self._dispatch_bus_message,
-            Disconnected: self._on_disconnect,
+            MessageReceived: self._dispatch_bus_message,
+            ConnectionClosed: self._on_disconnect,
             ConnectionFailed: lambda event, turn: refusals.report_failed_authentication(
                 "", event.address, "", event.cause, turn
             ),
-            Synced: self._on_log_synced,
+            SyncCompleted: self._on_log_synced,
             ProcessStalled: self._on_process_stall,
-            Expired: self.deadlines.expire_due,
+            DeadlinesDue: self.deadlines.expire_due,
             SessionsExpired: self.groups.check_sessions,
             LoadShard: lambda event, turn: load_shard(pending_work, event, turn),
             TransactionalRetryDue: lambda event, turn: event.request.serve(turn),
@@ -209,11 +209,11 @@ class BrokerCore:
             HeartbeatDue: lambda _, turn: self.channel.on_heartbeat_due(turn),
             RegisterDue: lambda _, turn: self.channel.on_register_due(turn),
             ShutdownOverdue: self.shutdown.on_overdue,
-            ApplyDue: self.roles.on_apply_due,
+            MetadataApplyDue: self.roles.on_apply_due,
             WatchersDue: self.status.update_watchers,
             **self.upkeep.events,
         }
-        self._messages: dict[type[Any], Callable[[Any, Received, Turn], None]] = {
+        self._messages: dict[type[Any], Callable[[Any, MessageReceived, Turn], None]] = {
             bus.Open: self.roles.on_follower_open,
             bus.Ack: self._on_follower_ack,
             bus.Push: lambda m, r, turn: self.incoming.on_push(
@@ -247,7 +247,7 @@ class BrokerCore:
             cleanup.CleanUp: self.upkeep.clean_up,
             bus.Announce: self._on_announce,
             bus.Died: self._on_process_died,
-            bus.Freeze: self._freeze,
+            bus.Freeze: self._freeze_isrs,
             SetFaults: self._set_faults,
             bus.Stop: lambda m, r, turn: self.shutdown.begin(turn, controlled=m.controlled),
         }
@@ -288,7 +288,7 @@ class BrokerCore:
         self.checkpoints.load()
         self.replica_set.recover(turn, self._restart)
         self.channel.begin(turn)
-        self.upkeep.begin(turn)
+        self.upkeep.start_timers(turn)
 
     def handle(self, event: Event, turn: Turn) -> None:
         if not self.has_started:
@@ -304,7 +304,7 @@ class BrokerCore:
     def require_authentication(
         self,
         random: Random,
-        work: Callable[[Any], None],
+        run_in_thread: Callable[[Any], None],
         token_keys: Callable[[], Any],
         salt_secret: str,
     ) -> None:
@@ -312,9 +312,9 @@ class BrokerCore:
         from kcluster.core.broker.authentication import Authenticator, PasswordCheckJob  # noqa: PLC0415 - few clusters need it
 
         self.connections.gate_of = Authenticator(
-            self.state, self.connections, self.deadlines, random, work, self.admission.serve,
-            token_keys, salt_secret,
-        ).begin  # fmt: skip
+            self.state, self.connections, self.deadlines, random, run_in_thread,
+            self.admission.serve, token_keys, salt_secret,
+        ).new_authentication  # fmt: skip
         self._events[PasswordCheckJob] = PasswordCheckJob.on_done
 
     def settle(self, turn: Turn) -> None:
@@ -328,7 +328,7 @@ class BrokerCore:
         if self.replica_set.moved or self.checkpoints.depending:
             self.replica_set.on_writes_done()
         if roles.has_applied:
-            roles.create_deferred(turn)
+            roles.create_deferred_replicas(turn)
         pending_work = self.pending_work
         while pending_work.replicas:
             dirty, pending_work.replicas = pending_work.replicas, []
@@ -343,7 +343,7 @@ class BrokerCore:
         if pending_work.with_tail:
             for replica in pending_work.with_tail:
                 if replica.leader is not None:
-                    replica.leader.forget_tail()
+                    replica.leader.clear_cached_batches()
                 if replica.log.written_end < replica.log.log_end_offset:
                     # A coordinator has appended this just now, because its last record was
                     # committed. `settle` is called again after the write.
@@ -352,9 +352,9 @@ class BrokerCore:
         if incoming.to_ack or incoming.to_open:
             incoming.send_pending(turn)
         if self.checkpoints.moved_starts:
-            self.checkpoints.write_moved_starts(turn)
+            self.checkpoints.write_log_starts(turn)
         if roles.proposing:
-            roles.send_proposals(turn)
+            roles.send_isr_proposals(turn)
         while pending_work.woken:
             woken, pending_work.woken = pending_work.woken, {}
             for waiter in woken:
@@ -362,10 +362,10 @@ class BrokerCore:
         if self.context.request_faults is not None:
             self.context.request_faults.report_hits(turn)
         if self.state.is_closing:
-            self.shutdown.settle(turn)
+            self.shutdown.advance_stage(turn)
             self.has_stopped = self.shutdown.is_complete
         if compactions.swap is not None:
-            compactions.settle(turn)
+            compactions.advance_segment_swap(turn)
 
     def _settle_replica(self, replica: Replica, turn: Turn) -> None:
         """Process the completed writes of one replica. A leader advances its high watermark,
@@ -402,7 +402,7 @@ class BrokerCore:
         if len(leader.maximal_isr) < len(leader.replicas):
             self.roles.expand_isr(replica, turn)
 
-    def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
+    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         """A disk operation other than an append failed. Take the log that it belongs to offline."""
         path = operation.source if isinstance(operation, Rename) else operation.path
         cause = f"{errno_name(errno)} on {path}"
@@ -417,7 +417,7 @@ class BrokerCore:
 
     # --- clients --------------------------------------------------------------------------
 
-    def _on_disconnect(self, event: Disconnected, turn: Turn) -> None:
+    def _on_disconnect(self, event: ConnectionClosed, turn: Turn) -> None:
         connection = self.connections.on_disconnect(event.connection, turn.now_ms)
         if connection is not None:
             self.admission.on_disconnect(connection)
@@ -426,12 +426,14 @@ class BrokerCore:
 
     # --- share groups ---------------------------------------------------------------------
 
-    def _on_share_request(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
+    def _on_share_request(
+        self, message: bus.ShareRequest, received: MessageReceived, turn: Turn
+    ) -> None:
         if received.payload and received.source in self.state.image.brokers:
             self.context.shares.states.on_share_request(message, received, turn)
 
     def _describe_shares(
-        self, message: monitoring.DescribeShares, received: Received, turn: Turn
+        self, message: monitoring.DescribeShares, received: MessageReceived, turn: Turn
     ) -> None:
         shares = self.context.used_shares
         described = [] if shares is None else shares.describe(message.group, turn)
@@ -439,13 +441,13 @@ class BrokerCore:
 
     # --- membership -----------------------------------------------------------------------
 
-    def _dispatch_bus_message(self, event: Received, turn: Turn) -> None:
+    def _dispatch_bus_message(self, event: MessageReceived, turn: Turn) -> None:
         route = self._messages.get(type(event.message))
         if route is None or not self.peers.is_from_running_process(event, turn):
             return
         route(event.message, event, turn)
 
-    def _on_announce(self, message: bus.Announce, received: Received, turn: Turn) -> None:
+    def _on_announce(self, message: bus.Announce, received: MessageReceived, turn: Turn) -> None:
         for process in message.processes:
             is_new = self.peers.record_start(process.id, process.incarnation)
             if is_new and process.id == COORDINATOR:
@@ -454,7 +456,7 @@ class BrokerCore:
                 else:
                     self.channel.register(turn)
 
-    def _on_process_died(self, message: bus.Died, received: Received, turn: Turn) -> None:
+    def _on_process_died(self, message: bus.Died, received: MessageReceived, turn: Turn) -> None:
         """Handle the supervisor's report that another process has exited. The process may already
         have been restarted (REP-6)."""
         id, incarnation = message.id, message.incarnation
@@ -466,32 +468,36 @@ class BrokerCore:
         peer = self.outgoing.peers.get(id)
         if peer is not None and peer.incarnation <= incarnation:
             self.outgoing.drop_peer(id)
-        if not self.peers.has_successor(id, incarnation):
+        if not self.peers.has_restarted(id, incarnation):
             self.incoming.on_leader_died(id, turn)
 
-    def _on_probe_response(self, message: bus.HereIAm, received: Received, turn: Turn) -> None:
+    def _on_probe_response(
+        self, message: bus.HereIAm, received: MessageReceived, turn: Turn
+    ) -> None:
         self.context.other_brokers.on_probe_response(received.source, message.number)
         self.context.delayed_responses.send_ready(turn)
 
-    def _on_registered(self, message: bus.Registered, received: Received, turn: Turn) -> None:
+    def _on_registered(
+        self, message: bus.Registered, received: MessageReceived, turn: Turn
+    ) -> None:
         if self.metadata.on_registered(message, received, turn):
             self.on_registered()
             self._check_readiness(turn)
 
     def _on_metadata_delta(
-        self, message: bus.MetadataDelta, received: Received, turn: Turn
+        self, message: bus.MetadataDelta, received: MessageReceived, turn: Turn
     ) -> None:
         if self.metadata.on_delta(message, received, turn):
             self._check_readiness(turn)
 
     def _on_register_refused(
-        self, message: bus.RegisterRefused, received: Received, turn: Turn
+        self, message: bus.RegisterRefused, received: MessageReceived, turn: Turn
     ) -> None:
         if message.incarnation == self.state.incarnation and self.state.broker_epoch < 0:
             self.channel.on_register_refused(message.reason, turn)
 
     def _on_heartbeat_reply(
-        self, message: bus.HeartbeatReply, received: Received, turn: Turn
+        self, message: bus.HeartbeatReply, received: MessageReceived, turn: Turn
     ) -> None:
         self.channel.on_heartbeat_reply(message, turn)
         self.context.forwards.resend_pending(turn, received.source_epoch)
@@ -517,10 +523,10 @@ class BrokerCore:
         if state.may_serve:
             self.admission.serve_waiting(turn)
 
-    def _freeze(self, message: bus.Freeze, received: Received, turn: Turn) -> None:
+    def _freeze_isrs(self, message: bus.Freeze, received: MessageReceived, turn: Turn) -> None:
         self.state.is_frozen = True
 
-    def _set_faults(self, message: SetFaults, received: Received, turn: Turn) -> None:
+    def _set_faults(self, message: SetFaults, received: MessageReceived, turn: Turn) -> None:
         faults = {
             number: fault
             for number, fault in message.faults.items()
@@ -552,16 +558,18 @@ class BrokerCore:
         if self.context.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:
             self.context.shares.on_role_change(replica, turn)
 
-    def _on_follower_ack(self, message: bus.Ack, received: Received, turn: Turn) -> None:
+    def _on_follower_ack(self, message: bus.Ack, received: MessageReceived, turn: Turn) -> None:
         moved = self.outgoing.on_ack(received.source, received.source_epoch, message.entries, turn)
         for replica in moved:
             self.pending_work.mark_dirty(replica)
 
-    def _on_partition_altered(self, message: bus.PartitionAltered, _: Received, turn: Turn) -> None:
+    def _on_partition_altered(
+        self, message: bus.PartitionAltered, _: MessageReceived, turn: Turn
+    ) -> None:
         for replica in self.channel.on_partition_altered(message, turn):
             self.pending_work.mark_dirty(replica)
 
-    def _on_log_synced(self, event: Synced, turn: Turn) -> None:
+    def _on_log_synced(self, event: SyncCompleted, turn: Turn) -> None:
         replica = self.replica_set.on_synced(event, turn)
         if replica is not None:
             self.pending_work.mark_dirty(replica)

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.core.purgatory import Deadlines, Waiter
-from kcluster.core.turn import Received, Turn
+from kcluster.core.turn import MessageReceived, Turn
 from kcluster.wire.apis import api_of
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import SIZE, parse_response_header, request_frame
@@ -82,7 +82,9 @@ class BusRequests:
         parts = request_frame(request, version, correlation, None)
         turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
 
-    def send_commands(self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload) -> None:
+    def send_share_commands(
+        self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload
+    ) -> None:
         """Send encoded commands (`wire/bus/share_commands.py`) to the share coordinator on a
         broker. `done` is called once, later, with the bytes of the response, or with None if none
         arrives."""
@@ -104,7 +106,7 @@ class BusRequests:
         return number, correlation
 
     def on_response(
-        self, message: bus.KafkaResponse | bus.ShareResponse, received: Received, turn: Turn
+        self, message: bus.KafkaResponse | bus.ShareResponse, received: MessageReceived, turn: Turn
     ) -> None:
         if not received.payload:
             return

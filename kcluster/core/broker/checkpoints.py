@@ -127,7 +127,7 @@ class Checkpoints:
         previous = {r.tp: written[r.tp] for r in replicas if r.tp in written}
         self._write_offsets(turn, path, previous | offsets, durable=path == files.LOG_STARTS)
 
-    def write_first_dirty(self, turn: Turn, replicas: Iterable[Replica]) -> None:
+    def write_cleaner_offsets(self, turn: Turn, replicas: Iterable[Replica]) -> None:
         """Write how far each log is compacted. Call this only when the compacted segments are on
         disk."""
         dirty = {r.tp: r.log.first_dirty_offset for r in replicas if r.log.first_dirty_offset > 0}
@@ -140,11 +140,11 @@ class Checkpoints:
 
     def mark_start_moved(self, log: LogState) -> None:
         """Record that a log's start offset has moved, or that the log has rolled a new segment, so
-        that `write_moved_starts` checkpoints the log start offset. After a restart, the broker can
+        that `write_log_starts` checkpoints the log start offset. After a restart, the broker can
         then tell deleted segments from missing ones."""
         self.moved_starts[log.tp] = log
 
-    def write_moved_starts(self, turn: Turn) -> None:
+    def write_log_starts(self, turn: Turn) -> None:
         """Write the log starts that moved in this turn, then delete the segments below them. Call
         this at the end of each turn with `moved_starts`, before its replies and acknowledgements
         are sent.
@@ -158,7 +158,7 @@ class Checkpoints:
         for log in logs.values():
             delete_files(log, turn)
 
-    def forget(self, turn: Turn, tp: TopicPartition) -> None:
+    def reset_partition(self, turn: Turn, tp: TopicPartition) -> None:
         """Reset the checkpointed offsets of a partition to 0, because a new log is being created
         with the name of an earlier one."""
         self.moved_starts.pop(tp, None)

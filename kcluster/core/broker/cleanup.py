@@ -28,7 +28,11 @@ Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 
 
 def clean_up(
-    message: CleanUp, state: BrokerState, compactions: Compactions, retain: Retain, turn: Turn
+    message: CleanUp,
+    state: BrokerState,
+    compactions: Compactions,
+    apply_retention: Retain,
+    turn: Turn,
 ) -> CleanedUp:
     replicas = [
         replica
@@ -39,7 +43,7 @@ def clean_up(
         replica.tp: [(segment.base_offset, segment.size) for segment in replica.log.chain]
         for replica in replicas
     }
-    rest = set(retain([replica.tp for replica in replicas], turn))
+    rest = set(apply_retention([replica.tp for replica in replicas], turn))
     healthy = [replica for replica in replicas if not replica.offline]
     rest |= compactions.compact_soon(healthy, turn)
     logs = [
@@ -51,10 +55,10 @@ def clean_up(
 
 
 def _describe_cleaned_log(
-    replica: Replica, before: Iterable[tuple[int, int]], turn: Turn, *, is_done: bool
+    replica: Replica, segments_before: Iterable[tuple[int, int]], turn: Turn, *, is_done: bool
 ) -> CleanedLog:
     log, leader = replica.log, replica.leader
-    deleted = [size for base, size in before if base < log.chain.bases[0]]
+    deleted = [size for base, size in segments_before if base < log.chain.bases[0]]
     kept, value, limit = "", 0, 0
     if leader is not None and is_done:
         kept, value, limit = _retention_reason(log, turn)

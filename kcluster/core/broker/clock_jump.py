@@ -28,7 +28,7 @@ Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 """Deletes old segments of some of these logs, and returns the others."""
 
 
-class ClockJump(msgspec.Struct, eq=False, dict=True):
+class ClockJumpTasks(msgspec.Struct, eq=False, dict=True):
     _context: BrokerContext
     _compactions: Compactions
     _retain: Retain
@@ -41,7 +41,7 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
     def __post_init__(self) -> None:
         self._logs = list(self._context.state.replicas)
         self._steps: list[Callable[[Turn], bool]] = [
-            self._are_shards_loaded, self._abort_transactions, self._expire_ids,
+            self._are_shards_loaded, self._abort_transactions, self._expire_ids_and_producers,
             self._expire_offsets, self._is_expiry_committed, self._delete_segments,
             self._followers_know_log_start, self._compact_logs,
         ]  # fmt: skip
@@ -66,15 +66,15 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
         transactions.abort_overdue(turn)
         return not any(shard.has_overdue(turn) for shard in transactions.shards.values())
 
-    def _expire_ids(self, turn: Turn) -> bool:
-        if self._context.transactions.expire(turn):
+    def _expire_ids_and_producers(self, turn: Turn) -> bool:
+        if self._context.transactions.expire_ids(turn):
             return False
         self._expire_producers(turn)
         return True
 
     def _expire_offsets(self, turn: Turn) -> bool:
         groups = self._context.groups
-        if groups.expire(turn):
+        if groups.expire_offsets(turn):
             return False
         self._expired = {shard: shard.log.log_end_offset for shard in groups.shards.values()}
         return True

@@ -14,15 +14,17 @@ T = TypeVar("T")
 
 
 class CombinedResponse(Generic[T]):
-    def __init__(self, turn: Turn, count: int, then: Callable[[Turn, list[T]], None]) -> None:
-        """Collect the responses to `count` parts. `then` is called once with all `count` responses,
-        in the order of the parts, as soon as the last one is known. When `count` is 0, it is called
-        at once."""
+    def __init__(
+        self, turn: Turn, count: int, on_complete: Callable[[Turn, list[T]], None]
+    ) -> None:
+        """Collect the responses to `count` parts. `on_complete` is called once with all `count`
+        responses, in the order of the parts, as soon as the last one is known. When `count` is 0,
+        it is called at once."""
         self._responses: list[Any] = [None] * count
         self._missing = count
-        self._then = then
+        self._then = on_complete
         if not count:
-            then(turn, [])
+            on_complete(turn, [])
 
     def part_callback(self, index: int) -> Callable[[Turn, T], None]:
         """The function that takes the response to part `index`. It must be called exactly once."""

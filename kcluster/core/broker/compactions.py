@@ -29,8 +29,8 @@ from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.core import traces
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
-from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage, delete_cleaned
-from kcluster.core.turn import Delete, Received, Replace, Timer, Turn
+from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage, delete_cleaned_files
+from kcluster.core.turn import Delete, MessageReceived, Replace, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus import servers as bus
 
@@ -91,11 +91,11 @@ class Compactions:
         self.failures = 0
         """How many compactions have failed since the broker started."""
 
-    def begin(self, turn: Turn) -> None:
+    def start_timer(self, turn: Turn) -> None:
         if self._state.settings.bool("log.cleaner.enable"):
             self._check_after_backoff(turn)
 
-    def configure(self, turn: Turn) -> None:
+    def on_settings_change(self, turn: Turn) -> None:
         """Apply a changed `log.cleaner.backoff.ms` at once, instead of waiting until the old
         interval has passed."""
         if self._backoff_ms and self._backoff_ms != self._configured_backoff_ms():
@@ -196,7 +196,7 @@ class Compactions:
         self._schedule_check(turn, REPEAT_MS)
 
     def on_compactor_exit(
-        self, message: bus.CompactionEnded, received: Received, turn: Turn
+        self, message: bus.CompactionEnded, received: MessageReceived, turn: Turn
     ) -> None:
         running = self._running
         if running is None or message.number != running.number or received.source != SUPERVISOR:
@@ -210,24 +210,24 @@ class Compactions:
         if state.replicas.get(replica.tp) is not replica or replica.offline:
             # The replica was deleted. Its directory may belong to a new replica by now, or have
             # only the compactor's files in it.
-            delete_cleaned(state.files, log.directory, turn)
+            delete_cleaned_files(state.files, log.directory, turn)
             if all(name.endswith(files.CLEANED) for name in state.files.list(log.directory)):
                 turn.disk.append(Delete(log.directory))
             return
         if log.losses != running.losses:
             # The compactor has worked on segments that the log no longer has.
-            delete_cleaned(state.files, log.directory, turn)
+            delete_cleaned_files(state.files, log.directory, turn)
             return
         try:
             outcome = self._read_result(message)
         except CorruptLogError as error:
             self._record_failure(turn, replica, str(error))
-            delete_cleaned(state.files, log.directory, turn)
+            delete_cleaned_files(state.files, log.directory, turn)
             return
         if outcome.damage:
             # Take the log offline, as after a read that finds damage (C3).
             self._pending_work.fail_corrupt_log(replica, CorruptLogError(outcome.damage))
-            delete_cleaned(state.files, log.directory, turn)
+            delete_cleaned_files(state.files, log.directory, turn)
             return
         swap = SegmentSwap(log, outcome, running.plan.segments)
         swap.prepare(turn)
@@ -256,7 +256,7 @@ class Compactions:
         if self.swap[1].stage is SwapStage.REPLACING:
             self.swap[1].replace_segments(turn)
 
-    def settle(self, turn: Turn) -> None:
+    def advance_segment_swap(self, turn: Turn) -> None:
         """Begin or finish replacing a log's old segments with the compacted ones.
         `BrokerCore.settle` calls this last, so that nothing reads the log until the files have been
         replaced."""
@@ -275,5 +275,5 @@ class Compactions:
         elif swap.stage is SwapStage.DONE:
             self.swap = None
             turn.trace(swap.compaction_trace())
-            self._checkpoints.write_first_dirty(turn, self._state.replicas.values())
+            self._checkpoints.write_cleaner_offsets(turn, self._state.replicas.values())
             self._schedule_check(turn, 0)

@@ -3,7 +3,7 @@
 Each connection receives its responses in the order of its requests (Kafka's protocol guide,
 "Network"). So a response that is ready waits until all earlier requests have their responses. A
 waiting response must not refer to spans of files, which may be compacted or truncated meanwhile. So
-Fetch reads only when `Call.is_next`.
+Fetch reads only when `Call.is_next_to_respond`.
 
 A connection is either a TCP connection, with a positive number, or one on the bus, with a negative
 number. The same handlers serve both. On the bus, a response is one frame without a length prefix,
@@ -79,12 +79,12 @@ class Call(msgspec.Struct, eq=False):
     begun_ns: int = 0
     spent_ns: int = 0
 
-    def apply_quotas(self, metered: QuotaMeter, size: int) -> None:
+    def apply_quotas(self, meter: QuotaMeter, size: int) -> None:
         """Apply the client's quotas to this request. Call this before it is handled. `size` is that
         of the frame in bytes."""
-        self.metered = metered
+        self.metered = meter
         self.size = size
-        metered.start_timing(self)
+        meter.start_timing(self)
 
     def limit_fetch_bytes(self, max_bytes: int, settings: Settings) -> int:
         """Limit the `max_bytes` of a fetch by the broker's setting and the client's quota."""
@@ -104,7 +104,7 @@ class Call(msgspec.Struct, eq=False):
         )
 
     @property
-    def is_next(self) -> bool:
+    def is_next_to_respond(self) -> bool:
         """Whether all earlier requests of the connection have their responses, so that the response
         to this one would be sent at once."""
         calls = self.connection.calls
@@ -254,7 +254,7 @@ class ClientConnections:
         if len(clients) > BUS_CLIENTS_MAX:
             del clients[next(iter(clients))]
 
-    def on_the_bus(self, now_ms: int) -> int:
+    def count_bus_clients(self, now_ms: int) -> int:
         """Return how many clients on ZeroMQ count as connected: those that have sent a request
         within the last `BUS_CLIENT_MS`."""
         clients = self._bus_clients

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call, ClientConnections
     from kcluster.core.broker.delayed_responses import DelayedResponses
-    from kcluster.core.broker.fetch_events import FetchEvents
+    from kcluster.core.broker.fetch_events import FirstFetchReporter
     from kcluster.core.broker.fetch_sessions import FetchSessions
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.groups import GroupCoordinator
-    from kcluster.core.broker.other_brokers import OtherBrokers
+    from kcluster.core.broker.other_brokers import BrokerLiveness
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
@@ -45,13 +45,13 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     connections: ClientConnections
     quotas: ClientQuotas
     peers: Peers
-    other_brokers: OtherBrokers
+    other_brokers: BrokerLiveness
     delayed_responses: DelayedResponses
     forwards: RequestForwarder
     bus_requests: BusRequests
     producer_ids: ProducerIds
     refused_first_batches: RefusedFirstBatches
-    fetch_events: FetchEvents
+    fetch_events: FirstFetchReporter
     fetch_sessions: FetchSessions
     groups: GroupCoordinator
     transactions: TransactionCoordinator

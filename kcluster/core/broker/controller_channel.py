@@ -189,9 +189,12 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     def on_log_failed(self, topic_id: bytes, partition: int) -> None:
         self._failed.add((topic_id, partition))
 
-    def report_failures(self, turn: Turn, is_counted_on: Callable[[bytes, int], bool]) -> None:
+    def report_offline_logs(
+        self, turn: Turn, is_leader_or_in_isr: Callable[[bytes, int], bool]
+    ) -> None:
         """Report offline partitions to the controller. Call this repeatedly: a partition is
-        reported until this broker neither leads it nor is in its ISR (`is_counted_on` is False)."""
-        self._failed = {key for key in self._failed if is_counted_on(*key)}
+        reported until this broker neither leads it nor is in its ISR (`is_leader_or_in_isr` is
+        False)."""
+        self._failed = {key for key in self._failed if is_leader_or_in_isr(*key)}
         if self._failed and self._state.broker_epoch >= 0:
             turn.send(COORDINATOR, LogDirFailed(self._state.broker_epoch, sorted(self._failed)))

@@ -28,7 +28,7 @@ from kcluster.wire.messages.create_topics import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
@@ -230,11 +230,11 @@ class CoordinatorTopic(ABC, Generic[S]):
         self,
         turn: Turn,
         id: str,
-        act: Callable[[Turn, S], None],
+        handler: Callable[[Turn, S], None],
         refuse: Callable[[Turn, ErrorCode], None],
     ) -> None:
-        """Call `act` with the id's shard when that is loaded. `refuse` is called with the error
-        instead when this broker does not coordinate the id, or when `act` raises ApiError.
+        """Call `handler` with the id's shard when that is loaded. `refuse` is called with the error
+        instead when this broker does not coordinate the id, or when `handler` raises ApiError.
         With `--like-kafka`, a request does not wait until the shard is loaded."""
         shard = self.shard_of(id)
         if shard is None:
@@ -242,4 +242,4 @@ class CoordinatorTopic(ABC, Generic[S]):
         elif shard.phase is ShardPhase.LOADING and self.is_like_kafka:
             refuse(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         else:
-            shard.serve(turn, act, refuse)
+            shard.serve(turn, handler, refuse)

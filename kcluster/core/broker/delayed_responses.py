@@ -36,13 +36,13 @@ class DelayedResponses:
         self._deadlines = deadlines
         self._responses: dict[DelayedResponse, None] = {}
 
-    def add(self, turn: Turn, wait_ms: int, condition: Condition, then: Then) -> None:
-        """Call `then` once: as soon as `condition()` is true, or after `wait_ms`. It is called at
-        once when the condition is true already, or when too many requests wait."""
+    def add(self, turn: Turn, wait_ms: int, condition: Condition, respond: Then) -> None:
+        """Call `respond` once: as soon as `condition()` is true, or after `wait_ms`. It is called
+        at once when the condition is true already, or when too many requests wait."""
         if condition() or self._deadlines.is_full:
-            then(turn)
+            respond(turn)
             return
-        response = DelayedResponse(self, condition, then)
+        response = DelayedResponse(self, condition, respond)
         self._responses[response] = None
         self._deadlines.add(turn, wait_ms, response)
 

@@ -23,7 +23,7 @@ SAME_MS: Final = 1_000
 reported, if it comes from the same address for the same partition."""
 
 
-class FetchEvents:
+class FirstFetchReporter:
     def __init__(self, state: BrokerState) -> None:
         self._state = state
         self._rate_limit = EventRateLimit()

@@ -1,9 +1,9 @@
 """The groups that this broker coordinates. It leads their partitions of `__consumer_offsets`.
 
 Requests reach the shard of their group by `serve` (`coordinator_topic.py`), `serve_nonempty_id` or
-`serve_each`. The code of groups is imported when the broker first needs it, since many brokers
-never do. Sessions have their own deadlines, so that thousands of group members do not count towards
-the limit of waiting requests.
+`serve_each_group`. The code of groups is imported when the broker first needs it, since many
+brokers never do. Sessions have their own deadlines, so that thousands of group members do not count
+towards the limit of waiting requests.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.settings import GroupSettings, StreamsSettings
@@ -96,21 +96,21 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         self,
         turn: Turn,
         id: str,
-        act: Callable[[Turn, GroupShard], None],
+        handler: Callable[[Turn, GroupShard], None],
         refuse: Respond[ErrorCode],
     ) -> None:
-        """Call `act` with the coordinator shard of a group, like `serve`, but refuse an empty group
-        id with INVALID_GROUP_ID."""
+        """Call `handler` with the coordinator shard of a group, like `serve`, but refuse an empty
+        group id with INVALID_GROUP_ID."""
         if id:
-            self.serve(turn, id, act, refuse)
+            self.serve(turn, id, handler, refuse)
         else:
             refuse(turn, ErrorCode.INVALID_GROUP_ID)
 
-    def serve_each(
+    def serve_each_group(
         self,
         turn: Turn,
         parts: Sequence[W],
-        act: Callable[[Turn, GroupShard, W, Respond[R]], None],
+        handler: Callable[[Turn, GroupShard, W, Respond[R]], None],
         refusal: Callable[[str, ErrorCode], R],
         respond: Respond[list[R]],
         *,
@@ -119,8 +119,8 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
     ) -> None:
         """Serve a request that has a part for each of several groups.
 
-        `act(turn, shard, part, reply)` calls `reply` with the result of a part, now or later. The
-        result is `refusal(id, error)` where `serve` refuses, or `serve_nonempty_id` with
+        `handler(turn, shard, part, reply)` calls `reply` with the result of a part, now or later.
+        The result is `refusal(id, error)` where `serve` refuses, or `serve_nonempty_id` with
         `needs_id`. `respond` gets all results in the order of the parts. `id_of` returns the group
         id of a part; by default, the parts are the ids."""
         from kcluster.core.broker.combined_response import CombinedResponse  # noqa: PLC0415 - see above
@@ -132,7 +132,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
             serve(
                 turn,
                 id,
-                lambda later, shard: act(later, shard, part, reply),
+                lambda later, shard: handler(later, shard, part, reply),
                 lambda later, error: reply(later, refusal(id, error)),
             )
 
@@ -216,7 +216,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
     def check_sessions(self, event: SessionsExpired, turn: Turn) -> None:
         self.sessions.expire_sessions(event, turn, may_serve=self._state.may_serve)
 
-    def expire(self, turn: Turn) -> bool:
+    def expire_offsets(self, turn: Turn) -> bool:
         """Delete some expired offsets and groups. Returns whether there may be more."""
         has_more = False
         for shard in self.shards.values():
@@ -237,7 +237,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         if are_others:
             self._topic_names = set(names)
         for shard in self.shards.values():
-            shard.topics_changed(topics, are_others=are_others)
+            shard.topics_changed(topics, affects_patterns=are_others)
 
     def on_topics_deleted(self, topics: set[str], turn: Turn) -> None:
         for shard in self.shards.values():

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.roles import ReplicaRoles
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.push_sessions import OutgoingStreams
-    from kcluster.core.turn import Received, Turn
+    from kcluster.core.turn import MessageReceived, Turn
     from kcluster.wire.bus import servers as bus
 
 
@@ -43,7 +43,7 @@ class MetadataUpdates(msgspec.Struct, eq=False):
     _channel: ControllerChannel
     _compactions: Compactions
 
-    def on_registered(self, message: bus.Registered, received: Received, turn: Turn) -> bool:
+    def on_registered(self, message: bus.Registered, received: MessageReceived, turn: Turn) -> bool:
         """Replace the broker's metadata with the full copy that the controller sends on
         registration. Return False when the message is outdated."""
         state = self._state
@@ -62,14 +62,14 @@ class MetadataUpdates(msgspec.Struct, eq=False):
             state.image = image
             state.has_image = True
             turn.set_clock(image.clock)
-            self._apply_settings(changes, is_whole=True)
+            self._apply_settings(changes, is_full_image=True)
             for replica in self._replica_set.remove_stray_replicas(turn, image):
-                self._roles.stand_down(replica, turn)
+                self._roles.end_role(replica, turn)
             self._apply_changes(changes, turn)
         self._channel.send_heartbeat(turn)
         return True
 
-    def on_delta(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> bool:
+    def on_delta(self, message: bus.MetadataDelta, received: MessageReceived, turn: Turn) -> bool:
         """Apply the next metadata records from the controller. Return False when the message is
         outdated."""
         state = self._state
@@ -92,36 +92,40 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         self._channel.send_heartbeat(turn)
         return True
 
-    def _apply_settings(self, changes: ImageDelta, *, is_whole: bool = False) -> None:
-        """Apply changed settings. `is_whole`: this is the complete metadata, not a change.
+    def _apply_settings(self, changes: ImageDelta, *, is_full_image: bool = False) -> None:
+        """Apply changed settings. `is_full_image`: this is the complete metadata, not a change.
 
         Settings of brokers come first, because they are the defaults of those of topics."""
         state, context = self._state, self._context
         of_brokers = any(resource == BROKER_RESOURCE for resource, _ in changes.configs)
-        if of_brokers or is_whole:
+        if of_brokers or is_full_image:
             state.settings.dynamic = {
                 **state.image.config_overrides(BROKER_RESOURCE, ""),
                 **state.image.config_overrides(BROKER_RESOURCE, str(state.broker_id)),
             }
-        if of_brokers or is_whole or any(kind == GROUP_RESOURCE for kind, _ in changes.configs):
+        if (
+            of_brokers
+            or is_full_image
+            or any(kind == GROUP_RESOURCE for kind, _ in changes.configs)
+        ):
             context.groups.on_settings_change()
             if context.used_shares is not None:
                 context.used_shares.on_settings_change()
-        if changes.quotas or is_whole:
+        if changes.quotas or is_full_image:
             context.quotas.configure(state.image.quotas)
-        if state.security.has_acls and (changes.acls or is_whole):
+        if state.security.has_acls and (changes.acls or is_full_image):
             context.connections.forget_templates()
             for session in context.fetch_sessions.by_id.values():
                 session.wake_all()
             context.groups.on_acls_change()
         topics = {name for resource, name in changes.configs if resource == TOPIC_RESOURCE}
-        if not (of_brokers or is_whole or topics):
+        if not (of_brokers or is_full_image or topics):
             # There may be thousands of replicas, and changes without settings are frequent.
             return
         configs: dict[str, LogConfig] = {}
         for replica in state.replicas.values():
             topic = replica.tp.topic
-            if of_brokers or is_whole or topic in topics:
+            if of_brokers or is_full_image or topic in topics:
                 if topic not in configs:
                     configs[topic] = self._replica_set.log_config(topic)
                 replica.log.config = configs[topic]
@@ -156,10 +160,10 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         if changes.configs or throttles.is_on:
             throttling.configure_throttles(throttles, state.image, state.settings)
         if changes.configs:
-            self._compactions.configure(turn)
-        self._roles.apply(turn)
+            self._compactions.on_settings_change(turn)
+        self._roles.apply_queued_changes(turn)
         context.delayed_responses.send_ready(turn)
-        self._channel.report_failures(turn, self._roles.is_leader_or_in_isr)
+        self._channel.report_offline_logs(turn, self._roles.is_leader_or_in_isr)
 
     def _update_incarnations(self, brokers: Iterable[int]) -> None:
         """Record which process of each of these brokers is the current one, and close the

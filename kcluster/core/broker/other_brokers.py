@@ -37,7 +37,7 @@ STOPPED_LISTED_MS: Final = 1000
 """How long Metadata lists a broker after its controlled shutdown."""
 
 
-class OtherBrokers:
+class BrokerLiveness:
     def __init__(self, *, lists_fenced: bool = True) -> None:
         self._lists_fenced = lists_fenced
         self._fenced_ms: dict[int, int] = {}
@@ -62,9 +62,9 @@ class OtherBrokers:
     def on_probe_response(self, id: int, number: int) -> None:
         self._silent.get(number, set()).discard(id)
 
-    def unresponsive_brokers(self, number: int) -> set[int]:
+    def unresponsive_brokers(self, probe_number: int) -> set[int]:
         """The brokers that have not replied to this probe."""
-        return self._silent.get(number, set())
+        return self._silent.get(probe_number, set())
 
     def end_probe(self, number: int) -> None:
         self._silent.pop(number, None)

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import COORDINATOR, NO_EPOCH, NO_LEADER, TopicPartition
-from kcluster.core.turn import Received, Turn
+from kcluster.core.turn import MessageReceived, Turn
 
 if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
@@ -67,7 +67,7 @@ class Peers:
 
     # --- messages and metadata ------------------------------------------------------------
 
-    def is_from_running_process(self, event: Received, turn: Turn) -> bool:
+    def is_from_running_process(self, event: MessageReceived, turn: Turn) -> bool:
         """Whether a message comes from the current incarnation of its sender, and not from one that
         has exited since (see `wire/bus/servers.py`)."""
         source = event.source
@@ -98,7 +98,7 @@ class Peers:
             self._dead[id] = incarnation
         return is_new
 
-    def has_successor(self, id: int, incarnation: int) -> bool:
+    def has_restarted(self, id: int, incarnation: int) -> bool:
         """Return whether the process with this id is known to have been restarted since the start
         with the number `incarnation`."""
         return self._incarnations.get(id, 0) > incarnation

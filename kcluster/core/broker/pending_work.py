@@ -44,7 +44,7 @@ class PendingWork:
         assert leader is not None
         if not leader.tail:
             self.with_tail.append(replica)
-        leader.add_to_tail(base_offset, end_offset, batch)
+        leader.cache_batch(base_offset, end_offset, batch)
         self._traffic.count_write(replica.tp.topic, len(batch), end_offset - base_offset)
         self.mark_dirty(replica)
 

@@ -13,8 +13,8 @@ import msgspec
 from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.compactions import CompactionDue, Compactions
-from kcluster.core.log.retention import DeletionDue
-from kcluster.core.turn import Received, Timer, Turn
+from kcluster.core.log.retention import FileDeletionDue
+from kcluster.core.turn import MessageReceived, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus.cleanup import CleanUp
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
@@ -22,7 +22,7 @@ from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
-    from kcluster.core.broker.clock_jump import ClockJump
+    from kcluster.core.broker.clock_jump import ClockJumpTasks
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.controller_channel import ControllerChannel
     from kcluster.core.broker.replicas import LocalReplicas
@@ -75,7 +75,7 @@ class ClockJumpDue(Timer, msgspec.Struct):
     """The timer for continuing the work that became due when the cluster's clock was moved."""
 
     message: MoveClock
-    work: ClockJump
+    work: ClockJumpTasks
     is_done: bool = False
 
 
@@ -97,27 +97,27 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
             TaskDue: lambda event, turn: event.task(event, turn),
             RetentionDue: self._on_retention_due,
-            DeletionDue: lambda event, turn: event.delete_paths(turn),
+            FileDeletionDue: lambda event, turn: event.delete_paths(turn),
             ClockJumpDue: self._continue_clock_jump,
             CompactionDue: self.compactions.on_check_due,
         }
 
-    def begin(self, turn: Turn) -> None:
+    def start_timers(self, turn: Turn) -> None:
         settings = self._state.settings
-        self.compactions.begin(turn)
+        self.compactions.start_timer(turn)
         turn.at_next_interval(PROBE_INTERVAL_MS, TaskDue(self._on_probe_due))
         turn.after(max(self._state.lag_max_ms // 2, 1), TaskDue(self._shrink_isrs))
         retention_ms = settings.int("log.retention.check.interval.ms")
         turn.after(min(retention_ms, FIRST_RETENTION_MS), RetentionDue())
         turn.after(settings.int(OFFSETS_INTERVAL), TaskDue(self._expire_offsets))
-        turn.after(settings.int(ABORT_INTERVAL), TaskDue(self._abort_overdue))
+        turn.after(settings.int(ABORT_INTERVAL), TaskDue(self._abort_overdue_transactions))
         turn.after(settings.int(REMOVE_INTERVAL), TaskDue(self._expire_transactional_ids))
         turn.after(settings.int(PRODUCERS_INTERVAL), TaskDue(self._on_producer_expiry_due))
         interval_ms = self._checkpoint_interval_ms
         turn.after(interval_ms(MARKS_INTERVAL), TaskDue(self._checkpoint_watermarks))
         turn.after(interval_ms(RECOVERY_POINTS_INTERVAL), TaskDue(self._checkpoint_recovery_points))
 
-    def roll_for_snapshot(self, message: Seal, received: Received, turn: Turn) -> None:
+    def roll_for_snapshot(self, message: Seal, received: MessageReceived, turn: Turn) -> None:
         """Roll each log whose active segment has at least `message.size` bytes, because a snapshot
         of the cluster is about to be saved, and confirm that to the sender."""
         if self._state.is_closing:
@@ -138,7 +138,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         self._incoming.acknowledge_idle_streams(turn)
         self._context.producer_ids.request_block_if_needed(turn)
         self._context.transactions.ended.report_totals(turn)
-        self._channel.report_failures(turn, self._roles.is_leader_or_in_isr)
+        self._channel.report_offline_logs(turn, self._roles.is_leader_or_in_isr)
         if not self._is_flush_armed and any(
             replica.log.config.flush_ms < LONG_MAX for replica in self._state.replicas.values()
         ):
@@ -161,7 +161,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
             shortest = min(replica.log.config.flush_ms for replica in timed)
             turn.after(min(max(shortest // 2, 10), 1000), event)
 
-    def clean_up(self, message: CleanUp, received: Received, turn: Turn) -> None:
+    def clean_up(self, message: CleanUp, received: MessageReceived, turn: Turn) -> None:
         if self._state.is_closing:
             return
         from kcluster.core.broker.cleanup import clean_up  # noqa: PLC0415 - rarely needed
@@ -169,16 +169,16 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         response = clean_up(message, self._state, self.compactions, self._delete_old_segments, turn)
         turn.send(received.source, response)
 
-    def on_clock_moved(self, message: MoveClock, received: Received, turn: Turn) -> None:
+    def on_clock_moved(self, message: MoveClock, received: MessageReceived, turn: Turn) -> None:
         """Run the expiry, retention and compaction that are due because the cluster's clock was
         moved forward, and then respond to the supervisor. It repeats its message until it has the
         response."""
         if self._state.is_closing or turn.clock.ahead_ms < message.ahead_ms:
             return
         if self._due is None or self._due.message != message:
-            from kcluster.core.broker.clock_jump import ClockJump  # noqa: PLC0415 - rarely needed
+            from kcluster.core.broker.clock_jump import ClockJumpTasks  # noqa: PLC0415 - rarely needed
 
-            work = ClockJump(
+            work = ClockJumpTasks(
                 self._context, self.compactions, self._delete_old_segments, self._expire_producers
             )
             self._due = ClockJumpDue(message, work)
@@ -243,17 +243,17 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
                     replica.log.expire_producers(turn)
 
     def _expire_offsets(self, event: TaskDue, turn: Turn) -> None:
-        has_more = self._context.groups.expire(turn)
+        has_more = self._context.groups.expire_offsets(turn)
         if self._context.used_shares is not None:
             self._context.used_shares.states.forget_deleted_topics(turn)
         _reschedule(turn, event, self._state.settings.int(OFFSETS_INTERVAL), has_more=has_more)
 
-    def _abort_overdue(self, event: TaskDue, turn: Turn) -> None:
+    def _abort_overdue_transactions(self, event: TaskDue, turn: Turn) -> None:
         has_more = self._context.transactions.abort_overdue(turn)
         _reschedule(turn, event, self._state.settings.int(ABORT_INTERVAL), has_more=has_more)
 
     def _expire_transactional_ids(self, event: TaskDue, turn: Turn) -> None:
-        has_more = self._context.transactions.expire(turn)
+        has_more = self._context.transactions.expire_ids(turn)
         _reschedule(turn, event, self._state.settings.int(REMOVE_INTERVAL), has_more=has_more)
 
     def _checkpoint_watermarks(self, event: TaskDue, turn: Turn) -> None:

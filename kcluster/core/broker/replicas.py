@@ -38,7 +38,7 @@ from kcluster.core.log.producers import GAPS_FILE
 from kcluster.core.metadata.image import TOPIC_RESOURCE, ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Delete, Rename, Replace, Synced, Turn
+from kcluster.core.turn import Delete, Rename, Replace, SyncCompleted, Turn
 from kcluster.errors import CorruptLogError, errno_name
 from kcluster.wire.bus.monitoring import OldestTransaction, ReplicaState
 from kcluster.wire.bus.servers import LogEnd
@@ -94,12 +94,12 @@ class LocalReplicas(msgspec.Struct, eq=False):
             tp = TopicPartition(match["topic"], int(match["partition"]))
             topic_id = self._read_topic_id(name)
             if topic_id is None:
-                self._set_aside(turn, name, "its topic id cannot be read")
+                self._rename_as_stray(turn, name, "its topic id cannot be read")
                 continue
             self._recover_replica(turn, restart, name, tp, topic_id)
         if self._state.files.size(GAPS_FILE) >= 0:
             for replica in self._state.replicas.values():
-                replica.log.producers.accept_gaps()
+                replica.log.producers.allow_sequence_gaps()
 
     def _recover_replica(
         self, turn: Turn, restart: Restart, directory: str, tp: TopicPartition, topic_id: bytes
@@ -225,7 +225,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 self._leaving[replica.log.directory] = cause
         return strays
 
-    def _set_aside(self, turn: Turn, directory: str, cause: str) -> None:
+    def _rename_as_stray(self, turn: Turn, directory: str, cause: str) -> None:
         self._rename_with_suffix(turn, directory, "stray")
         text = f"{directory} is set aside as stray: {cause}"
         self.add_notice(turn, text, traces.WarningKind.REPLICA_SET_ASIDE)
@@ -260,13 +260,13 @@ class LocalReplicas(msgspec.Struct, eq=False):
         if directory in self._leaving:
             self._rename_removed(turn, directory)
         elif directory not in self.moved and directory not in self._by_directory:
-            self._set_aside(turn, directory, "a new replica needs this name")
+            self._rename_as_stray(turn, directory, "a new replica needs this name")
 
     def create(self, turn: Turn, tp: TopicPartition, topic_id: bytes) -> Replica:
         """Create an empty replica. `can_create` must have returned True in this turn."""
         directory = str(tp)
         log = self._new_log(tp, directory)
-        self._checkpoints.forget(turn, tp)
+        self._checkpoints.reset_partition(turn, tp)
         replica = Replica(tp, topic_id, log)
         log.open(turn, Restart.CLEAN)
         # The file is synced together with the first records. Otherwise, creating a thousand
@@ -281,22 +281,22 @@ class LocalReplicas(msgspec.Struct, eq=False):
         self._remove(replica)
         self._leaving[replica.log.directory] = ""
 
-    def clear_directories(self, turn: Turn, most: int) -> int:
-        """Rename the directories of removed replicas, and then delete them, with at most `most`
-        operations in this call. Return the number of operations. All are renamed first, because a
-        rename waits for deletions in the same directory."""
-        directories = list(islice(self._leaving, most))
+    def clear_directories(self, turn: Turn, max_operations: int) -> int:
+        """Rename the directories of removed replicas, and then delete them, with at most
+        `max_operations` operations in this call. Return the number of operations. All are renamed
+        first, because a rename waits for deletions in the same directory."""
+        directories = list(islice(self._leaving, max_operations))
         for directory in directories:
             self._rename_removed(turn, directory)
         if self._leaving:
             return len(directories)
-        room = most - len(directories)
+        room = max_operations - len(directories)
         discarded, self._discarded = self._discarded[:room], self._discarded[room:]
         turn.disk.extend(Delete(name, is_unhurried=True) for name in discarded)
         return len(directories) + len(discarded)
 
     @property
-    def has_leftovers(self) -> bool:
+    def has_directories_to_clear(self) -> bool:
         """Whether directories of removed replicas still have to be renamed or deleted by
         `clear_directories`."""
         return bool(self._leaving or self._discarded)
@@ -305,11 +305,11 @@ class LocalReplicas(msgspec.Struct, eq=False):
         """Rename the directory of a removed replica, so that its name is free after this turn."""
         cause = self._leaving.pop(directory)
         if cause:
-            self._set_aside(turn, directory, cause)
+            self._rename_as_stray(turn, directory, cause)
         else:
             self._discarded.append(self._rename_with_suffix(turn, directory, "delete"))
 
-    def on_synced(self, event: Synced, turn: Turn) -> Replica | None:
+    def on_synced(self, event: SyncCompleted, turn: Turn) -> Replica | None:
         """Pass the result of a sync to its log. Returns the replica, or None when it no longer
         exists. Failed deletions are reported with the same event, and also return None."""
         replica = self.replica_of_path(event.path)

@@ -37,9 +37,9 @@ from kcluster.wire.codec.message import Message, Struct, encode
 from kcluster.wire.error_responses import (
     error_response,
     has_topics,
-    join_partitions,
+    merge_partition_responses,
     partitions_in,
-    put_error,
+    replace_with_error,
     split_request,
     topics_of,
 )
@@ -97,7 +97,7 @@ class ResponseFault:
         fault = self._fault
         response = copy.deepcopy(response)  # some responses are shared by several requests
         if self.refused is not None:
-            join_partitions(response, self.refused, self._faults.topic_filter(fault))
+            merge_partition_responses(response, self.refused, self._faults.topic_filter(fault))
             self._faults.add_current_leaders(call, response)
             return response
         if fault.close:
@@ -107,7 +107,9 @@ class ResponseFault:
             return None
         if fault.error:
             is_selected = self._faults.topic_filter(fault) if fault.topic else None
-            put_error(call.header.api_key, response, fault.error, is_selected, fault.partition)
+            replace_with_error(
+                call.header.api_key, response, fault.error, is_selected, fault.partition
+            )
             self._faults.add_current_leaders(call, response)
         if fault.delay_ms and fault.after and not _is_read_only(call):
             self._faults.delay(
@@ -223,13 +225,13 @@ class RequestFaults(msgspec.Struct, eq=False):
         if client_id not in hits.client_ids and len(hits.client_ids) < STRUCK_CLIENTS_MAX:
             hits.client_ids.append(client_id)
 
-    def count_finished(self, number: int) -> None:
+    def count_finished(self, fault_number: int) -> None:
         """Count a request towards the number of requests (`times`) after which its fault ends. A
         delayed request counts only when its delay is over, because the end of the fault would cut
         the delay short."""
-        fault = self._faults.get(number)
+        fault = self._faults.get(fault_number)
         if fault is not None and fault.times:
-            self._unreported.setdefault(number, FaultStruck(number)).finished += 1
+            self._unreported.setdefault(fault_number, FaultStruck(fault_number)).finished += 1
 
     def report_hits(self, turn: Turn) -> None:
         """Tell the supervisor which requests have triggered each injected fault since the last

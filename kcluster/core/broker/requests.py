@@ -49,11 +49,11 @@ def serve_on_fast_path(
 
 
 def serve(
-    broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn, objects: int
+    broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn, max_objects: int
 ) -> bool:
     """Serve one request. Its frame must be writable, and must not change until the turn ends.
 
-    Returns False, without having served it, when the request has more than `objects` array
+    Returns False, without having served it, when the request has more than `max_objects` array
     elements and tagged fields. If it also has more than any request may have, the connection is
     closed instead, and the result is True.
     """
@@ -71,15 +71,17 @@ def serve(
                 call.apply_quotas(metered, len(frame))
         api = apis[header.api_key]
         if api.key in (SHARE_FETCH, SHARE_ACKNOWLEDGE):
-            objects = min(objects + LIMITS.acknowledgement_objects, LIMITS.request_objects)
+            max_objects = min(max_objects + LIMITS.acknowledgement_objects, LIMITS.request_objects)
         if api.supports_version(header.api_version):
-            message = decode(api.request, frame, header.api_version, position, objects=objects)
+            message = decode(
+                api.request, frame, header.api_version, position, max_objects=max_objects
+            )
         else:
             # An ApiVersions request in an unknown version. Its body cannot be decoded, and the
             # response does not depend on it.
             message = api.request()
     except TooManyElementsError as error:
-        if objects + error.missing <= LIMITS.request_objects:
+        if max_objects + error.missing <= LIMITS.request_objects:
             return False
         broker.connections.close(turn, connection)
         return True

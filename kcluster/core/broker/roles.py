@@ -28,7 +28,7 @@ from kcluster.core.log import damage
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.replication.progress import NEVER
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Received, Timer, Turn
+from kcluster.core.turn import MessageReceived, Timer, Turn
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 
@@ -50,13 +50,14 @@ PARTITIONS_PER_TURN: Final = 20
 mostly for its directory and files."""
 
 EARLY_OPENS: Final = 10_000
-"""The maximum number of partitions for which early requests of followers (`EarlyOpen`) are kept."""
+"""The maximum number of partitions for which early requests of followers (`EarlyStreamRequest`) are
+kept."""
 
 EARLY_OPEN_MS: Final = 2000
-"""How long an `EarlyOpen` is kept. The follower repeats its request anyway."""
+"""How long an `EarlyStreamRequest` is kept. The follower repeats its request anyway."""
 
 
-class EarlyOpen(msgspec.Struct, frozen=True):
+class EarlyStreamRequest(msgspec.Struct, frozen=True):
     """A follower wants to open a stream, but this broker does not know yet that it leads the
     partition: the new metadata has reached the follower first."""
 
@@ -65,7 +66,7 @@ class EarlyOpen(msgspec.Struct, frozen=True):
     until_ms: int
 
 
-class ApplyDue(Timer, msgspec.Struct):
+class MetadataApplyDue(Timer, msgspec.Struct):
     """Apply the next part of a metadata change."""
 
 
@@ -81,17 +82,18 @@ class ReplicaRoles(msgspec.Struct, eq=False):
     """Is called when this broker begins or ceases to lead a partition."""
     _deferred: list[tuple[TopicPartition, bytes]] = []
     """Replicas to create as soon as an old directory of the same name is renamed."""
-    _early: dict[PartitionKey, dict[int, EarlyOpen]] = {}
+    _early: dict[PartitionKey, dict[int, EarlyStreamRequest]] = {}
     """By partition and follower."""
     _changed: dict[PartitionKey, None] = {}
     """Partitions whose newest state is not applied yet, in the order in which they will be."""
     _is_armed: bool = False
-    """An `ApplyDue` timer is running."""
+    """A `MetadataApplyDue` timer is running."""
     _room: int = PARTITIONS_PER_TURN
     """How many more partitions may be applied in this turn, which may bring several metadata
     changes."""
     has_applied: bool = False
-    """Whether this turn has applied partitions, so that `create_deferred` has to be called."""
+    """Whether this turn has applied partitions, so that `create_deferred_replicas` has to be
+    called."""
     proposing: dict[Replica, None] = {}
     """Replicas with a proposed ISR change that the controller has not decided yet."""
 
@@ -99,17 +101,17 @@ class ReplicaRoles(msgspec.Struct, eq=False):
 
     def queue_changes(self, changes: ImageDelta, turn: Turn) -> None:
         """Take in a metadata change: remove the replicas of deleted topics at once, and queue the
-        changed partitions for `apply`."""
+        changed partitions for `apply_queued_changes`."""
         deleted = {topic_id for _, topic_id in changes.topics_deleted}
         if deleted:
             for replica in [r for r in self._state.replicas.values() if r.topic_id in deleted]:
-                self.stand_down(replica, turn)
+                self.end_role(replica, turn)
                 self._replica_set.delete(replica)
         # The newest changes come first, so that they do not wait for the rest of an earlier one.
         newest = sorted(changes.partitions, key=self._priority_key)
         self._changed = dict.fromkeys([*newest, *self._changed])
 
-    def apply(self, turn: Turn) -> None:
+    def apply_queued_changes(self, turn: Turn) -> None:
         """Apply the queued metadata changes of up to `PARTITIONS_PER_TURN` partitions now, and
         schedule the rest, so that requests are served in between."""
         self._expire_early_opens(turn)
@@ -123,20 +125,20 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         replica = self._state.replicas.get(TopicPartition(name, partition))
         return replica is None or not replica.log.log_end_offset, key
 
-    def on_apply_due(self, event: ApplyDue, turn: Turn) -> None:
+    def on_apply_due(self, event: MetadataApplyDue, turn: Turn) -> None:
         self._is_armed = False
         if self._state.is_closing:
             return
         before = self._state.applied_offset
         self._apply_next_partitions(turn)
         if self._state.applied_offset > before:
-            self._channel.report_failures(turn, self.is_leader_or_in_isr)
+            self._channel.report_offline_logs(turn, self.is_leader_or_in_isr)
             self._channel.send_heartbeat(turn)
 
     def apply_all(self, turn: Turn) -> None:
         """Apply the queued metadata changes of all partitions now. This is done before the logs are
         closed, because the controller expects these replicas to exist after the next start."""
-        while self._changed or self._replica_set.has_leftovers:
+        while self._changed or self._replica_set.has_directories_to_clear:
             self._room = PARTITIONS_PER_TURN
             self._apply_next_partitions(turn)
 
@@ -152,9 +154,9 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         self._room -= replicas.clear_directories(turn, self._room)
         if not self._changed:
             self._state.applied_offset = self._state.image.next_offset
-        if (self._changed or replicas.has_leftovers) and not self._is_armed:
+        if (self._changed or replicas.has_directories_to_clear) and not self._is_armed:
             self._is_armed = True
-            turn.after(0, ApplyDue())
+            turn.after(0, MetadataApplyDue())
 
     def _apply_partition(self, topic_id: bytes, partition: int, turn: Turn) -> None:
         topic = self._state.image.topic_by_id(topic_id)
@@ -187,10 +189,10 @@ class ReplicaRoles(msgspec.Struct, eq=False):
     def delete_reassigned(self, replica: Replica, turn: Turn) -> None:
         """Delete a replica whose partition was moved to other brokers, which have its records."""
         turn.trace(traces.ReplicaMovedAway(*replica.tp, replica.log.log_end_offset))
-        self.stand_down(replica, turn)
+        self.end_role(replica, turn)
         self._replica_set.delete(replica)
 
-    def create_deferred(self, turn: Turn) -> None:
+    def create_deferred_replicas(self, turn: Turn) -> None:
         """Create the replicas whose names were taken by old directories, which are renamed now.
 
         Call this in each turn that has applied partitions, after its events."""
@@ -206,15 +208,15 @@ class ReplicaRoles(msgspec.Struct, eq=False):
                     traces.Warned(f"{tp} cannot be created: an old directory could not be renamed")
                 )
 
-    def stand_down(self, replica: Replica, turn: Turn) -> None:
+    def end_role(self, replica: Replica, turn: Turn) -> None:
         """End the replica's role as a leader or follower."""
-        replica.stand_down(turn, self._incoming, self._outgoing, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        replica.end_role(turn, self._incoming, self._outgoing, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         self.proposing.pop(replica, None)
         self._role_changed(replica, turn)
 
     # --- replication ----------------------------------------------------------------------
 
-    def on_follower_open(self, message: bus.Open, received: Received, turn: Turn) -> None:
+    def on_follower_open(self, message: bus.Open, received: MessageReceived, turn: Turn) -> None:
         """Open the replication streams that a follower requests for partitions that this broker
         leads, or refuse them."""
         refused: list[bus.RefuseEntry] = []
@@ -236,7 +238,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         if replica is None or entry.leader_epoch > replica.leader_epoch:
             key = entry.topic_id, entry.partition
             if key in self._early or len(self._early) < EARLY_OPENS:
-                early = EarlyOpen(incarnation, entry, turn.now_ms + EARLY_OPEN_MS)
+                early = EarlyStreamRequest(incarnation, entry, turn.now_ms + EARLY_OPEN_MS)
                 self._early.setdefault(key, {})[source] = early
                 return ErrorCode.NONE
             return ErrorCode.UNKNOWN_LEADER_EPOCH
@@ -280,7 +282,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         if self._state.is_frozen or leader.proposal is not None:
             return
         for id, follower in leader.followers.items():
-            may_join = id not in leader.isr and leader.may_join(follower)
+            may_join = id not in leader.isr and leader.may_join_isr(follower)
             if may_join and leader.propose_expansion(follower, turn.now_ms, self._peers):
                 # From now on, the high watermark also waits for this follower (INV-4).
                 self.proposing[replica] = None
@@ -301,9 +303,9 @@ class ReplicaRoles(msgspec.Struct, eq=False):
             lagging = leader.lagging_followers(turn.now_ms, self._state.lag_max_ms)
             if lagging and leader.propose_shrink(lagging, turn.now_ms, self._peers):
                 self.proposing[replica] = None
-                _trace_laggards(turn, replica, leader, lagging)
+                _trace_lagging_followers(turn, replica, leader, lagging)
 
-    def send_proposals(self, turn: Turn) -> None:
+    def send_isr_proposals(self, turn: Turn) -> None:
         """Send the proposed ISR changes that are due, and forget those that are decided."""
         self.proposing = {
             replica: None
@@ -324,7 +326,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         self.proposing.pop(replica, None)
         self._role_changed(replica, turn)
         self._channel.on_log_failed(replica.topic_id, replica.tp.partition)
-        self._channel.report_failures(turn, self.is_leader_or_in_isr)
+        self._channel.report_offline_logs(turn, self.is_leader_or_in_isr)
 
     def is_leader_or_in_isr(self, topic_id: bytes, partition: int) -> bool:
         """Whether this broker leads the partition or is in its ISR, according to the metadata."""
@@ -334,7 +336,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         return state is not None and (state.leader == me or me in state.isr)
 
 
-def _trace_laggards(
+def _trace_lagging_followers(
     turn: Turn, replica: Replica, leader: LeaderState, lagging: Iterable[int]
 ) -> None:
     for id in lagging:

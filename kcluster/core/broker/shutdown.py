@@ -23,7 +23,7 @@ import msgspec
 
 from kcluster.core import traces
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN
-from kcluster.core.turn import Replace, Sync, Synced, Timer, Turn
+from kcluster.core.turn import Replace, Sync, SyncCompleted, Timer, Turn
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
@@ -98,7 +98,7 @@ class Shutdown(msgspec.Struct, eq=False):
         self._state.is_closing = True
         turn.after(CLOSE_MS, ShutdownOverdue(ShutdownStage.CLOSING))
         for replica in self._state.replicas.values():
-            self._roles.stand_down(replica, turn)
+            self._roles.end_role(replica, turn)
             if replica.offline:
                 self._is_clean = False
             else:
@@ -110,12 +110,12 @@ class Shutdown(msgspec.Struct, eq=False):
     def _track_syncs(self, turn: Turn) -> None:
         self._syncs |= {(sync.path, sync.token) for sync in turn.disk if isinstance(sync, Sync)}
 
-    def on_synced(self, event: Synced) -> None:
+    def on_synced(self, event: SyncCompleted) -> None:
         self._syncs.discard((event.path, event.token))
         if event.errno:
             self._is_clean = False
 
-    def settle(self, turn: Turn) -> None:
+    def advance_stage(self, turn: Turn) -> None:
         """Advance the shutdown to its next stage when the syncs or writes of the current one are
         done. `BrokerCore.settle` calls this each time the pending disk operations have
         completed."""

@@ -15,7 +15,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.broker import client_usage
 from kcluster.core.metadata import records
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Received, Turn
+from kcluster.core.turn import MessageReceived, Turn
 from kcluster.core.watchers import Watchers, WatchersDue
 from kcluster.wire.bus import monitoring
 
@@ -60,12 +60,12 @@ class StatusReporter(msgspec.Struct, eq=False):
     _sent_transactions: list[monitoring.CoordinatedTransaction] = []
 
     def describe_replicas(
-        self, message: monitoring.DescribeReplicas, received: Received, turn: Turn
+        self, message: monitoring.DescribeReplicas, received: MessageReceived, turn: Turn
     ) -> None:
         turn.send(received.source, self._full_status(message.request, 0, turn))
 
     def describe_connections(
-        self, message: monitoring.DescribeConnections, received: Received, turn: Turn
+        self, message: monitoring.DescribeConnections, received: MessageReceived, turn: Turn
     ) -> None:
         connections = self._connections.by_number.values()
         over_tcp = [connection for connection in connections if connection.number >= 0]
@@ -74,13 +74,13 @@ class StatusReporter(msgspec.Struct, eq=False):
         turn.send(received.source, monitoring.Connections(message.request, described, closed))
 
     def describe_image(
-        self, message: monitoring.DescribeImage, received: Received, turn: Turn
+        self, message: monitoring.DescribeImage, received: MessageReceived, turn: Turn
     ) -> None:
         image = self._state.image
         payload = records.encode_all(image.records())
         turn.send(received.source, monitoring.Image(message.request, image.next_offset), [payload])
 
-    def watch(self, message: monitoring.Watch, received: Received, turn: Turn) -> None:
+    def watch(self, message: monitoring.Watch, received: MessageReceived, turn: Turn) -> None:
         if self._watchers.start_or_renew(received.source, message, turn):
             request, number = self._watchers.next_message_number(received.source)
             turn.send(received.source, self._full_status(request, number, turn))
@@ -164,7 +164,7 @@ class StatusReporter(msgspec.Struct, eq=False):
             requests,
             connections,
             clients.throttled,
-            clients.on_the_bus(now_ms),
+            clients.count_bus_clients(now_ms),
             self.shortages(),
         )
 

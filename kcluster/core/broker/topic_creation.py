@@ -19,7 +19,7 @@ from kcluster.wire.messages.create_topics import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.turn import Turn
 
 VERSION: Final = 7
@@ -33,14 +33,14 @@ def create_topics(
     turn: Turn,
     topics: list[CreatableTopic],
     timeout_ms: int,
-    then: Then,
+    on_result: Then,
     client_id: str | None = None,
 ) -> None:
-    """Have the controller create topics, and call `then` with its response in a later turn."""
+    """Have the controller create topics, and call `on_result` with its response in a later turn."""
 
     def on_response(later: Turn, error: int, body: memoryview | None) -> None:
         results = [] if body is None else decode(CreateTopicsResponse, body, VERSION).topics
-        then(later, ErrorCode(error), results)
+        on_result(later, ErrorCode(error), results)
 
     request = encode(CreateTopicsRequest(topics=topics, timeout_ms=timeout_ms), VERSION)
     forwards.send(

@@ -123,7 +123,7 @@ class TransactionalRequests:
         turn: Turn,
         id: str,
         fenced_version: int,
-        act: Act,
+        handler: Act,
         respond: Respond,
         *,
         is_from_client: bool = True,
@@ -141,4 +141,4 @@ class TransactionalRequests:
         queue = self.by_id.setdefault(id, deque())
         wait_ms = 0 if is_from_client and self.transactions.is_like_kafka else BUSY_MS
         until_ms = turn.now_ms + wait_ms
-        TransactionalRequest(self, id, queue, act, respond_in_version, until_ms).start(turn)
+        TransactionalRequest(self, id, queue, handler, respond_in_version, until_ms).start(turn)

@@ -21,7 +21,7 @@ from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
     from kcluster.core.broker.state import BrokerState
@@ -136,7 +136,7 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
             left -= shard.abort_overdue(turn, left)
         return not left
 
-    def expire(self, turn: Turn) -> bool:
+    def expire_ids(self, turn: Turn) -> bool:
         """Delete some of the transactional ids that have been unused for
         `transactional.id.expiration.ms`. Return whether there may be more."""
         has_more = False

@@ -124,7 +124,7 @@ class BrokerSessions:
         for session in self.sessions.values():
             session.deadline_ms = now_ms + self.session_timeout_ms
 
-    def are_brokers_back(self) -> bool:
+    def have_brokers_started(self) -> bool:
         """Whether each expected broker is unfenced, or its process is known to have exited."""
         return all(
             (self.image.is_alive(id) and (s := self.sessions.get(id)) and s.is_confirmed)
@@ -201,7 +201,7 @@ class BrokerSessions:
         decision.add(r.BrokerRegistered(id, broker_epoch, message.incarnation, *location))
         decision.add_trace(BrokerRegistered(id, broker_epoch, message.restart))
         self.partitions.on_broker_registered(id, message.logs)
-        self.partitions.on_data_lost(decision, id, is_all=message.restart == "lossy")
+        self.partitions.on_data_lost(decision, id, all_partitions=message.restart == "lossy")
         self._open_session(decision, broker_epoch, message)
 
     def _open_session(

@@ -110,19 +110,19 @@ def check_config_conflicts(settings: Settings, resource: int, overrides: Mapping
 def alter_resources(
     context: DecisionContext,
     request: Any,
-    one: type[Any],
+    result_class: type[Any],
     changes_of: Callable[[DecisionContext, Any], dict[str, str | None]],
 ) -> list[Any]:
     """Change the settings of each resource in an AlterConfigs or IncrementalAlterConfigs request.
 
-    If one setting of a resource is invalid, none of that resource is changed. `one` is the class of
-    a result. `changes_of(context, resource)` checks the request and returns the new overrides, with
-    None for those to remove."""
+    If one setting of a resource is invalid, none of that resource is changed. `result_class` is the
+    class of a result. `changes_of(context, resource)` checks the request and returns the new
+    overrides, with None for those to remove."""
     times = Counter((entry.resource_type, entry.resource_name) for entry in request.resources)
     results = []
     for entry in request.resources:
         resource, name = entry.resource_type, entry.resource_name
-        result = one(resource_type=resource, resource_name=name, error_message=None)
+        result = result_class(resource_type=resource, resource_name=name, error_message=None)
         with store_error_in(result):
             if times[resource, name] > 1:
                 raise invalid_request("Each resource must appear at most once.")

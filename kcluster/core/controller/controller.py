@@ -37,15 +37,15 @@ from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.metadata.responses import ResponseCache
 from kcluster.core.traces import ClockAdvanced, Warned
 from kcluster.core.turn import (
+    ConnectionClosed,
     Delete,
-    Disconnected,
     DiskOperation,
     Event,
     Files,
+    MessageReceived,
     ProcessStalled,
-    Received,
     Request,
-    Synced,
+    SyncCompleted,
     Timer,
     Turn,
 )
@@ -141,10 +141,10 @@ class ControllerCore:
     def handle(self, event: Event, turn: Turn) -> None:
         self._load_metadata_once(turn)
         match event:
-            case Received():
+            case MessageReceived():
                 self._dispatch_message(event, turn)
-            case Synced():
-                self.log.synced(turn, event)
+            case SyncCompleted():
+                self.log.on_synced(turn, event)
             case SessionTimer():
                 self._session_timer_ms = -1
                 self._expire_sessions(turn)
@@ -158,12 +158,12 @@ class ControllerCore:
                 self._update_watchers(turn)
             case ProcessStalled():
                 self.brokers.extend_sessions(turn.now_ms)
-            case Request() | Disconnected() | Timer():
+            case Request() | ConnectionClosed() | Timer():
                 pass  # no Kafka clients here
 
     def settle(self, turn: Turn) -> None:
         self._load_metadata_once(turn)
-        self.log.settle(turn)
+        self.log.start_sync(turn)
         if self.outbox.publish(turn):
             self.log.snapshot_if_due(turn)
         if not self._is_ready and 0 < self.log.committed_offset == self.log.end_offset:
@@ -171,7 +171,7 @@ class ControllerCore:
             turn.send(SUPERVISOR, bus.Ready(COORDINATOR, self.incarnation))
         self._arm_session_timer(turn)
 
-    def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
+    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         if isinstance(operation, Delete):
             turn.trace(Warned(f"{operation.path} could not be deleted: {errno_name(errno)}"))
             return
@@ -225,7 +225,7 @@ class ControllerCore:
 
     # --- messages -----------------------------------------------------------------------------
 
-    def _dispatch_message(self, event: Received, turn: Turn) -> None:
+    def _dispatch_message(self, event: MessageReceived, turn: Turn) -> None:
         message = event.message
         match message:
             case bus.Register():
@@ -271,7 +271,7 @@ class ControllerCore:
         request, number = self._watchers.next_message_number(source)
         self.outbox.respond(source, monitoring.Image(request, -1, number))
 
-    def _handle_register(self, event: Received, message: bus.Register, turn: Turn) -> None:
+    def _handle_register(self, event: MessageReceived, message: bus.Register, turn: Turn) -> None:
         incarnation = message.incarnation
         if (event.source, event.source_epoch) != (message.broker_id, incarnation):
             return
@@ -287,7 +287,7 @@ class ControllerCore:
         self.outbox.respond(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
         self._advance_startup(turn)
 
-    def _handle_heartbeat(self, event: Received, message: bus.Heartbeat, turn: Turn) -> None:
+    def _handle_heartbeat(self, event: MessageReceived, message: bus.Heartbeat, turn: Turn) -> None:
         session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         if session is None or message.metadata_offset > self.log.end_offset:
             unknown = bus.HeartbeatReply(
@@ -309,7 +309,7 @@ class ControllerCore:
         self._reply_to_heartbeat(session, must_report)
         for waiting in self.brokers.ready_for_shutdown():
             self._reply_to_heartbeat(waiting, must_report=False)
-        self.outbox.bring_up_to_date(session, turn)
+        self.outbox.send_missing_metadata(session, turn)
         self._advance_startup(turn)
 
     def _reply_to_heartbeat(self, session: BrokerSession, must_report: bool) -> None:
@@ -323,7 +323,9 @@ class ControllerCore:
         )
         self.outbox.respond(session.broker_id, reply)
 
-    def _alter_partition(self, event: Received, message: bus.AlterPartition, turn: Turn) -> None:
+    def _alter_partition(
+        self, event: MessageReceived, message: bus.AlterPartition, turn: Turn
+    ) -> None:
         session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         is_stale = session is None or not self.image.is_alive(event.source)
         if session is None or is_stale or self.is_frozen:
@@ -343,7 +345,7 @@ class ControllerCore:
             self._schedule_leader_return(turn, outage_ms)
 
     def _allocate_producer_ids(
-        self, event: Received, message: bus.AllocateProducerIds, turn: Turn
+        self, event: MessageReceived, message: bus.AllocateProducerIds, turn: Turn
     ) -> None:
         session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         if session is None:
@@ -357,7 +359,7 @@ class ControllerCore:
             event.source, bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
         )
 
-    def _handle_forwarded(self, event: Received, message: bus.Forward, turn: Turn) -> None:
+    def _handle_forwarded(self, event: MessageReceived, message: bus.Forward, turn: Turn) -> None:
         number = message.correlation
         responses = self.image.responses.get(event.source, ResponseCache())
         if responses.has_ended(event.source_epoch, number):
@@ -399,7 +401,9 @@ class ControllerCore:
         self._append_decision(turn, decision)
         self.outbox.respond(event.source, bus.Forwarded(number), [response])
 
-    def _on_log_dir_failed(self, event: Received, message: bus.LogDirFailed, turn: Turn) -> None:
+    def _on_log_dir_failed(
+        self, event: MessageReceived, message: bus.LogDirFailed, turn: Turn
+    ) -> None:
         session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         if session is None or self.is_frozen:
             return
@@ -420,7 +424,7 @@ class ControllerCore:
         if any(session.is_confirmed for session in self.brokers.sessions.values()):
             self._advance_startup(turn)
 
-    def _move_clock(self, event: Received, message: MoveClock, turn: Turn) -> None:
+    def _move_clock(self, event: MessageReceived, message: MoveClock, turn: Turn) -> None:
         """Record a jump of the cluster's clock in the metadata. The controller itself keeps the
         real time, because nothing that it does depends on the cluster's clock."""
         by_ms = message.ahead_ms - self.image.clock.ahead_ms
@@ -437,7 +441,7 @@ class ControllerCore:
         timer that limits the wait for them, unless it is running already."""
         if not self.partitions.is_starting:
             return
-        if self.brokers.are_brokers_back():
+        if self.brokers.have_brokers_started():
             self._finish_startup(turn)
         elif not self._has_start_timer:
             self._has_start_timer = True

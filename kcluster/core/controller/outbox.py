@@ -95,7 +95,7 @@ class ControllerOutbox:
         self._release_applied(turn)
         return is_more
 
-    def bring_up_to_date(self, session: BrokerSession, turn: Turn) -> None:
+    def send_missing_metadata(self, session: BrokerSession, turn: Turn) -> None:
         """Send a broker the changes that it lacks according to its heartbeat."""
         if session.sent < 0 or session.applied >= self.log.committed_offset:
             return

@@ -152,11 +152,13 @@ class PartitionControl:
                 isr = [id for id in state.isr if id not in brokers]
                 self._update_partition(decision, topic, state, isr, cause)
 
-    def on_data_lost(self, decision: MetadataDecision, broker_id: int, *, is_all: bool) -> None:
+    def on_data_lost(
+        self, decision: MetadataDecision, broker_id: int, *, all_partitions: bool
+    ) -> None:
         """Remove a broker from the ISR and the ELR of partitions whose records it may have lost:
-        all of them after a lossy restart (`is_all`, KIP-966), and otherwise those whose logs it
-        reports as damaged or does not report."""
-        reports = {} if is_all else self._reports[broker_id]
+        all of them after a lossy restart (`all_partitions`, KIP-966), and otherwise those whose
+        logs it reports as damaged or does not report."""
+        reports = {} if all_partitions else self._reports[broker_id]
         undamaged = {key for key, log in reports.items() if not log.is_damaged}
         for topic, state in self._partition_states():
             if broker_id in (*state.isr, *state.elr) and _partition_key(state) not in undamaged:
@@ -451,7 +453,7 @@ class PartitionControl:
         flush = self.settings.topic_text("flush.messages", self._topic_overrides(topic))
         chosen = unclean_recovery.choose_leader(
             logs,
-            able={id for id in logs if self.can_lead(id, key)},
+            can_lead={id for id in logs if self.can_lead(id, key)},
             was_in_sync=distrusted if int(flush) == 1 and not state.recovering else (),
             leader_epoch=state.leader_epoch,
             min_isr=self.min_isr(topic),

@@ -47,7 +47,7 @@ class DecisionContext(msgspec.Struct, dict=True):
         return self.decision.image
 
     @functools.cached_property
-    def load(self) -> BrokerLoad:
+    def broker_load(self) -> BrokerLoad:
         """The number of replicas and preferred leaderships of each broker. They are counted once
         for each request, which may create thousands of topics."""
         return BrokerLoad.of_cluster(self.image)
@@ -156,7 +156,7 @@ def add_topic(
 def add_partitions(
     context: DecisionContext, topic_id: bytes, assignments: Sequence[Sequence[int]], first: int = 0
 ) -> None:
-    load = context.load
+    load = context.broker_load
     for index, replicas in enumerate(assignments, first):
         isr = initial_isr(context.image, replicas)
         assert isr, "placement and check_assignment ensure that a replica is running"

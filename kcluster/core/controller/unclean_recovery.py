@@ -28,7 +28,7 @@ from kcluster.wire.bus.servers import LogEnd
 def choose_leader(
     logs: Mapping[int, LogEnd],
     *,
-    able: Collection[int],
+    can_lead: Collection[int],
     was_in_sync: Collection[int],
     leader_epoch: int,
     min_isr: int,
@@ -36,10 +36,10 @@ def choose_leader(
     """Return the id of the broker whose log most likely has all committed records, or NO_LEADER
     when `logs` is empty.
 
-    `logs` has the log of each candidate, in the order of the assignment. Brokers in `able` can lead
-    now, and are preferred to others with equal logs. `was_in_sync` has the replicas that were in
-    sync when the topic has flush.messages=1, and is empty otherwise. `leader_epoch` is the highest
-    possible one."""
+    `logs` has the log of each candidate, in the order of the assignment. Brokers in `can_lead` can
+    lead now, and are preferred to others with equal logs. `was_in_sync` has the replicas that were
+    in sync when the topic has flush.messages=1, and is empty otherwise. `leader_epoch` is the
+    highest possible one."""
     in_sync = {id: log for id, log in logs.items() if id in was_in_sync}
     if any(not log.is_damaged for log in in_sync.values()):
         logs = in_sync
@@ -53,6 +53,6 @@ def choose_leader(
             epoch = last
         has_start = not log.has_lost_start
         may_have_all = end > 0 and (has_start or min_isr == 1)
-        return epoch <= leader_epoch, may_have_all, epoch, end, has_start, id in able
+        return epoch <= leader_epoch, may_have_all, epoch, end, has_start, id in can_lead
 
     return max(logs, key=rank_candidate, default=NO_LEADER)

@@ -91,7 +91,7 @@ class ShardPhase(enum.Enum):
     CLOSED = "closed"
 
 
-class WaitingForLoad(Waiter):
+class RequestAwaitingLoad(Waiter):
     """A request that waits for the shard to be loaded."""
 
     shard: Shard
@@ -122,7 +122,7 @@ class Shard(ABC):
         self.log = log
         self.deadlines = deadlines
         self.phase = ShardPhase.LOADING
-        self.waiting: dict[WaitingForLoad, None] = {}
+        self.waiting: dict[RequestAwaitingLoad, None] = {}
         self.deletions_end = 0
         """A group coordinator keeps here the end offset (exclusive) of the last records that have
         deleted a group of any type."""
@@ -202,27 +202,27 @@ class Shard(ABC):
     def serve(
         self,
         turn: Turn,
-        act: Callable[[Turn, Self], None],
+        handle: Callable[[Turn, Self], None],
         refuse: Callable[[Turn, ErrorCode], None],
     ) -> None:
-        """Run the request handler `act` once the coordinator's state is loaded, which may be now.
-        `refuse` is called with the error instead if the state is not available in time, or if `act`
-        raises ApiError."""
+        """Run the request handler `handle` once the coordinator's state is loaded, which may be
+        now. `refuse` is called with the error instead if the state is not available in time, or if
+        `handle` raises ApiError."""
 
-        def act_or_refuse(later: Turn) -> None:
+        def handle_or_refuse(later: Turn) -> None:
             try:
                 self.check_active()
-                act(later, self)
+                handle(later, self)
             except ApiError as error:
                 refuse(later, error.code)
 
         is_loading = self.phase is ShardPhase.LOADING
         if is_loading and len(self.waiting) < LIMITS.requests_per_loading_shard:
-            waiting = WaitingForLoad(self, act_or_refuse)
+            waiting = RequestAwaitingLoad(self, handle_or_refuse)
             self.waiting[waiting] = None
             self.deadlines.add(turn, LOAD_WAIT_MS, waiting)
         else:
-            act_or_refuse(turn)
+            handle_or_refuse(turn)
 
     def _serve_waiting(self, turn: Turn) -> None:
         waiting, self.waiting = self.waiting, {}

@@ -12,11 +12,11 @@ from kcluster.wire.records.batches import CRC_START, HEADER, HEADER_BYTES, LENGT
 
 
 def check_pushed_batches(
-    tp: TopicPartition, buffer: Buffer, expected: int, epoch: int
+    tp: TopicPartition, buffer: Buffer, next_offset: int, epoch: int
 ) -> list[Header]:
     """Validate the batches that a leader has pushed, and return their headers. Raises
     CorruptLogError unless all of them are complete and undamaged, and continue a log that ends at
-    the offset `expected` and whose last batch has the leader epoch `epoch`."""
+    the offset `next_offset` and whose last batch has the leader epoch `epoch`."""
     unpack_from, crc_of = HEADER.unpack_from, crc32.iscsi
     view = memoryview(buffer)
     headers: list[Header] = []
@@ -29,15 +29,15 @@ def check_pushed_batches(
         if header[Field.MAGIC_BYTE] != MAGIC or size < HEADER_BYTES or position + size > end:
             raise CorruptLogError(f"{tp}: a pushed batch has length {header[Field.LENGTH]}")
         if crc_of(view[position + CRC_START : position + size]) != header[Field.CRC]:
-            raise CorruptLogError(f"{tp}: the pushed batch at {expected} has a wrong CRC")
-        if header[Field.BASE_OFFSET] != expected or header[Field.LAST_OFFSET_DELTA] < 0:
+            raise CorruptLogError(f"{tp}: the pushed batch at {next_offset} has a wrong CRC")
+        if header[Field.BASE_OFFSET] != next_offset or header[Field.LAST_OFFSET_DELTA] < 0:
             actual = header[Field.BASE_OFFSET]
-            raise CorruptLogError(f"{tp}: a pushed batch has offset {actual}, not {expected}")
+            raise CorruptLogError(f"{tp}: a pushed batch has offset {actual}, not {next_offset}")
         if header[Field.LEADER_EPOCH] < epoch:
             actual = header[Field.LEADER_EPOCH]
             raise CorruptLogError(f"{tp}: a pushed batch has epoch {actual}, after {epoch}")
         epoch = header[Field.LEADER_EPOCH]
-        expected += header[Field.LAST_OFFSET_DELTA] + 1
+        next_offset += header[Field.LAST_OFFSET_DELTA] + 1
         headers.append(header)
         position += size
     return headers

@@ -25,7 +25,7 @@ from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
 from kcluster.core.log.segments import Segments
 from kcluster.core.log.syncs import LogSyncs
-from kcluster.core.turn import Append, Buffer, Files, Replace, Synced, Turn
+from kcluster.core.turn import Append, Buffer, Files, Replace, SyncCompleted, Turn
 from kcluster.wire.records.batch_header import Field, Header
 from kcluster.wire.records.batches import CONTROL
 from kcluster.wire.records.markers import read_marker
@@ -47,7 +47,7 @@ class UnfinishedSwap(Protocol):
 
     def cancel(self, turn: Turn) -> None: ...
 
-    def synced(self, event: Synced) -> bool: ...
+    def synced(self, event: SyncCompleted) -> bool: ...
 
 
 class LogWatcher(Protocol):
@@ -148,7 +148,7 @@ class LogState:
             self.failure = f"{self.tp}: {failure}"
         self.syncs.ignore_running_syncs()
 
-    def truncate_staged(self, segment: Segment, *, is_emptied: bool = False) -> None:
+    def truncate_staged_appends(self, segment: Segment, *, is_emptied: bool = False) -> None:
         """After the log was truncated in `segment`, lower the end offsets and positions of the
         writes that are still queued to the new log end."""
         for staged in self._staged:

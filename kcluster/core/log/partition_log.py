@@ -1,8 +1,8 @@
 """The log of one partition, a list of segments: PartitionLog > Segment > SegmentIndexes.
 
 An append only *stages* the batch: it adds it to the turn, and the next batch already follows it.
-When `write(2)` has returned, `written` is called, and only then is the batch read, pushed or
-counted. If a write fails, `write_failed` removes all staged batches, and the log accepts no more
+When `write(2)` has returned, `on_written` is called, and only then is the batch read, pushed or
+counted. If a write fails, `on_write_failed` removes all staged batches, and the log accepts no more
 appends (INV-15), because the content of the disk is unknown.
 
 This file appends. The other work is done in files of their own: `recovery`, `reading`,
@@ -213,7 +213,7 @@ class PartitionLog(LogState):
 
     # --- the end of an append -------------------------------------------------------------
 
-    def written(self, turn: Turn, append: Append) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         staged = self._staged
         if not staged or staged[0].append is not append:
             # An earlier append has failed, and this one was emptied.
@@ -223,7 +223,7 @@ class PartitionLog(LogState):
         done.segment.trim_position_cache()
         self.written_end = done.end_offset
 
-    def write_failed(self, turn: Turn, append: Append, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         staged = self._staged
         if not staged or staged[0].append is not append:
             return

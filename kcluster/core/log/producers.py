@@ -122,7 +122,7 @@ class ProducerStates:
         known = self._producers.get(producer_id)
         return known is not None and not known.may_skip
 
-    def accept_gaps(self) -> None:
+    def allow_sequence_gaps(self) -> None:
         """Let each idempotent producer skip sequence numbers once, because records were lost when
         the cluster was restored from a snapshot. Transactional producers, which have a coordinator
         epoch, may not."""

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
 
 
-class DeletionDue(Timer, msgspec.Struct):
+class FileDeletionDue(Timer, msgspec.Struct):
     """Timer event: delete files that were renamed to `*.deleted`. The receiver calls
     `delete_paths`. It does no harm if some of them have already been deleted."""
 
@@ -54,7 +54,7 @@ def advance_log_start(log: LogState, turn: Turn, offset: int) -> None:
         _roll_if_below_start(log, turn)
 
 
-def accept_lost_start(log: LogState) -> None:
+def accept_missing_first_segments(log: LogState) -> None:
     """Stop treating missing first segments as damage, now and after restarts. Called when the
     leader does not have these records either, or when this replica leads."""
     log.has_lost_start = False
@@ -105,7 +105,7 @@ def delete_files(log: LogState, turn: Turn) -> None:
         paths, log.dropped_files = log.dropped_files, []
         for path in paths:
             turn.rename(path, path + DELETED)
-        due = DeletionDue(tuple(path + DELETED for path in paths))
+        due = FileDeletionDue(tuple(path + DELETED for path in paths))
         turn.after(log.config.file_delete_delay_ms, due)
 
 

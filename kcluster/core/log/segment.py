@@ -160,7 +160,7 @@ class Segment:
         self.empties_end = min(self.empties_end, size)
         if indexes.max_timestamp_offset >= end_offset:
             # The time index has the largest timestamp up to its last entry. Read the later batches.
-            indexes.restore_append_state(from_end=min(size, self.written_size))
+            indexes.restore_append_state(end_position=min(size, self.written_size))
             for last_offset, timestamp in self._staged_timestamps:
                 if last_offset < end_offset and timestamp > indexes.max_timestamp:
                     indexes.max_timestamp, indexes.max_timestamp_offset = timestamp, last_offset

@@ -255,10 +255,10 @@ class SegmentIndexes:
             self._bytes_since_entry = segment.size - position
         self._update_is_full(self.offsets, self.times)
 
-    def restore_append_state(self, from_end: int) -> None:
+    def restore_append_state(self, end_position: int) -> None:
         """Recompute the segment's first and largest timestamp, and the bytes since its last index
         entry, which `add` needs. They come from the indexes and the batches after their last
-        entries. Batches from position `from_end` on are not read."""
+        entries. Batches from position `end_position` on are not read."""
         segment = self._segment
         self._update_is_full(self.offsets, self.times)
         offsets, times = self.offsets, self.times
@@ -271,12 +271,12 @@ class SegmentIndexes:
             start = min(start, segment.find_batch(self.max_timestamp_offset)[0])
         elif not times:
             start = 0
-        for _, header in segment.headers(start, from_end):
+        for _, header in segment.headers(start, end_position):
             if header[Field.MAX_TIMESTAMP] > self.max_timestamp:
                 self.max_timestamp = header[Field.MAX_TIMESTAMP]
                 self.max_timestamp_offset = last_offset_of(header)
-        if from_end:
-            _, header = next(segment.headers(0, from_end))
+        if end_position:
+            _, header = next(segment.headers(0, end_position))
             self.first_timestamp = header[Field.MAX_TIMESTAMP]
 
     def encode(self) -> tuple[bytes, bytes]:

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.core.log.segment import Segment
-from kcluster.core.turn import Sync, Synced, Turn
+from kcluster.core.turn import Sync, SyncCompleted, Turn
 from kcluster.errors import errno_name
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ class LogSyncs:
     )
 
     def __init__(self, log: LogState, tokens: Iterator[int]) -> None:
-        """Create the tracker for `log`. `tokens` yields the ids by which a `Synced` event is
+        """Create the tracker for `log`. `tokens` yields the ids by which a `SyncCompleted` event is
         matched with its sync. It must be shared by all logs that may ever have the same path."""
         self._log = log
         self._tokens = tokens
@@ -105,15 +105,15 @@ class LogSyncs:
         self.of_truncation = self.sync_file(turn, self._log.chain.active.path)
 
     def sync_file(self, turn: Turn, path: str) -> int:
-        """Start an fsync of a file. Returns the id (`token`) that the `Synced` event will have when
-        it ends."""
+        """Start an fsync of a file. Returns the id (`token`) that the `SyncCompleted` event will
+        have when it ends."""
         token = next(self._tokens)
         self.under_way[token] = path
         turn.disk.append(Sync(path, token, self.unsynced_path))
         self.unsynced_path = ""
         return token
 
-    def on_synced(self, event: Synced) -> None:
+    def on_synced(self, event: SyncCompleted) -> None:
         """Handle the end of a sync: raise `flushed_end`, or fail the log after an error."""
         log = self._log
         self.under_way.pop(event.token, None)

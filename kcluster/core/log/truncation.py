@@ -45,7 +45,7 @@ def truncate_to(log: LogState, turn: Turn, offset: int) -> None:
     log.log_start_offset = min(log.log_start_offset, end_offset)
     log.written_end = min(log.written_end, end_offset)
     log.syncs.on_truncated(min(log.syncs.flushed_end, end_offset))
-    log.truncate_staged(segment)
+    log.truncate_staged_appends(segment)
     _adjust_to_log_end(log, turn)
     log.syncs.sync_truncation(turn)
 
@@ -68,7 +68,7 @@ def truncate_fully(
     log.written_end = start_offset
     log.syncs.on_truncated(start_offset)
     log.has_lost_start = False
-    log.truncate_staged(segment, is_emptied=True)
+    log.truncate_staged_appends(segment, is_emptied=True)
     if log.epochs.clear():
         log.save_epochs(turn)
     log.last_epoch = -1

@@ -5,7 +5,7 @@ Begin with `records.py`, the changes that are stored, and `image.py`, which repl
     metadata_log       the controller's log: commits records, writes snapshots, loads both
     segments           the files of the log, and how it recognizes damage
     snapshot           the file format of a snapshot
-    restored           lets the metadata continue after `kcluster snapshot restore`
+    restore            lets the metadata continue after `kcluster snapshot restore`
     responses          the controller's responses to requests that brokers may repeat
     features, quotas   the supported features; which quota applies to a client
     acls               keeps the ACLs, and decides what they allow

@@ -39,7 +39,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata import segments, snapshot
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import Warned, WarningKind
-from kcluster.core.turn import Append, Delete, Files, Replace, Sync, Synced, Truncate, Turn
+from kcluster.core.turn import Append, Delete, Files, Replace, Sync, SyncCompleted, Truncate, Turn
 from kcluster.errors import CorruptLogError, DiskError
 
 DIRECTORY = "__cluster_metadata-0"
@@ -103,15 +103,15 @@ class MetadataLog(msgspec.Struct, eq=False):
         self.end_offset += len(records)
         self._tail.extend(records)
 
-    def written(self, turn: Turn, append: Append) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         if append.path == self._committed_path:
             return
         self._unsynced[append.path] = None
 
-    def write_failed(self, turn: Turn, append: Append, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         raise DiskError(errno, append.path, "append to the metadata log")
 
-    def settle(self, turn: Turn) -> None:
+    def start_sync(self, turn: Turn) -> None:
         """Start a sync of the written files, unless one is running. Call this when all writes of
         the turn have ended."""
         if self._syncs_under_way or not self._unsynced or turn.disk:
@@ -122,7 +122,7 @@ class MetadataLog(msgspec.Struct, eq=False):
             turn.disk.append(Sync(path, self._sync_target))
         self._unsynced = {}
 
-    def synced(self, turn: Turn, event: Synced) -> None:
+    def on_synced(self, turn: Turn, event: SyncCompleted) -> None:
         if event.errno:
             raise DiskError(event.errno, event.path, "sync of the metadata log")
         assert self._syncs_under_way > 0, "a sync that was not requested has ended"
@@ -178,7 +178,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         """
         data = self._read_newest_snapshot(turn)
         start = self.snapshot_offset
-        committed = self._read_committed(turn)
+        committed = self._read_committed_offset(turn)
         self.end_offset = self.committed_offset = self._tail_offset = start
         self._segments = segments.base_offsets(self.files, self.directory)
         missing = f"{self.directory}: committed records of the metadata log are missing"
@@ -228,7 +228,7 @@ class MetadataLog(msgspec.Struct, eq=False):
             newest, self.snapshot_offset = data, offset
         return newest
 
-    def _read_committed(self, turn: Turn) -> int:
+    def _read_committed_offset(self, turn: Turn) -> int:
         """Read the committed offset from its file. Returns 0 if the file is missing or damaged."""
         data = self.files.read(self._committed_path, 0, _COMMITTED.size)
         if len(data) == _COMMITTED.size:

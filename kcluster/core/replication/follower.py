@@ -65,19 +65,19 @@ class IncomingStreams:
     def __init__(
         self,
         backoff_ms: int,
-        taken: Callable[[Replica], None],
-        failed: Callable[[Replica, Turn, str], None],
+        on_replica_changed: Callable[[Replica], None],
+        on_records_refused: Callable[[Replica, Turn, str], None],
         first_stream: int,
     ) -> None:
-        """Create the follower's side of replication. `taken(replica)` is called when a push has
-        changed a replica, which must then be settled. `failed(replica, turn, cause)` is called when
-        the log has refused the bytes of a push.
+        """Create the follower's side of replication. `on_replica_changed(replica)` is called when a
+        push has changed a replica, which must then be settled. `on_records_refused(replica, turn,
+        cause)` is called when the log has refused the bytes of a push.
 
         `first_stream` must be higher than all stream ids of this broker's earlier incarnations,
         because leaders may still send messages about those."""
         self._backoff_ms = max(1, backoff_ms)
-        self._taken = taken
-        self._failed = failed
+        self._taken = on_replica_changed
+        self._failed = on_records_refused
         self._next_stream = first_stream
         self._replicas: dict[int, Replica] = {}
         """Replicas by the id of their stream, which is open or being opened."""

@@ -155,14 +155,14 @@ class LeaderState:
 
     # --- this turn's batches --------------------------------------------------------------
 
-    def add_to_tail(self, base_offset: int, end_offset: int, batch: Buffer) -> None:
+    def cache_batch(self, base_offset: int, end_offset: int, batch: Buffer) -> None:
         """Keep a batch that the log has accepted and will write at the end of the turn, so that it
         can be pushed to followers from memory."""
         if not self.tail:
             self.tail_base = base_offset
         self.tail.append((end_offset, batch))
 
-    def written_tail(self) -> list[tuple[int, Buffer]]:
+    def written_cached_batches(self) -> list[tuple[int, Buffer]]:
         """Return the batches that the leader has just appended and still has in memory, with small
         ones joined. The list is empty until all of them are stored (REP-1)."""
         tail = self.tail
@@ -173,7 +173,7 @@ class LeaderState:
             self._is_tail_joined = True
         return tail
 
-    def forget_tail(self) -> None:
+    def clear_cached_batches(self) -> None:
         """Drop the just-appended batches that were kept in memory for the followers, because their
         buffers will be reused."""
         self.tail.clear()
@@ -244,7 +244,7 @@ class LeaderState:
 
     # --- the ISR --------------------------------------------------------------------------
 
-    def may_join(self, follower: FollowerProgress) -> bool:
+    def may_join_isr(self, follower: FollowerProgress) -> bool:
         """Whether the follower may join the ISR: it has opened a stream in this epoch, and has all
         committed records and all from before the epoch."""
         return (
@@ -274,16 +274,18 @@ class LeaderState:
         isr = (*self.isr, follower.broker_id)
         return self._propose_isr(isr, {follower.broker_id: epoch}, members)
 
-    def propose_shrink(self, gone: Iterable[int], now_ms: int, members: BrokerMembership) -> bool:
+    def propose_shrink(
+        self, lagging: Iterable[int], now_ms: int, members: BrokerMembership
+    ) -> bool:
         if self.proposal is not None or now_ms < self.pause_until_ms:
             return False
-        isr = tuple(id for id in self.isr if id not in gone)
+        isr = tuple(id for id in self.isr if id not in lagging)
         return self._propose_isr(isr, {}, members)
 
     def _propose_isr(
-        self, isr: tuple[int, ...], known: dict[int, int], members: BrokerMembership
+        self, isr: tuple[int, ...], broker_epochs: dict[int, int], members: BrokerMembership
     ) -> bool:
-        epochs = tuple(known.get(id, members.registered_epoch(id)) for id in isr)
+        epochs = tuple(broker_epochs.get(id, members.registered_epoch(id)) for id in isr)
         self.proposal = IsrProposal(isr, epochs)
         self.maximal_isr = frozenset((*self.isr, *isr))
         return True
@@ -365,7 +367,7 @@ class LeaderState:
         """Give up the leadership. Returns the fetches that wait here, which must be woken."""
         waiters = list(self.fetches)
         self.fetches.clear()
-        self.forget_tail()
+        self.clear_cached_batches()
         return waiters
 
 

@@ -73,16 +73,16 @@ class OutgoingStreams:
     def __init__(
         self,
         max_read_bytes: int,
-        damaged: Callable[[Replica, CorruptLogError], object],
+        on_corrupt_log: Callable[[Replica, CorruptLogError], object],
         *,
         are_followers_read: bool = False,
     ) -> None:
         """Create the leader's side of replication. `max_read_bytes` limits how much of one
-        partition is read from its file for one push. `damaged(replica, error)` is called when a
-        log's file is found to be damaged. `are_followers_read` says whether consumers may read from
-        followers (KIP-392)."""
+        partition is read from its file for one push. `on_corrupt_log(replica, error)` is called
+        when a log's file is found to be damaged. `are_followers_read` says whether consumers may
+        read from followers (KIP-392)."""
         self._are_followers_read = are_followers_read
-        self._damaged = damaged
+        self._damaged = on_corrupt_log
         self._max_read_bytes = max(1, max_read_bytes)
         self.throttles = Throttles()
         self._is_throttle_armed = False
@@ -349,7 +349,7 @@ class OutgoingStreams:
         if credit <= 0 or stream.pushed_end >= leader.position:
             return 0
         if stream.pushed_end == leader.tail_base:
-            for end, buffer in leader.written_tail():
+            for end, buffer in leader.written_cached_batches():
                 size = len(buffer)
                 # A batch that is larger than the whole credit is pushed alone.
                 if size > credit - taken and (taken or stream.peer.unacknowledged_bytes):

@@ -22,7 +22,7 @@ from kcluster.core import traces
 from kcluster.core.log.follower_validation import check_pushed_batches
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.log.retention import accept_lost_start
+from kcluster.core.log.retention import accept_missing_first_segments
 from kcluster.core.replication.follower_state import FollowerState
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.turn import Buffer, Turn
@@ -107,7 +107,7 @@ class Replica(msgspec.Struct, eq=False):
         if self.offline:
             return False
         if state.leader_epoch > self.leader_epoch:
-            self.stand_down(turn, incoming, outgoing, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            self.end_role(turn, incoming, outgoing, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             self.leader_epoch = state.leader_epoch
             if state.leader == me:
                 self._become_leader(turn, me, state)
@@ -137,7 +137,7 @@ class Replica(msgspec.Struct, eq=False):
             )
             return
         if log.has_lost_start:
-            accept_lost_start(log)
+            accept_missing_first_segments(log)
         # The epoch starts at this offset, even if no record is ever written in it (INV-8).
         log.assign_epoch(turn, state.leader_epoch, log.log_end_offset)
         self.leader = LeaderState(me, state, log, turn.now_ms)
@@ -162,7 +162,7 @@ class Replica(msgspec.Struct, eq=False):
         elif set(old) - set(isr):
             turn.trace(traces.IsrShrunk(topic, partition, old, isr, "granted by the controller"))
 
-    def stand_down(
+    def end_role(
         self,
         turn: Turn,
         incoming: IncomingStreamControl,
@@ -200,7 +200,7 @@ class Replica(msgspec.Struct, eq=False):
             return
         self.offline = cause
         incoming.abandon(self, turn)
-        self.stand_down(turn, incoming, outgoing, ErrorCode.KAFKA_STORAGE_ERROR)
+        self.end_role(turn, incoming, outgoing, ErrorCode.KAFKA_STORAGE_ERROR)
         turn.trace(traces.LogOffline(*self.tp, cause))
 
     # --- as a leader ----------------------------------------------------------------------
@@ -284,5 +284,5 @@ class Replica(msgspec.Struct, eq=False):
         if log_start > log.log_start_offset:
             log.advance_log_start(turn, log_start)
         if log.has_lost_start and state.leader_log_start >= log.log_start_offset:
-            accept_lost_start(log)
+            accept_missing_first_segments(log)
         return position

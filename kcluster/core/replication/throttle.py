@@ -92,13 +92,13 @@ class Throttles:
         return buckets
 
 
-def _bucket_with_rate(known: TokenBucket | None, rate: int) -> TokenBucket | None:
+def _bucket_with_rate(bucket: TokenBucket | None, rate: int) -> TokenBucket | None:
     if rate >= LONG_MAX:
         return None
-    if known is None:
+    if bucket is None:
         return TokenBucket(rate)
-    known.rate = rate
-    return known
+    bucket.rate = rate
+    return bucket
 
 
 def is_replica_throttled(throttled: Collection[str], partition: int, broker: int) -> bool:

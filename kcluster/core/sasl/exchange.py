@@ -14,7 +14,7 @@ class Challenge(msgspec.Struct, frozen=True):
     token: bytes
 
 
-class Accepted(msgspec.Struct, frozen=True):
+class AuthSuccess(msgspec.Struct, frozen=True):
     """The client has authenticated."""
 
     user: str
@@ -24,7 +24,7 @@ class Accepted(msgspec.Struct, frozen=True):
     """The real time at which the client has to authenticate again; None when it need not."""
 
 
-class Rejected(msgspec.Struct, frozen=True):
+class AuthFailure(msgspec.Struct, frozen=True):
     """The result of an authentication that has failed."""
 
     why: str
@@ -40,12 +40,12 @@ class SlowCheck(Protocol):
     """A check of credentials that takes long, so that it has to run outside the broker's event
     loop."""
 
-    def run(self) -> Accepted | Rejected:
+    def run(self) -> AuthSuccess | AuthFailure:
         """Check the credentials, and return whether they are accepted. It may be called in any
         thread."""
 
 
-StepResult = Challenge | Accepted | Rejected | SlowCheck
+StepResult = Challenge | AuthSuccess | AuthFailure | SlowCheck
 
 
 class SaslServer(Protocol):

@@ -112,25 +112,37 @@ def from_base64(text: str) -> bytes:
 
 
 def check_signature(
-    content: bytes, signature: bytes, name: str, id: object, keys: Sequence[JsonWebKey]
+    content: bytes,
+    signature: bytes,
+    algorithm_name: str,
+    key_id: object,
+    keys: Sequence[JsonWebKey],
 ) -> None:
-    """Checks that one of the keys has signed the content. `name` is the algorithm, and `id` the id
-    of the key, or None, both as the token says. Raises InvalidToken."""
-    algorithm = ALGORITHMS.get(name)
+    """Checks that one of the keys has signed the content. `algorithm_name` is the algorithm, and
+    `key_id` the id of the key, or None, both as the token says. Raises InvalidToken."""
+    algorithm = ALGORITHMS.get(algorithm_name)
     if algorithm is None:
-        raise InvalidToken(f"algorithm {name[:20]!r} is not one of {', '.join(ALGORITHMS)}")
+        raise InvalidToken(
+            f"algorithm {algorithm_name[:20]!r} is not one of {', '.join(ALGORITHMS)}"
+        )
     if not keys:
         raise InvalidToken(
             "the broker has no keys of RSA or elliptic curves, see"
             " sasl.oauthbearer.jwks.endpoint.url"
         )
-    named = [key for key in keys if id is None or key.id == id]
+    named = [key for key in keys if key_id is None or key.id == key_id]
     if not named:
-        raise InvalidToken(f"the broker has no key with the id {str(id)[:50]!r} (kid)")
-    fitting = [key for key in named if key.kind == algorithm.kind and key.algorithm in (None, name)]
+        raise InvalidToken(f"the broker has no key with the id {str(key_id)[:50]!r} (kid)")
+    fitting = [
+        key
+        for key in named
+        if key.kind == algorithm.kind and key.algorithm in (None, algorithm_name)
+    ]
     if not fitting:
         kinds = ", ".join(dict.fromkeys(str(key.algorithm or key.kind) for key in named))
-        raise InvalidToken(f"{name} needs another key ({algorithm.kind}), and not one for {kinds}")
+        raise InvalidToken(
+            f"{algorithm_name} needs another key ({algorithm.kind}), and not one for {kinds}"
+        )
     lengths = {key.signature_bytes for key in fitting}
     if len(signature) not in lengths:
         wanted = " or ".join(map(str, sorted(lengths)))

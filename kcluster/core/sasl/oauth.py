@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected
+from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge
 from kcluster.core.sasl.keys import InvalidToken
 from kcluster.core.sasl.tokens import TokenRules, read_token
 
@@ -33,26 +33,26 @@ class OauthExchange:
         expiry is checked."""
         self._rules = rules
         self._now_ms = now_ms
-        self._refused: Rejected | None = None
+        self._refused: AuthFailure | None = None
         """Why the token was refused. The client does not know yet that it has failed."""
 
-    def evaluate(self, message: bytes) -> Accepted | Challenge | Rejected:
+    def evaluate(self, message: bytes) -> AuthSuccess | Challenge | AuthFailure:
         if self._refused is not None:
             return self._refused
         match = _FIRST.fullmatch(message.decode("utf-8", "replace"))
         if match is None:
-            return Rejected("the first message is not one of OAUTHBEARER, in ASCII")
+            return AuthFailure("the first message is not one of OAUTHBEARER, in ASCII")
         pairs = match["pairs"].split("\x01")
         values = [pair.removeprefix("auth=") for pair in pairs if pair.startswith("auth=")]
         bearer = _BEARER.fullmatch(values[0]) if len(values) == 1 else None
         if bearer is None:
-            return Rejected("the first message has no token")
+            return AuthFailure("the first message has no token")
         try:
             user, ends_ms = read_token(bearer["token"], self._rules, self._now_ms)
         except InvalidToken as error:
-            self._refused = Rejected(str(error), text=INVALID.decode())
+            self._refused = AuthFailure(str(error), text=INVALID.decode())
             return Challenge(INVALID)
         authorized = (match["authorized"] or "").replace("=2C", ",").replace("=3D", "=")
         if authorized not in ("", user):
-            return Rejected("the authorization id names another user", user)
-        return Accepted(user, ends_ms=ends_ms)
+            return AuthFailure("the authorization id names another user", user)
+        return AuthSuccess(user, ends_ms=ends_ms)

@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.core.access_events import NAME_CHARACTERS
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.sasl.exchange import Accepted, Rejected
+from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess
 from kcluster.core.sasl.scram import HASHES, derive_credential, fake_credential
 
 INVALID: Final = "Authentication failed: Invalid username or password"
@@ -46,16 +46,16 @@ class PasswordCheck:
         self._is_known = is_known
         """Whether there is such a user. The check takes the same time when there is none."""
 
-    def run(self) -> Accepted | Rejected:
+    def run(self) -> AuthSuccess | AuthFailure:
         salt, iterations = self._credential.salt, self._credential.iterations
         salted = hashlib.pbkdf2_hmac(HASHES[self._mechanism], self._key, salt, iterations)
         derived = derive_credential(salted, salt, iterations, self._mechanism)
         is_right = hmac.compare_digest(derived.stored_key, self._credential.stored_key)
         if not self._is_known:
-            return Rejected("there is no such user", self._user, INVALID)
+            return AuthFailure("there is no such user", self._user, INVALID)
         if not is_right:
-            return Rejected("the password is wrong", self._user, INVALID)
-        return Accepted(self._user)
+            return AuthFailure("the password is wrong", self._user, INVALID)
+        return AuthSuccess(self._user)
 
 
 class PlainExchange(msgspec.Struct, eq=False):
@@ -63,15 +63,15 @@ class PlainExchange(msgspec.Struct, eq=False):
     _secret: str
     """The secret from which the fake salts of unknown users are derived."""
 
-    def evaluate(self, token: bytes) -> PasswordCheck | Rejected:
+    def evaluate(self, token: bytes) -> PasswordCheck | AuthFailure:
         try:
             authorized, user, password = token.decode().split("\0")
         except ValueError:  # also of the decoder
-            return Rejected("the token does not have a name and a password")
+            return AuthFailure("the token does not have a name and a password")
         if not user or not password:
-            return Rejected("the name or the password is empty", user)
+            return AuthFailure("the name or the password is empty", user)
         if authorized not in ("", user):
-            return Rejected("the authorization id names another user", user)
+            return AuthFailure("the authorization id names another user", user)
         known = self._credentials.get(user)
         if known is None:
             mechanism = ScramMechanism.SHA_256

@@ -24,7 +24,7 @@ from typing import Final
 
 from kcluster.core.access_events import NAME_CHARACTERS
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected, StepResult
+from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge, StepResult
 
 ITERATIONS: Final = 4096
 """How often a new password is hashed, as by Kafka's tools."""
@@ -101,7 +101,7 @@ class ScramExchange:
         try:
             text = token.decode()
         except UnicodeDecodeError:
-            return Rejected("the token is not text", self._user)
+            return AuthFailure("the token is not text", self._user)
         if self._credential is None:
             return self._handle_first_message(text)
         return self._handle_final_message(text, self._credential)
@@ -110,15 +110,15 @@ class ScramExchange:
         match = _FIRST.fullmatch(text)
         user = None if match is None else _unescape_user(match["user"])
         if match is None or user is None:
-            return Rejected("the first message is not one of SCRAM without channel binding")
+            return AuthFailure("the first message is not one of SCRAM without channel binding")
         if not user.isascii():
-            return Rejected("Kafka's SCRAM accepts only user names in ASCII", user)
+            return AuthFailure("Kafka's SCRAM accepts only user names in ASCII", user)
         if not text.isascii() or "\0" in text:
-            return Rejected("the first message has a character that Kafka does not accept", user)
+            return AuthFailure("the first message has a character that Kafka does not accept", user)
         if match["authorized"] and _unescape_user(match["authorized"]) != user:
-            return Rejected("the authorization id names another user", user)
+            return AuthFailure("the authorization id names another user", user)
         if ",tokenauth=true" in match["extensions"].lower():
-            return Rejected("delegation tokens are not supported", user)
+            return AuthFailure("delegation tokens are not supported", user)
         credential = self._credentials.get(user, {}).get(self._mechanism)
         self._is_known = credential is not None
         self._user = user if self._is_known else user[:NAME_CHARACTERS]
@@ -138,9 +138,9 @@ class ScramExchange:
     def _handle_final_message(self, text: str, credential: ScramCredential) -> StepResult:
         match = _LAST.fullmatch(text)
         if match is None:
-            return Rejected("the last message is not one of SCRAM", self._user)
+            return AuthFailure("the last message is not one of SCRAM", self._user)
         if hashlib.sha256(match["nonce"].encode()).digest() != self._nonces_hash:
-            return Rejected("the nonce is not that of this exchange", self._user)
+            return AuthFailure("the nonce is not that of this exchange", self._user)
         try:
             proof = base64.b64decode(match["proof"], validate=True)
         except (binascii.Error, ValueError):
@@ -154,10 +154,10 @@ class ScramExchange:
             hashlib.new(name, client_key).digest(), credential.stored_key
         )
         if not self._is_known:
-            return Rejected("there is no such user", self._user)
+            return AuthFailure("there is no such user", self._user)
         if not is_right or len(proof) != len(signature):
-            return Rejected("the password is wrong", self._user)
-        return Accepted(self._user, b"v=" + base64.b64encode(own_signature))
+            return AuthFailure("the password is wrong", self._user)
+        return AuthSuccess(self._user, b"v=" + base64.b64encode(own_signature))
 
 
 def _unescape_user(escaped: str) -> str | None:

@@ -36,8 +36,8 @@ from kcluster.observe.files.dump_log import (
     Flaw,
     Remark,
     dump_log,
-    file_offset,
     metadata_to_json,
+    offset_in_file_name,
 )
 from kcluster.wire.records.batch_header import last_offset_of
 from kcluster.wire.records.batches import HEADER, HEADER_BYTES
@@ -153,7 +153,7 @@ def dump_file(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
 
 def _dump_offset_index(path: Path) -> Iterator[Entry]:
     data = path.read_bytes()
-    base_offset = max(file_offset(path), 0)
+    base_offset = max(offset_in_file_name(path), 0)
     files = ReadOnlyFiles(path.parent)
     # The log of this index has the same suffix, such as .swap during a compaction.
     log = path.name.replace(INDEX, LOG)
@@ -183,7 +183,7 @@ def _batch_ends_at(files: ReadOnlyFiles, log: str, position: int, offset: int) -
 
 def _dump_time_index(path: Path) -> Iterator[Entry]:
     data = path.read_bytes()
-    base_offset = max(file_offset(path), 0)
+    base_offset = max(offset_in_file_name(path), 0)
     before = (-1, -1)
     whole = len(data) - len(data) % TIME_ENTRY_BYTES
     for at in range(0, whole, TIME_ENTRY_BYTES):
@@ -198,7 +198,7 @@ def _dump_time_index(path: Path) -> Iterator[Entry]:
 
 def _dump_transaction_index(path: Path) -> Iterator[Entry]:
     index = TransactionIndex(path.name)
-    index.load(path.read_bytes(), max(file_offset(path), 0))
+    index.load(path.read_bytes(), max(offset_in_file_name(path), 0))
     for aborted in index:
         yield AbortedEntry(*aborted)
 
@@ -220,8 +220,8 @@ def _dump_producer_snapshot(path: Path) -> Iterator[Entry]:
 def _dump_metadata_snapshot(path: Path) -> Iterator[Entry]:
     image = snapshot.decode_snapshot(path.read_bytes())
     yield NamedValue("next_offset", image.next_offset)
-    if image.next_offset != file_offset(path) >= 0:
-        what = f"the offset differs from {file_offset(path)} in the file's name"
+    if image.next_offset != offset_in_file_name(path) >= 0:
+        what = f"the offset differs from {offset_in_file_name(path)} in the file's name"
         yield Flaw(_NEXT_OFFSET, f"{what}; no checksum covers these bytes")
     for record in image.records():
         yield NamedValue(type(record).__name__, metadata_to_json(record))

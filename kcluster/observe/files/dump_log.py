@@ -84,7 +84,7 @@ class DumpedBatch(msgspec.Struct, frozen=True, omit_defaults=True):
     """Results of `record_to_json`. None if records were not requested, or cannot be read."""
 
 
-def file_offset(path: Path) -> int:
+def offset_in_file_name(path: Path) -> int:
     """The offset in the file's name; -1 if there is none."""
     match = _OFFSET.match(path.name)
     return int(match[1]) if match else -1
@@ -94,9 +94,9 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[DumpedBatch 
     """Yield the batches of a segment file in order, and its damage."""
     files, name = ReadOnlyFiles(path.parent), path.name
     size = max(files.size(name), 0)
-    later = [base for base in base_offsets(files.list(""), LOG) if base > file_offset(path)]
+    later = [base for base in base_offsets(files.list(""), LOG) if base > offset_in_file_name(path)]
     topic = path.absolute().parent.name.rpartition("-")[0]
-    position, expected = 0, file_offset(path)
+    position, expected = 0, offset_in_file_name(path)
     if expected < 0:
         head = files.read(name, 0, HEADER_BYTES)
         expected = read_header(head).base_offset if len(head) == HEADER_BYTES else 0

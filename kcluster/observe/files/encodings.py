@@ -81,9 +81,9 @@ _JSON_ZEROS: Final = {
 }
 
 
-def decode_file(content: bytes, place: str, hint: str = "") -> str:
+def decode_file(content: bytes, file_name: str, hint: str = "") -> str:
     """Decode the content of a whole file, with \\n as line ends. Raises UsageError, which names the
-    line, if it cannot be decoded. `place`: the file's name for the error."""
+    line, if it cannot be decoded. `file_name`: the file's name for the error."""
     name, length = detect_encoding(content, is_json=True) or ("utf-8", 0)
     try:
         text = content[length:].decode(name)
@@ -91,7 +91,7 @@ def decode_file(content: bytes, place: str, hint: str = "") -> str:
         line = content[length : length + error.start].decode(name, "replace").count("\n") + 1
         advice = "the file may be in Windows-1252 or another legacy code page: save it as UTF-8"
         why = f"{_describe_decode_error(error)}; {advice}"
-        raise InvalidInput(f"{place}: line {line} is not {name.upper()}", why, hint) from None
+        raise InvalidInput(f"{file_name}: line {line} is not {name.upper()}", why, hint) from None
     text = text.removesuffix("\x1a")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 

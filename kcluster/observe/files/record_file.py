@@ -23,10 +23,10 @@ _HEADER: Final = rb'(?:"?[^\d\s",;][^",;\t]*"?(?:[,;\t] ?|$))+'
 """Columns of which none is empty or begins with a digit."""
 
 
-def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.InputRecord]:
+def read_records(path: Path, min_records: int, hint: str = "") -> list[jsonl.InputRecord]:
     """Read a file with one record per line. If the first line or at least half of the lines look
     like the output of `consume -o jsonl`, all are parsed that way; otherwise each line is a record
-    value. Raises InvalidInput, also for fewer than `least` records."""
+    value. Raises InvalidInput, also for fewer than `min_records` records."""
     try:
         with path.open("rb") as stream:
             content = stream.read(FILE_BYTES_MAX + 1)
@@ -45,8 +45,8 @@ def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.InputReco
         if first in (b"[", b"{", b"[{") or (len(lines) == 1 and first.startswith(b"[{")):
             why = "write each record on its own line, as jq -c does; for an array, jq -c '.[]'"
             raise InvalidInput("it is a JSON document, and not one record in each line", why)
-        if not least <= len(lines) <= RECORDS_MAX:
-            why = f"it needs between {least} and {RECORDS_MAX:,}; a few hundred are best"
+        if not min_records <= len(lines) <= RECORDS_MAX:
+            why = f"it needs between {min_records} and {RECORDS_MAX:,}; a few hundred are best"
             raise InvalidInput(f"it has {pluralize(len(lines), 'record')}", why)
         are_records = (_is_jsonl_record(line) for line, _ in lines)
         if _is_jsonl_record(first) or 2 * sum(are_records) >= len(lines):

@@ -234,9 +234,11 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
     return batches
 
 
-def _majority_broker(held: dict[int, T], agree: Callable[[T, T], bool]) -> int:
+def _majority_broker(contents: dict[int, T], agree: Callable[[T, T], bool]) -> int:
     """The first broker whose content agrees with that of most brokers; -1 if there is none."""
-    votes = {id: sum(agree(own, other) for other in held.values()) for id, own in held.items()}
+    votes = {
+        id: sum(agree(own, other) for other in contents.values()) for id, own in contents.items()
+    }
     return max(votes, key=lambda broker: votes[broker], default=-1)
 
 

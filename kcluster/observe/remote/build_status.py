@@ -23,7 +23,7 @@ HELD_MS = 1_000
 """A transaction is shown when it has been open for this long."""
 
 
-def compose(
+def build_remote_snapshot(
     state: ClusterState, name: str, bootstrap: str, unknown: dict[str, str], at_ms: int
 ) -> ClusterSnapshot:
     """Build a snapshot from the polled state of a Kafka cluster. `at_ms` is the wall-clock time."""

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, join_first_names, pluralize
+from kcluster.basics.model import TopicPartition, join_truncated, pluralize
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.group_types import (
     KNOWN_TYPES,
@@ -198,4 +198,4 @@ def _describe_changes(
 
 
 def _abbreviate_names(names: Iterable[str]) -> str:
-    return join_first_names(names, NAMED_MAX)
+    return join_truncated(names, NAMED_MAX)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from kcluster.basics.model import partitions_by_topic
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.list_offsets import EARLIEST, LATEST, list_offsets_request
+from kcluster.client_core.partition_requests import EARLIEST, LATEST, list_offsets_request
 from kcluster.errors import DENIALS, ErrorCode
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.remote.query import (

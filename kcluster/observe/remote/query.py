@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from kcluster.client_core.admin import Ask, Operation, Pause
+from kcluster.client_core.admin import Operation, Pause, SendRequest
 from kcluster.client_core.exchange import Exchange, second_connection
 from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
 from kcluster.wire.apis import api_of
@@ -62,7 +62,7 @@ class QueryChannel:
         api, timeout_ms = api_of(request).name, self.timeout_ms + entries
         failure: QueryFailed | None = None
         try:
-            response = yield Ask(connection, request, timeout_ms=timeout_ms)
+            response = yield SendRequest(connection, request, timeout_ms=timeout_ms)
             if response is None and self.exchange.has_timed_out_connection:
                 failure = QueryFailed(f"{api} timed out after {timeout_ms // 1000} s")
             elif response is None:

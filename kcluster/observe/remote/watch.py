@@ -1,4 +1,5 @@
-"""Follows any Kafka cluster. Requests are sent only while a caller is in `look` or `snapshot`."""
+"""Follows any Kafka cluster. Requests are sent only while a caller is in `next_update` or
+`snapshot`."""
 
 from __future__ import annotations
 
@@ -19,15 +20,15 @@ from kcluster.errors import (
     RemoteProtocolError,
     UsageError,
 )
-from kcluster.observe.remote.build_status import compose
+from kcluster.observe.remote.build_status import build_remote_snapshot
 from kcluster.observe.remote.poller import PollScheduler
 from kcluster.observe.remote.state import ClusterState
 from kcluster.observe.snapshot import ClusterSnapshot, Key
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 
 LOOK_MS: Final = 1_000
 SOON_MS: Final = 250
-"""`look` returns after LOOK_MS, or already after SOON_MS if there is something new."""
+"""`next_update` returns after LOOK_MS, or already after SOON_MS if there is something new."""
 
 ROUND_MS_MAX: Final = 60_000
 """`snapshot` returns what it has after this time."""
@@ -56,7 +57,7 @@ class ExternalWatch:
         self._failure: UsageError | None = None
         """Why a broker and this client did not understand or accept each other."""
         self._reported = 0
-        """`PollScheduler.responses` at the last call of `look` or `snapshot`."""
+        """`PollScheduler.responses` at the last call of `next_update` or `snapshot`."""
         try:
             self._poll_until(lambda: rounds.state.cluster_id is not None or bool(rounds.outage))
             # After a few more attempts, the transport knows if TLS or authentication is missing.
@@ -81,7 +82,7 @@ class ExternalWatch:
         polling round, and not only in turn with all others."""
         self._rounds.state.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
 
-    def look(self) -> Update:
+    def next_update(self) -> ClusterUpdate:
         """Poll the cluster for at most a second, and return its newest snapshot with the events
         since the last call.
 
@@ -95,7 +96,7 @@ class ExternalWatch:
         )
         snapshot, events = self._build_snapshot(), list(rounds.state.events)
         rounds.state.events.clear()
-        return Update(snapshot, events)
+        return ClusterUpdate(snapshot, events)
 
     def snapshot(self) -> ClusterSnapshot:
         """Return a fresh snapshot: run every query that the cluster has not refused, and wait for
@@ -119,7 +120,9 @@ class ExternalWatch:
             try:
                 yield self._build_snapshot()
             except UsageError as error:
-                nothing = compose(ClusterState(), self.name, self._bootstrap, {}, _wall_ms())
+                nothing = build_remote_snapshot(
+                    ClusterState(), self.name, self._bootstrap, {}, _wall_ms()
+                )
                 problem = printable(f"{error.what}: {error.why}")
                 yield msgspec.structs.replace(nothing, problems=[problem])
 
@@ -140,7 +143,9 @@ class ExternalWatch:
         if rounds.outage:
             raise self._outage_error()
         self._failure, self._reported = None, rounds.responses
-        return compose(rounds.state, self.name, self._bootstrap, rounds.unknown_parts(), _wall_ms())
+        return build_remote_snapshot(
+            rounds.state, self.name, self._bootstrap, rounds.unknown_parts(), _wall_ms()
+        )
 
     def _outage_error(self) -> UsageError:
         if self._failure is not None:

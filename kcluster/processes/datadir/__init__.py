@@ -4,7 +4,7 @@ workdir                locks the directory, and reads and writes cluster.json: b
 directories            decides which directory a cluster uses
 links                  symbolic links from the name of a cluster to a directory elsewhere
 mounts                 tells whether the disk of a directory is mounted
-temporary              the directories of ephemeral clusters
+ephemeral              the directories of ephemeral clusters
 journal                the journal of events on disk
 snapshot_files         the snapshots of a cluster on disk
 certificates           the certificates that a cluster with TLS has

@@ -17,10 +17,11 @@ import shutil
 from pathlib import Path
 
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.links import remove_link, was_deleted
-from kcluster.processes.datadir.temporary import make_ephemeral_directory
+from kcluster.processes.datadir.ephemeral import make_ephemeral_directory
+from kcluster.processes.datadir.links import remove_link, was_directory_deleted
 from kcluster.supervisor_client.find import (
     ClusterFile,
+    cluster_directory,
     data_home,
     data_missing_error,
     has_cluster,
@@ -28,7 +29,6 @@ from kcluster.supervisor_client.find import (
     is_ephemeral_directory,
     is_same_directory,
     list_recorded_clusters,
-    locate,
     lock_holder_pid,
     read_cluster,
 )
@@ -44,9 +44,9 @@ def choose_directory(
     its name, or a new temporary one, preferably `in_memory`. Raises UsageError when another
     directory is recorded, or when the cluster's data is missing. But if the recorded directory was
     deleted, and is `wanted` again, a new cluster begins there."""
-    recorded = locate(name)
+    recorded = cluster_directory(name)
     is_recorded = wanted is not None and is_same_directory(wanted, recorded)
-    if is_data_missing(name) and not (is_recorded and was_deleted(name)):
+    if is_data_missing(name) and not (is_recorded and was_directory_deleted(name)):
         if wanted is not None and not is_recorded and not has_cluster(wanted):
             hint = start_command(name=suggest_unused_name(name), directory=wanted)
             raise data_missing_error(name, hint)
@@ -67,7 +67,7 @@ def choose_directory(
 
 def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
     """Raise UsageError if this directory belongs to a cluster with another name."""
-    if stored.name != name and is_same_directory(locate(stored.name), directory):
+    if stored.name != name and is_same_directory(cluster_directory(stored.name), directory):
         what = f"{directory} belongs to cluster {stored.name}"
         raise UsageError(
             what, f"it cannot hold cluster {name} too", start_command(name=stored.name)
@@ -83,7 +83,7 @@ def adopt_cluster(
     # A cluster is deleted at its end only when this start creates it with --ephemeral.
     cluster = copy.deepcopy(stored)
     cluster.name, cluster.is_ephemeral = name, False
-    original = Path(stored.directory) if stored.directory else locate(stored.name)
+    original = Path(stored.directory) if stored.directory else cluster_directory(stored.name)
     if is_same_directory(original, directory) or not (
         has_cluster(original)
         or any(is_same_directory(original, other) for _, other in list_recorded_clusters())
@@ -114,7 +114,7 @@ def check_directory_usable(name: str, directory: Path) -> None:
 def remove_orphaned_cluster(name: str) -> bool:
     """Delete an ephemeral cluster whose supervisor was killed before it could do that. A copy of an
     ephemeral cluster is kept."""
-    directory = locate(name)
+    directory = cluster_directory(name)
     stored = read_cluster(directory)
     if stored is None and is_ephemeral_directory(directory):
         # The start of another cluster deletes it, or has done so: see `remove_left_over_data`.

@@ -92,7 +92,7 @@ def last_events(directory: Path, count: int) -> list[ClusterEvent]:
 
 def read_events(directory: Path) -> Iterator[ClusterEvent]:
     """Yield all events in the journal, oldest first. For the oldest period, only the events of
-    LASTING_TYPES may be left: see `first_after_loss`."""
+    LASTING_TYPES may be left: see `first_event_after_gap`."""
     recent = _read_event_files(directory, FILES)
     first = next(recent, None)
     if first is not None:

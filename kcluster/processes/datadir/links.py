@@ -19,11 +19,11 @@ from kcluster.errors import UsageError
 from kcluster.processes.datadir.mounts import MountedDisk, disk_of
 from kcluster.supervisor_client.find import (
     SPARE_HOMES,
+    cluster_directory,
     data_home,
     fallback_home,
     has_cluster,
     is_same_directory,
-    locate,
 )
 
 
@@ -34,7 +34,7 @@ class ClusterInUse(UsageError):
 def record_link(name: str, directory: Path) -> None:
     """Create the link from the cluster's name to its directory, if possible. Raises UsageError when
     another start has taken the name since `choose_directory` checked it."""
-    if not has_cluster(locate(name)):
+    if not has_cluster(cluster_directory(name)):
         remove_link(name)
     try:
         _create_link(data_home(), name, directory)
@@ -43,7 +43,7 @@ def record_link(name: str, directory: Path) -> None:
             (Path(SPARE_HOMES) / f"kcluster-{os.getuid()}").mkdir(mode=0o700, exist_ok=True)
             if (spare := fallback_home()) is not None:
                 _create_link(spare, name, directory)
-    recorded = locate(name)
+    recorded = cluster_directory(name)
     if has_cluster(recorded) and not is_same_directory(recorded, directory):
         why = "it was started there a moment ago"
         raise ClusterInUse(f"cluster {name} is in {recorded}", why, f"kcluster status -c {name}")
@@ -57,15 +57,15 @@ def _create_link(home: Path, name: str, directory: Path) -> None:
     link.symlink_to(directory)
 
 
-def remember_disk(name: str) -> None:
+def record_mounted_disk(name: str) -> None:
     """Store beside the cluster's link, if it has one, which mounted disk holds its directory.
-    `was_deleted` needs that to tell a deleted directory from an unmounted disk."""
+    `was_directory_deleted` needs that to tell a deleted directory from an unmounted disk."""
     for link in _existing_links(name):
         with contextlib.suppress(OSError):
             _disk_file(link).write_bytes(msgspec.json.encode(disk_of(link)))
 
 
-def was_deleted(name: str) -> bool:
+def was_directory_deleted(name: str) -> bool:
     """Return whether the missing directory that a cluster's link points to was deleted or moved.
     That is assumed if its disk is still mounted. False when the disk is not mounted, or not
     known."""

@@ -37,7 +37,7 @@ from kcluster.core.log import checkpoints
 from kcluster.core.log.producers import GAPS_FILE
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
-from kcluster.core.metadata.restored import restored_files
+from kcluster.core.metadata.restore import restored_files
 from kcluster.errors import CorruptLogError, InvalidInput, NotFound
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir.small_files import make_private, replace_file
@@ -134,12 +134,13 @@ def delete_snapshot(cluster: Path, name: str) -> None:
 # --- save ---------------------------------------------------------------------------------
 
 
-def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) -> Path:
+def copy_cluster(cluster: Path, names: Sequence[str], recovered_brokers: Sequence[str]) -> Path:
     """Copy these data directories while their processes are paused. Returns a directory for
     `finish_save`. Raises OSError, and leaves nothing behind then.
 
-    `trusted` names the brokers that have checked their logs at their start. After a restore they
-    need to check only the last segment of each log again, because a snapshot does not change."""
+    `recovered_brokers` names the brokers that have checked their logs at their start. After a
+    restore they need to check only the last segment of each log again, because a snapshot does not
+    change."""
     target = cluster / SNAPSHOTS / _NEW
     _delete_directory(target)
     with _deleted_on_error(target):
@@ -147,7 +148,7 @@ def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) ->
         for name in names:
             if (cluster / name).is_dir():
                 ends = _copy_data(cluster / name, target / name)
-                if name in trusted:
+                if name in recovered_brokers:
                     _advance_recovery_points(target / name, ends)
         _copy_passwords(security_dir(cluster) / PASSWORDS, target / PASSWORDS)
     return target
@@ -188,8 +189,8 @@ def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
     return ends
 
 
-def _link_or_copy(source: str, target: str, is_changed: bool) -> None:
-    if not is_changed:
+def _link_or_copy(source: str, target: str, is_mutable: bool) -> None:
+    if not is_mutable:
         # Another file system, too many links, or a file system without links.
         with contextlib.suppress(OSError):
             os.link(source, target)
@@ -235,14 +236,14 @@ def prepare_restore(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
                     _renew_boot_id(target / entry.name / BOOT_ID_FILE, snapshot.boot_id, boot_id)
 
 
-def _renew_boot_id(path: Path, saved_under: str, boot_id: str) -> None:
+def _renew_boot_id(path: Path, saved_boot_id: str, boot_id: str) -> None:
     """Replace the machine's boot id in a restored broker directory by the current one, if it is the
     id under which the snapshot was saved. Otherwise the broker would take a reboot since then for a
     power failure (`shutdown_marker.detect_restart_kind`), although the snapshot has survived it."""
     with contextlib.suppress(FileNotFoundError):
         text = path.read_text()
-        if text.startswith(saved_under):
-            replace_file(path, (boot_id + text[len(saved_under) :]).encode())
+        if text.startswith(saved_boot_id):
+            replace_file(path, (boot_id + text[len(saved_boot_id) :]).encode())
 
 
 def commit_restore(cluster: Path, snapshot: Snapshot) -> None:

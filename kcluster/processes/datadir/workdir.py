@@ -32,10 +32,15 @@ from kcluster.processes.datadir.directories import (
     check_owner,
     choose_directory,
 )
-from kcluster.processes.datadir.links import ClusterInUse, record_link, remember_disk, remove_link
+from kcluster.processes.datadir.ephemeral import remove_left_over_data
+from kcluster.processes.datadir.links import (
+    ClusterInUse,
+    record_link,
+    record_mounted_disk,
+    remove_link,
+)
 from kcluster.processes.datadir.small_files import replace_file, write_secret
 from kcluster.processes.datadir.snapshot_files import PASSWORDS, SNAPSHOTS, recover_snapshots
-from kcluster.processes.datadir.temporary import remove_left_over_data
 from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
 from kcluster.processes.network.registry_port import RegistryPort, is_registry_port_free
 from kcluster.processes.network.sockets import (
@@ -49,10 +54,10 @@ from kcluster.supervisor_client.find import (
     BrokerEntry,
     ClusterFile,
     check_cluster_name,
+    cluster_directory,
     data_home,
     is_data_missing,
     is_same_directory,
-    locate,
     lock_holder_pid,
     read_cluster,
     require_local_name,
@@ -141,7 +146,7 @@ class Workdir:
         try:
             self._load_cluster_file(is_fresh=is_fresh)
         except UsageError:
-            self.abandon()
+            self.abort_start()
             raise
         return self
 
@@ -185,7 +190,7 @@ class Workdir:
         self.cluster.directory = str(self.directory)
         recover_snapshots(self.directory)
         if self._is_fresh:
-            _delete_cluster_files(self.directory, begins_anew=True)
+            _delete_cluster_files(self.directory, is_fresh_start=True)
         if self.original is not None:
             for data_dir in self.directory.glob("broker-*"):
                 mark_possibly_lossy(data_dir)
@@ -196,7 +201,7 @@ class Workdir:
         if not is_same_directory(self.directory, data_home() / self.cluster.name):
             record_link(self.cluster.name, self.directory)
         if not self.cluster.is_ephemeral:
-            remember_disk(self.cluster.name)
+            record_mounted_disk(self.cluster.name)
 
     def open_sockets(self) -> None:
         """Create a directory for the sockets. Remove what killed supervisors have left over."""
@@ -231,7 +236,7 @@ class Workdir:
         """Restore the previous settings, or delete a new cluster unless a client has created topics
         in it. Call this when the start has failed and all processes have exited."""
         if self._is_new and not self._has_topics():
-            self.abandon()
+            self.abort_start()
             return
         stored = self._cluster_before
         if len(stored.brokers) < len(self.cluster.brokers):
@@ -240,19 +245,19 @@ class Workdir:
         stored.incarnations_reserved = self.cluster.incarnations_reserved
         self._save_and_unlock(stored)
 
-    def _save_and_unlock(self, remembered: ClusterFile) -> None:
+    def _save_and_unlock(self, cluster: ClusterFile) -> None:
         is_in_place = self.is_at_original_path()
-        self.cluster = remembered
+        self.cluster = cluster
         self._close_sockets()
-        remembered.sockets = remembered.control_endpoint = ""
-        remembered.supervisor_pid = 0
-        if is_in_place and remembered.is_ephemeral:
+        cluster.sockets = cluster.control_endpoint = ""
+        cluster.supervisor_pid = 0
+        if is_in_place and cluster.is_ephemeral:
             self._delete_cluster([self.directory])
         elif is_in_place:
             self.save()
         self._unlock()
 
-    def abandon(self) -> None:
+    def abort_start(self) -> None:
         """Unlock the directory. Delete a cluster that was just created, and leave an existing one
         unchanged. Call this when no process was started."""
         self._close_sockets()
@@ -269,7 +274,7 @@ class Workdir:
 
     def _delete_cluster(self, directories: Sequence[Path]) -> None:
         """Delete the files of the cluster, and then these directories if they are empty."""
-        if is_same_directory(locate(self.cluster.name), self.directory):
+        if is_same_directory(cluster_directory(self.cluster.name), self.directory):
             remove_link(self.cluster.name)
         _delete_cluster_files(self.directory)
         (self.directory / "lock").unlink(missing_ok=True)
@@ -322,7 +327,7 @@ class Workdir:
         is_copy = self.original is not None
         before = self.cluster.brokers
         self._broker_ports.set_up(
-            self.cluster, count, port, is_any_port=is_any_port, wants_others=is_copy, racks=racks
+            self.cluster, count, port, is_any_port=is_any_port, needs_new_ports=is_copy, racks=racks
         )
         if port is None and not is_copy:
             old, new = before[0].port if before else FIRST_PORT, self.cluster.brokers[0].port
@@ -375,7 +380,7 @@ class Workdir:
             return "tcp://127.0.0.1:*"
         return f"ipc://{self.cluster.sockets}/{process_id}-{incarnation}"
 
-    def remove_inbox(self, process_id: int, incarnation: int) -> None:
+    def remove_socket_file(self, process_id: int, incarnation: int) -> None:
         """Delete the socket file of a process that has ended. ZeroMQ does that when the process
         closes the socket, which a killed process does not do."""
         with contextlib.suppress(OSError):
@@ -426,11 +431,11 @@ def _create_and_lock(name: str, directory: Path) -> int:
         os.close(fd)  # the previous owner of the lock has deleted the file: try again
 
 
-def _delete_cluster_files(directory: Path, *, begins_anew: bool = False) -> None:
+def _delete_cluster_files(directory: Path, *, is_fresh_start: bool = False) -> None:
     """Delete all files of a cluster except the lock file. Other files stay. When a cluster begins
     anew at the same place, it keeps its snapshots and certificates."""
     ours = {"coordinator", "logs"}
-    if begins_anew:
+    if is_fresh_start:
         delete_tree(str(security_dir(directory) / PASSWORDS))
     else:
         ours |= {"security", SNAPSHOTS}

@@ -46,14 +46,14 @@ class BrokerPorts:
         port: int | None,
         *,
         is_any_port: bool = False,
-        wants_others: bool = False,
+        needs_new_ports: bool = False,
         racks: list[str] | None = None,
     ) -> None:
         """Set up `count` brokers: the existing ones, then new ones with the next ids.
 
         Ports count up from `port`. Without it, existing ports stay, and a new cluster gets the next
         free block. When a port is in use, all brokers move to a free block with `is_any_port`;
-        otherwise that raises a UsageError. `wants_others` says that the stored ports belong to
+        otherwise that raises a UsageError. `needs_new_ports` says that the stored ports belong to
         another cluster, because this one is a copy.
 
         Brokers are spread over `racks` in turn. When that is None, they keep their racks."""
@@ -63,7 +63,7 @@ class BrokerPorts:
         while len(ids) < count:
             ids.append(max(ids, default=cluster.first_id - 1) + 1)
         others = self.other_clusters_ports(cluster)
-        if wants_others:
+        if needs_new_ports:
             others |= _all_broker_ports(cluster)
             for other in cluster.listeners:
                 other.advertised_port = 0  # traffic to this port is forwarded to the other cluster
@@ -74,14 +74,14 @@ class BrokerPorts:
                 raise InvalidInput(what, "ports end at 65535", start_command(port=FIRST_PORT))
             reset_port_mapping(cluster)
             ports = [port + index for index in range(count)]
-        elif brokers and not wants_others:
+        elif brokers and not needs_new_ports:
             ports = [broker.port for broker in brokers]
             while len(ports) < count:
                 ports.append(self._reserve_next_port(cluster, max(ports)))
         problem = self._reserve_ports(cluster, ids, ports) if ports else None
         if not ports or (problem is not None and is_any_port):
             reset_port_mapping(cluster)
-            if is_any_port or wants_others:
+            if is_any_port or needs_new_ports:
                 self._move_other_listeners(cluster, count, others)
             ports = self._reserve_free_block(cluster, count, others)
             problem = self._reserve_ports(cluster, ids, ports)
@@ -158,11 +158,13 @@ class BrokerPorts:
             for number in listener_ports(cluster, port):
                 self._kept_ports.release(number)
 
-    def _reserve_free_block(self, cluster: ClusterFile, count: int, others: set[int]) -> list[int]:
+    def _reserve_free_block(
+        self, cluster: ClusterFile, count: int, used_ports: set[int]
+    ) -> list[int]:
         step = PORT_BLOCK * math.ceil(count / PORT_BLOCK)
         for start in range(FIRST_PORT, 65536 - count + 1, step):
             block = range(start, start + count)
-            if others.isdisjoint(block) and self._try_reserve_all(cluster, block):
+            if used_ports.isdisjoint(block) and self._try_reserve_all(cluster, block):
                 return list(block)
         what = f"the cluster needs {count} consecutive ports, and no such range is free"
         raise UsageError(what, f"all ports from {FIRST_PORT} on were tried", "kcluster ls")

@@ -80,9 +80,9 @@ def _acquire_named_lock(name: str) -> socket.socket | BinaryIO:
     return file
 
 
-def port_problem(host: str, port: int, *, names_holder: bool = True) -> str | None:
+def port_problem(host: str, port: int, *, with_owner: bool = True) -> str | None:
     """Why a broker could not listen there, or None. An address that this machine does not have is
-    no problem, because brokers skip it. `names_holder` looks for the process that has the port,
+    no problem, because brokers skip it. `with_owner` looks for the process that has the port,
     which takes long.
 
     Linux refuses an address when another program listens on the wildcard, and the other way round.
@@ -93,7 +93,7 @@ def port_problem(host: str, port: int, *, names_holder: bool = True) -> str | No
         if error is None or error.errno in ABSENT:
             continue
         if error.errno == errno.EADDRINUSE:
-            return f"is in use{describe_port_owner(port) if names_holder else ''}"
+            return f"is in use{describe_port_owner(port) if with_owner else ''}"
         return f"cannot be used on {address}: {error.strerror}"
     return None
 

@@ -83,4 +83,4 @@ class RegistryPort:
 
 def is_registry_port_free(cluster: ClusterFile, port: int) -> bool:
     """Whether the registry of this cluster could listen on the port."""
-    return not any(port_problem(host, port, names_holder=False) for host in all_hosts(cluster))
+    return not any(port_problem(host, port, with_owner=False) for host in all_hosts(cluster))

@@ -8,6 +8,6 @@ compactor        the process that carries out one compaction for a broker
 registry         the process of the schema registry
 authentication   gives a broker what it needs to authenticate clients
 first_user       creates the user `admin` in a cluster with authentication
-recovering       reports the progress of log recovery
+recovery_progress  reports the progress of log recovery
 shutdown_marker  tells whether a broker may have lost records when it last exited
 """

@@ -11,7 +11,7 @@ from kcluster.basics.model import format_address
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.turn import Turn
-from kcluster.processes.servers import recovering
+from kcluster.processes.servers import recovery_progress
 from kcluster.processes.servers.server import ServerArguments, ServerRuntime, server_main
 from kcluster.processes.servers.shutdown_marker import clear_lossy_mark, detect_restart_kind
 from kcluster.wire.bus.servers import Recovering
@@ -45,7 +45,7 @@ def run(arguments: ServerArguments) -> int:
         authentication_bytes_max=negative_as_unlimited(
             settings.int("sasl.server.max.receive.size")
         ),
-        say=runtime.write_log,
+        write_log=runtime.write_log,
     )
     if arguments.follows_silent_end:
         # The broker may have to wait for seconds until it can register. Its ports refuse
@@ -96,11 +96,11 @@ def run(arguments: ServerArguments) -> int:
             progress = Recovering(arguments.id, arguments.incarnation, done_bytes, total_bytes)
             runtime.send_to_supervisor(progress)
 
-        with recovering.report_progress(world.disk, data_dir, report_recovery):
+        with recovery_progress.report_progress(world.disk, data_dir, report_recovery):
             core.start(turn)
 
     session_ms = settings.int("broker.session.timeout.ms")
-    return runtime.run(core, begin=start_core, stood_still_ms=session_ms)
+    return runtime.run(core, begin=start_core, stall_limit_ms=session_ms)
 
 
 def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings) -> None:

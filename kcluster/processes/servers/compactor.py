@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 
 from kcluster.core.log.compaction.cleaning import run_compactor
-from kcluster.core.turn import Synced
+from kcluster.core.turn import SyncCompleted
 from kcluster.errors import DiskError
 from kcluster.processes.servers.server import ServerArguments, server_main
 from kcluster.world import platform
@@ -45,7 +45,7 @@ def run(arguments: ServerArguments) -> int:
     return 0
 
 
-def _raise_on_sync_error(event: Synced) -> None:
+def _raise_on_sync_error(event: SyncCompleted) -> None:
     """Raise DiskError if a sync has failed. `RealDisk` calls this directly, because this process
     has no event loop."""
     if event.errno:

@@ -31,7 +31,7 @@ def run(arguments: ServerArguments) -> int:
         security_dir = Path(arguments.security_dir)
         core.first_users = lambda image: first_user.missing_admin_records(image, security_dir)
     # The first turn loads the metadata log, so there is nothing to begin with.
-    return runtime.run(core, begin=lambda turn: None, stood_still_ms=tolerated_stall_ms(settings))
+    return runtime.run(core, begin=lambda turn: None, stall_limit_ms=tolerated_stall_ms(settings))
 
 
 def tolerated_stall_ms(settings: Settings) -> int:

@@ -25,10 +25,10 @@ from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.config.settings import Settings
 from kcluster.core import traces
 from kcluster.core.traces import Trace
-from kcluster.core.turn import Core, Event, Received, Send, Turn
+from kcluster.core.turn import Core, Event, MessageReceived, Send, Turn
 from kcluster.errors import KclusterError, UsageError
 from kcluster.processes.datadir.small_files import acquire_lock_file, make_private
-from kcluster.processes.parent_state import reset_signals
+from kcluster.processes.inherited_state import reset_signals
 from kcluster.processes.supervisor.server_process import EXIT_REFUSED
 from kcluster.wire.bus.faults import FaultsSet, SetFaults
 from kcluster.wire.bus.servers import Bound, Failed, ProcessState, Recovering, Stop, Traced
@@ -127,7 +127,7 @@ class ServerRuntime:
         root, disk_type = arguments.data_dir, _disk_type(arguments)
         self.world = RealWorld(root, self.loop, bus=self.bus, log=self.log, disk_type=disk_type)
         if isinstance(self.world.disk, FaultyDisk):
-            self.world.disk.follow_failpoints()
+            self.world.disk.watch_failpoints_file()
         self.world.on_traces = self._send_traces
         self.bus.on_faults = self._set_faults
         self._driver: TurnDriver | None = None
@@ -146,7 +146,7 @@ class ServerRuntime:
         self.log.write(self.world.clock()[1], [text])
 
     def run(
-        self, core: StoppableCore, begin: Callable[[Turn], None] | None, stood_still_ms: int
+        self, core: StoppableCore, begin: Callable[[Turn], None] | None, stall_limit_ms: int
     ) -> int:
         """Run the server's state machine until it has stopped, close the files and sockets, and
         return the exit code. An unexpected error in the state machine exits the process at once."""
@@ -161,7 +161,7 @@ class ServerRuntime:
             core,
             self.world,
             self.loop,
-            stood_still_ms=stood_still_ms,
+            stall_limit_ms=stall_limit_ms,
             on_bug=self._exit_on_fatal_error,
             after_turn=after_turn,
         )
@@ -196,7 +196,7 @@ class ServerRuntime:
     def _request_stop(self) -> None:
         """Begin a controlled shutdown after SIGTERM or SIGINT, as if the supervisor had sent
         `Stop`."""
-        self.post(Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
+        self.post(MessageReceived(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
 
     def _exit_on_fatal_error(self, error: BaseException) -> None:
         """Report an unexpected error and exit at once. Acknowledged records are on disk already,
@@ -241,14 +241,14 @@ def server_main(run: Callable[[ServerArguments], int]) -> None:
     os._exit(code)
 
 
-def has_faulty_disks(options: Mapping[str, str]) -> bool:
+def allows_disk_faults(options: Mapping[str, str]) -> bool:
     """Return whether these broker settings allow disk faults to be injected."""
     return Settings(options).bool(FAULT_INJECTION)
 
 
 def _disk_type(arguments: ServerArguments) -> type[RealDisk]:
     """Return `FaultyDisk`, or `RealDisk` if the cluster has `fault.injection.enable=false`."""
-    if has_faulty_disks(arguments.options):
+    if allows_disk_faults(arguments.options):
         return FaultyDisk
     # This process will not keep the file, so a later one must not use it.
     Path(arguments.data_dir, SYNCED_FILE).unlink(missing_ok=True)

@@ -41,7 +41,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from kcluster.basics import interpreter
-from kcluster.processes.parent_state import close_input_and_output
+from kcluster.processes.inherited_state import close_input_and_output
 from kcluster.processes.servers.server import ServerArguments, run_server
 from kcluster.world import platform
 from kcluster.world.turn_driver import EXIT_BUG

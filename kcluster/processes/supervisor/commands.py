@@ -18,7 +18,7 @@ import msgspec
 from kcluster.basics.model import COORDINATOR, REGISTRY, bus_address_of_id
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.processes.datadir.workdir import process_name
-from kcluster.processes.servers.server import FAULT_INJECTION, has_faulty_disks
+from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
 from kcluster.processes.supervisor.clock import ClockCommands
 from kcluster.processes.supervisor.event_texts import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
@@ -50,7 +50,7 @@ class CommandHandler:
         self._clock = ClockCommands(supervisor, self.events_after)
         self.ended = asyncio.Event()
         supervisor.on_events = self._add_events
-        supervisor.faults.on_over = lambda number: supervisor.spawn(
+        supervisor.faults.on_over = lambda number: supervisor.start_task(
             self._heal_expired_fault(number)
         )
 
@@ -62,7 +62,7 @@ class CommandHandler:
         self._events.extend(events)
         self.on_events(events)
 
-    async def carry_out(self, command: c.Command) -> c.Response:
+    async def execute(self, command: c.Command) -> c.Response:
         """Run a command and return its response. A UsageError or a failed start becomes a `Refused`
         response."""
         try:
@@ -107,7 +107,7 @@ class CommandHandler:
             case c.RemoveBroker():
                 return await self._remove_brokers(command)
             case c.SaveSnapshot() | c.RestoreSnapshot():
-                return await self._snapshots.carry_out(command)
+                return await self._snapshots.execute(command)
             case c.AdvanceClock():
                 return await self._clock.advance(command)
             case c.Down():
@@ -164,7 +164,7 @@ class CommandHandler:
             process_table.rss_bytes(os.getpid()),
             dict(supervisor.recorder.counts),
             cluster.first_id,
-            supervisor.faults.shown,
+            supervisor.faults.active_faults,
             cluster.security,
             supervisor.registry.status() if supervisor.registry is not None else None,
         )
@@ -176,7 +176,7 @@ class CommandHandler:
         processes = supervisor.processes
         self._require_running(command.ids)
         if command.loses_power:
-            self._check_faulty_disks()
+            self._require_disk_faults()
         if command.is_silent and command.ids == [COORDINATOR]:
             why = "no process reacts to the exit of the coordinator"
             hint = self._command_hint("kill-broker --coordinator")
@@ -212,7 +212,7 @@ class CommandHandler:
             process.ends_silently |= command.is_silent and id != COORDINATOR
             if command.loses_power:
                 supervisor.lose_power(process)
-            moments.append(_event_timestamp("signalled", process))
+            moments.append(_process_event("signalled", process))
             supervisor.signal(process, command.signal)
             name = signal.Signals(command.signal).name
             at_ns = moments[-1].monotonic_ns
@@ -224,8 +224,8 @@ class CommandHandler:
             return c.Done(command.ids, moments)
         deadline = now_ms() + command.timeout_ms
         for id in command.ids:
-            if await supervisor.wait_ended([id], deadline):
-                moments.append(_exit_timestamp(processes[id]))
+            if await supervisor.wait_for_exit([id], deadline):
+                moments.append(_exit_event(processes[id]))
                 await supervisor.await_power_loss(id)
                 if command.restart_after_ms is not None:
                     supervisor.restart_later(id, command.restart_after_ms)
@@ -245,7 +245,7 @@ class CommandHandler:
         if supervisor.phase == "stopping":
             raise NotRunning("the cluster is being stopped", "", self._command_hint("up"))
         await self._launch_ended_processes(started)
-        moments = [_event_timestamp("started", process) for process in started]
+        moments = [_process_event("started", process) for process in started]
         if command.waits_until_ready:
             for process in started:
                 try:
@@ -257,12 +257,12 @@ class CommandHandler:
                     # so try once more.
                     await self._launch_ended_processes([process])
                     await supervisor.await_ready(process, deadline, command.timeout_ms)
-                moments.append(_event_timestamp("ready", process))
+                moments.append(_process_event("ready", process))
         return c.Done(command.ids, moments)
 
     async def _launch_ended_processes(self, processes: Sequence[ServerProcess]) -> None:
         """Start the processes that neither run nor are being started."""
-        await asyncio.gather(*map(self._supervisor.launch_if_ended, processes))
+        await asyncio.gather(*map(self._supervisor.launch_if_down, processes))
 
     async def _await_exits(
         self, processes: Sequence[ServerProcess], deadline: int | None
@@ -271,7 +271,9 @@ class CommandHandler:
         that miss the deadline. A process that another command has started again is not waited
         for."""
         waiting = self._supervisor.waiting
-        return await waiting.wait_for_all(processes, lambda server: not server.is_ending, deadline)
+        return await waiting.wait_for_all(
+            processes, lambda server: not server.is_stopping, deadline
+        )
 
     async def _stop_processes(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
         """Stop processes. `fields` are added to the event about each of them."""
@@ -285,37 +287,37 @@ class CommandHandler:
         for process in alive:
             process.commanded_end = "stopped"
             self._resume_if_paused(process)
-            moments.append(_event_timestamp("asked", process))
+            moments.append(_process_event("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
             supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
             supervisor.stop(process, controlled=True)
         if await self._await_exits(alive, now_ms() + command.timeout_ms):
             for process in alive:
-                if process.is_ending:
+                if process.is_stopping:
                     supervisor.signal(process, signal.SIGKILL)
             await self._await_exits(alive, None)
-        moments += map(_exit_timestamp, alive)
+        moments += map(_exit_event, alive)
         return c.Done(command.ids, moments)
 
     def _pause_processes(self, command: c.Pause) -> c.Done:
         processes = self._require_running(command.ids)
         for process in processes:
             self._supervisor.pause(process, command.for_ms)
-        return c.Done(command.ids, [_event_timestamp("paused", process) for process in processes])
+        return c.Done(command.ids, [_process_event("paused", process) for process in processes])
 
     def _resume_processes(self, command: c.Resume) -> c.Done:
         processes = self._require_running(command.ids)
         for process in processes:
             self._resume_if_paused(process)
-        return c.Done(command.ids, [_event_timestamp("resumed", process) for process in processes])
+        return c.Done(command.ids, [_process_event("resumed", process) for process in processes])
 
     async def _set_fault(self, command: c.SetFault) -> c.Done:
         supervisor = self._supervisor
-        fault = command.fault.of_processes(supervisor.processes)
+        fault = command.fault.with_bus_addresses(supervisor.processes)
         self._check_ids_exist(fault.ids)
         fault.check()
         if isinstance(fault, DiskFault):
-            self._check_faulty_disks()
+            self._require_disk_faults()
         shown = supervisor.faults.begin(fault, command.for_ms)
         await supervisor.faults.await_confirmation()
         return c.Done(fault.ids, faults=[shown])
@@ -325,11 +327,11 @@ class CommandHandler:
         faults = supervisor.faults
         unknown = [number for number in command.numbers if not 0 < number <= faults.last_number]
         if unknown:
-            active = ", ".join(str(fault.number) for fault in faults.shown)
+            active = ", ".join(str(fault.number) for fault in faults.active_faults)
             why = f"active faults: {active}" if active else "no fault is active"
             hint = self._command_hint("fault ls")
             raise NotFound(f"there is no fault {unknown[0]}", why, hint)
-        numbers = command.numbers or [fault.number for fault in faults.shown]
+        numbers = command.numbers or [fault.number for fault in faults.active_faults]
         healed = faults.end(numbers, "FaultHealed", how)
         await faults.await_confirmation()
         processes = supervisor.processes.values()
@@ -341,7 +343,7 @@ class CommandHandler:
         hit = [
             process
             for process in processes
-            if is_all or any(fault.is_for(process.id) for fault in stoppers)
+            if is_all or any(fault.is_applied_by(process.id) for fault in stoppers)
         ]
         # The coordinator ends when it cannot write, and waits longer from one restart to the next.
         # Brokers need it for their shutdown, so start it first.
@@ -424,9 +426,9 @@ class CommandHandler:
                 raise UsageError(f"{process_names([process.id])} is not running", why, hint)
         return processes
 
-    def _check_faulty_disks(self) -> None:
+    def _require_disk_faults(self) -> None:
         """Raises UsageError when the disks of this cluster cannot have faults."""
-        if not has_faulty_disks(self._supervisor.workdir.cluster.options):
+        if not allows_disk_faults(self._supervisor.workdir.cluster.options):
             why = f"it was started with {FAULT_INJECTION}=false"
             down, up = self._command_hint("down"), self._command_hint("up")
             hint = f"{down}, then {up} -X {FAULT_INJECTION}=true"
@@ -452,10 +454,10 @@ class CommandHandler:
         return c.Refused(what, why, hint)
 
 
-def _event_timestamp(event: str, process: ServerProcess) -> c.ProcessEvent:
+def _process_event(event: str, process: ServerProcess) -> c.ProcessEvent:
     return c.ProcessEvent(event, process.id, process.incarnation, time.monotonic_ns())
 
 
-def _exit_timestamp(process: ServerProcess) -> c.ProcessEvent:
+def _exit_event(process: ServerProcess) -> c.ProcessEvent:
     is_silent = process.silent_end_ms > 0
     return c.ProcessEvent("died", process.id, process.incarnation, process.ended_ns, is_silent)

@@ -99,7 +99,7 @@ class CompactorPool(msgspec.Struct, eq=False):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(compactor.pid, signal.SIGKILL)
 
-    async def wait_ended(self, ids: Iterable[int]) -> None:
+    async def wait_for_exit(self, ids: Iterable[int]) -> None:
         """Wait until the compactors of these brokers have ended."""
         ids = list(ids)
         while running := [id for id in ids if id in self._running]:

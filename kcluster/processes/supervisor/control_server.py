@@ -143,15 +143,15 @@ class ControlServer:
         if watcher is None or watcher.number != number:
             self._send_response(identity, number, self._commands.describe())
         if self._watch_handle is None:
-            self._watch_handle = self._loop.call_later(interval_s, self._watch_due)
+            self._watch_handle = self._loop.call_later(interval_s, self._on_status_timer)
 
-    def _watch_due(self) -> None:
+    def _on_status_timer(self) -> None:
         """Send the state of the processes to all watchers, and schedule the next update."""
         self._watch_handle = None
         self._send_description()
         if self._watchers:
             interval_s = min(watcher.interval_s for watcher in self._watchers.values())
-            self._watch_handle = self._loop.call_later(interval_s, self._watch_due)
+            self._watch_handle = self._loop.call_later(interval_s, self._on_status_timer)
 
     def _send_description(self) -> None:
         if self._watchers:
@@ -190,7 +190,7 @@ class ControlServer:
         if isinstance(request.command, STARTS):
             reports = self._loop.create_task(self._send_startup_progress(identity, request.number))
         try:
-            response = await self._commands.carry_out(request.command)
+            response = await self._commands.execute(request.command)
         except Exception as error:
             # The client waits for a response, and the cluster keeps running.
             traceback.print_exc()

@@ -44,7 +44,7 @@ class DeletionWatch(msgspec.Struct, eq=False, dict=True):
         supervisor = self._supervisor
         is_in_place = supervisor.workdir.is_at_original_path()
         if not is_in_place and not self._was_in_place:  # for a second now
-            supervisor.spawn(self._stop_cluster())
+            supervisor.start_task(self._stop_cluster())
         self._was_in_place = is_in_place
         endpoints = [self._control.endpoint, supervisor.bus.endpoint]
         endpoints += [process.endpoint for process in supervisor.processes.values()]

@@ -60,13 +60,13 @@ RESTARTS = {"crash": "after a crash", "lossy": "after a restart that may have lo
 
 
 class EventRecorder:
-    def __init__(self, next_seq: int, keep: Callable[[Sequence[ClusterEvent]], None]) -> None:
-        """Create a recorder that numbers events from `next_seq` on, and passes new events to `keep`
-        in order."""
+    def __init__(self, next_seq: int, on_events: Callable[[Sequence[ClusterEvent]], None]) -> None:
+        """Create a recorder that numbers events from `next_seq` on, and passes new events to
+        `on_events` in order."""
         self.next_seq = next_seq
         self.counts: Counter[str] = Counter()
         """Number of events of each kind since the supervisor started."""
-        self._on_events = keep
+        self._on_events = on_events
 
     def add_action(
         self,

@@ -65,7 +65,7 @@ class FaultRegistry(msgspec.Struct, eq=False):
     _revision: int = 0
 
     @property
-    def shown(self) -> list[ActiveFault]:
+    def active_faults(self) -> list[ActiveFault]:
         return [active.shown for active in self._active.values()]
 
     def faults_of_process(self, id: int) -> list[ActiveFault]:
@@ -73,7 +73,7 @@ class FaultRegistry(msgspec.Struct, eq=False):
         return [
             active.shown
             for active in self._active.values()
-            if active.fault.is_for(id) or id in active.fault.ids
+            if active.fault.is_applied_by(id) or id in active.fault.ids
         ]
 
     def begin(self, fault: Fault, for_ms: int | None) -> ActiveFault:
@@ -119,19 +119,19 @@ class FaultRegistry(msgspec.Struct, eq=False):
     def end_all(self, event: str, how: str) -> list[TrackedFault]:
         return self.end(list(self._active), event, how)
 
-    def count_hits(self, news: FaultStruck) -> None:
+    def count_hits(self, report: FaultStruck) -> None:
         """Count the requests that a fault has hit, even if the fault has ended. End a fault that
         has hit as many requests as it should."""
-        known = self._active.get(news.number) or self._ended.get(news.number)
+        known = self._active.get(report.number) or self._ended.get(report.number)
         if known is None or not isinstance(known.fault, RequestFault):
             return
         shown = known.shown
-        ids = list(dict.fromkeys(shown.client_ids + news.client_ids))[:STRUCK_CLIENTS_MAX]
-        struck = (shown.struck or 0) + news.requests
+        ids = list(dict.fromkeys(shown.client_ids + report.client_ids))[:STRUCK_CLIENTS_MAX]
+        struck = (shown.struck or 0) + report.requests
         known.shown = msgspec.structs.replace(shown, struck=struck, client_ids=ids)
-        known.finished += news.finished
+        known.finished += report.finished
         if 0 < known.fault.times <= known.finished:
-            self.end([news.number], "FaultEnded", "ended, because no more requests were to fail")
+            self.end([report.number], "FaultEnded", "ended, because no more requests were to fail")
 
     def describe(self, number: int) -> Done:
         """Return the state of an active or recently ended fault. Raises NotFound for a fault that
@@ -146,7 +146,9 @@ class FaultRegistry(msgspec.Struct, eq=False):
         self._revision += 1
         faults = {number: active.fault for number, active in self._active.items()}
         for id, process in self.processes.items():
-            relevant = {number: fault for number, fault in faults.items() if fault.is_for(id)}
+            relevant = {
+                number: fault for number, fault in faults.items() if fault.is_applied_by(id)
+            }
             known = process.faults.faults if process.faults is not None else {}
             if process.endpoint and relevant != known:
                 process.faults = SetFaults(self._revision, relevant)
@@ -162,7 +164,7 @@ class FaultRegistry(msgspec.Struct, eq=False):
         )
 
 
-def _event_fields(shown: ActiveFault) -> Fields:
+def _event_fields(fault: ActiveFault) -> Fields:
     return {
-        "fault": shown.number, "kind": shown.kind, "target": shown.target, "effect": shown.effect,
+        "fault": fault.number, "kind": fault.kind, "target": fault.target, "effect": fault.effect,
     }  # fmt: skip

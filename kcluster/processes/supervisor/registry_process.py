@@ -44,7 +44,7 @@ class RegistrySupervisor(Protocol):
 
     def server_arguments(self, process: ServerProcess, endpoint: str) -> ServerArguments: ...
     def signal(self, process: ServerProcess, number: int) -> None: ...
-    def spawn(self, work: Coroutine[object, object, None]) -> None: ...
+    def start_task(self, work: Coroutine[object, object, None]) -> None: ...
     def log(self, text: str) -> None: ...
     def record_event(self, type: str, event: str, text: str, *, fields: Fields) -> None: ...
 
@@ -96,7 +96,7 @@ class RegistryProcess:
     def _launch(self) -> None:
         self.process.begin_incarnation(self._workdir.next_incarnation(), now_ms(), wall_ms())
         self.process.fork_is_risky = self._spawner.fork_is_risky
-        self._supervisor.spawn(self._run_process())
+        self._supervisor.start_task(self._run_process())
 
     async def _run_process(self) -> None:
         """Start one registry process, and wait until it exits."""
@@ -117,7 +117,7 @@ class RegistryProcess:
         except OSError as error:
             process.failure = f"it cannot be started: {error.strerror or error}"
             status = EXIT_NOT_STARTED << 8
-        workdir.remove_inbox(REGISTRY, process.incarnation)
+        workdir.remove_socket_file(REGISTRY, process.incarnation)
         self._on_process_exit(status)
 
     async def _pass_listeners(self, inbox: socket.socket, listeners: list[socket.socket]) -> None:

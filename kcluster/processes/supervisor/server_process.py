@@ -97,7 +97,7 @@ class ServerProcess(msgspec.Struct):
         return self.has_process or self.state == "starting"
 
     @property
-    def is_ending(self) -> bool:
+    def is_stopping(self) -> bool:
         """Whether a command has stopped or killed the process, and it has not exited yet."""
         return self.is_active and bool(self.commanded_end)
 
@@ -154,7 +154,7 @@ class ServerProcess(msgspec.Struct):
         self.failures += 1
         return delay_ms
 
-    def stall_reason(self, patience_ms: int) -> str:
+    def start_timeout_reason(self, patience_ms: int) -> str:
         """Return the reason to report when the supervisor stops waiting for this process to
         start."""
         if self.recovered is None:

@@ -44,7 +44,7 @@ class SnapshotCommands:
         self._lock = asyncio.Lock()
         self._seals = 0
 
-    async def carry_out(self, command: c.SaveSnapshot | c.RestoreSnapshot) -> c.Done:
+    async def execute(self, command: c.SaveSnapshot | c.RestoreSnapshot) -> c.Done:
         """Save or restore a snapshot. Raises UsageError when the command is refused, and
         StartFailed when a process does not start after a restore."""
         async with self._lock:
@@ -166,7 +166,7 @@ class SnapshotCommands:
                     await supervisor.up(timeout_ms, ended)
                 finally:
                     supervisor.phase = "up"
-        supervisor.spawn(asyncio.to_thread(files.empty_trash, directory))
+        supervisor.start_task(asyncio.to_thread(files.empty_trash, directory))
 
     async def _kill_all_processes(self) -> None:
         supervisor = self._supervisor
@@ -178,10 +178,10 @@ class SnapshotCommands:
             for id in running:
                 supervisor.processes[id].commanded_end = "killed"
                 supervisor.signal(supervisor.processes[id], signal.SIGKILL)
-            await supervisor.wait_ended(running)
+            await supervisor.wait_for_exit(running)
         if supervisor.phase == "stopping":
             raise NotRunning("the cluster is being stopped", "", "kcluster up")
-        await supervisor.compactors.wait_ended(supervisor.processes)
+        await supervisor.compactors.wait_for_exit(supervisor.processes)
 
     def _restore_brokers(self, snapshot: files.Snapshot) -> None:
         """Give the cluster the brokers that it had when the snapshot was saved."""

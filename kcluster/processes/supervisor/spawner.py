@@ -1,6 +1,6 @@
 """Starts the server processes, and reports their exits to the supervisor.
 
-    Spawner.fork    forks the zygote, before the supervisor has threads
+    Spawner.with_zygote    forks the zygote, before the supervisor has threads
     .start          connects it with the event loop
     .spawn          starts a server
 
@@ -53,7 +53,7 @@ class Spawner:
         """The supervisor sets this to False when a server has crashed because it was forked."""
 
     @classmethod
-    def fork(cls, entries: Sequence[str], *, is_portable: bool = False) -> Spawner:
+    def with_zygote(cls, entries: Sequence[str], *, is_portable: bool = False) -> Spawner:
         """Create a `Spawner` with a zygote that imports the modules `entries`. Must be called
         before the process starts a thread. `is_portable` selects the behaviour for systems other
         than Linux."""

@@ -29,12 +29,12 @@ from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.links import ClusterInUse
 from kcluster.processes.datadir.small_files import open_log
 from kcluster.processes.datadir.workdir import Workdir, process_name
+from kcluster.processes.inherited_state import close_input_and_output
 from kcluster.processes.network.listeners import (
     apply_listener_options,
     describe_remote_access,
     normalize_listeners,
 )
-from kcluster.processes.parent_state import close_input_and_output
 from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.processes.supervisor.control_server import ControlServer
 from kcluster.processes.supervisor.deletion_watch import DeletionWatch
@@ -42,7 +42,12 @@ from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.control import ControlClient
-from kcluster.supervisor_client.find import ClusterFile, locate, lock_holder_pid, read_cluster
+from kcluster.supervisor_client.find import (
+    ClusterFile,
+    cluster_directory,
+    lock_holder_pid,
+    read_cluster,
+)
 from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
 from kcluster.supervisor_client.option_names import option_name, option_spelling_for, start_command
 from kcluster.wire.bus import control as c
@@ -115,9 +120,9 @@ def serve(spawner: Spawner) -> int:
         return _run_cluster(up, spawner, more)
 
 
-def _run_cluster(up: c.Up, spawner: Spawner, more: bytes) -> int:
-    """Lock the cluster's directory, run the cluster, and return the exit code. `more` is what the
-    starter has written after its request."""
+def _run_cluster(up: c.Up, spawner: Spawner, unread_input: bytes) -> int:
+    """Lock the cluster's directory, run the cluster, and return the exit code. `unread_input` is
+    what the starter has written after its request."""
     starter = StarterChannel()
     try:
         up = normalize_request(up)
@@ -134,7 +139,7 @@ def _run_cluster(up: c.Up, spawner: Spawner, more: bytes) -> int:
         starter.write(workdir)
         return 1
     try:
-        return asyncio.run(_supervise(up, workdir, spawner, starter, more))
+        return asyncio.run(_supervise(up, workdir, spawner, starter, unread_input))
     except OSError as error:
         starter.write(_os_error_response(up, error))
         with contextlib.suppress(OSError):  # the log is on the same disk
@@ -170,7 +175,7 @@ def _claim_unless_running(up: c.Up, starter: StarterChannel) -> Workdir | c.Runn
         try:
             return _claim_and_configure(up)
         except UsageError as error:
-            place = directory or locate(up.name)
+            place = directory or cluster_directory(up.name)
             pid = lock_holder_pid(place)
             stored = read_cluster(place)
             is_in_use = pid is not None or isinstance(error, ClusterInUse)
@@ -246,7 +251,7 @@ def _claim_and_configure(up: c.Up) -> Workdir:
         workdir.open_sockets()
         workdir.commit_start()
     except (UsageError, OSError):
-        workdir.abandon()
+        workdir.abort_start()
         raise
     return workdir
 
@@ -338,7 +343,7 @@ def _format_option_value(value: object) -> str:
 
 
 async def _supervise(
-    up: c.Up, workdir: Workdir, spawner: Spawner, starter: StarterChannel, more: bytes
+    up: c.Up, workdir: Workdir, spawner: Spawner, starter: StarterChannel, unread_input: bytes
 ) -> int:
     loop = asyncio.get_running_loop()
     cluster = workdir.cluster
@@ -354,7 +359,7 @@ async def _supervise(
         control = ControlServer(cluster.control_endpoint, commands, loop)
         workdir.save()
     except OSError:  # the disk is full
-        workdir.abandon()
+        workdir.abort_start()
         raise
     deletion_watch = DeletionWatch(supervisor, commands, control, loop)
     stops = _StopRequestHandler(supervisor, commands, loop)
@@ -365,7 +370,7 @@ async def _supervise(
     was_too_slow = False
     starting = asyncio.ensure_future(supervisor.up(up.timeout_ms))
     stops.starting = starting
-    stops.handle_stop_lines(more)
+    stops.handle_stop_lines(unread_input)
     try:
         await starting
         directory, notes = str(workdir.directory), _notes_after_start(workdir)
@@ -466,7 +471,7 @@ class _StopRequestHandler(msgspec.Struct, eq=False):
         self._requests += 1
         if self.starting is not None:
             self.starting.cancel()
-        self._supervisor.spawn(self._stop_cluster(is_forced=self._requests > 1))
+        self._supervisor.start_task(self._stop_cluster(is_forced=self._requests > 1))
 
     async def _stop_cluster(self, *, is_forced: bool) -> None:
         await self._supervisor.down(STOP_TIMEOUT_MS, is_forced=is_forced)

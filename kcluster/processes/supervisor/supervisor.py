@@ -33,7 +33,7 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, format_duration, pluralize
 from kcluster.core import traces
-from kcluster.core.turn import Event, Received, Send
+from kcluster.core.turn import Event, MessageReceived, Send
 from kcluster.processes.datadir.journal import Journal
 from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.processes.network.listeners import broker_binds
@@ -131,13 +131,13 @@ class Supervisor:
 
     # --- the whole cluster ----------------------------------------------------------------
 
-    async def up(self, timeout_ms: int, ended: Collection[int] = ()) -> None:
-        """Start all processes except those whose ids are in `ended`, and wait until clients can
-        write. Raises StartFailed."""
+    async def up(self, timeout_ms: int, skipped_ids: Collection[int] = ()) -> None:
+        """Start all processes except those whose ids are in `skipped_ids`, and wait until clients
+        can write. Raises StartFailed."""
         deadline = now_ms() + timeout_ms
         for process in self.processes.values():
             process.silent_end_ms = 0  # a restored cluster waits for no session
-        started = [process for id, process in self.processes.items() if id not in ended]
+        started = [process for id, process in self.processes.items() if id not in skipped_ids]
         # Without the shield, a cancelled start could leave a process whose pid is not recorded.
         await asyncio.shield(asyncio.gather(*map(self.launch, started)))
         if self.registry is not None:
@@ -153,7 +153,7 @@ class Supervisor:
         """Stop the cluster. First elections and changes of ISRs are stopped (REP-8), then the
         brokers exit, then the coordinator. Processes that have not exited in time are killed."""
         if self.phase == "stopping" and not is_forced:
-            await self.wait_ended(self.processes)
+            await self.wait_for_exit(self.processes)
             return
         self.phase = "stopping"
         self.faults.end_all("FaultEnded", "ended, because the cluster is being stopped")
@@ -176,10 +176,10 @@ class Supervisor:
             for group in (brokers, [COORDINATOR]):
                 for id in group:
                     self.stop(self.processes[id], controlled=False)
-                await self.wait_ended(group, deadline)
+                await self.wait_for_exit(group, deadline)
             self._kill_all()
-        await self.wait_ended(self.processes)
-        await self.compactors.wait_ended(self.processes)
+        await self.wait_for_exit(self.processes)
+        await self.compactors.wait_for_exit(self.processes)
 
     def running_brokers(self) -> list[ServerProcess]:
         brokers = (process for id, process in self.processes.items() if id != COORDINATOR)
@@ -203,7 +203,7 @@ class Supervisor:
         process.begin_incarnation(incarnation, now_ms(), wall_ms())
         process.ends_silently = bool(self.workdir.cluster.like_kafka) and process.id != COORDINATOR
         # The broker recovers its logs, so no compactor may still work in its directory.
-        await self.compactors.wait_ended([process.id])
+        await self.compactors.wait_for_exit([process.id])
         await self.await_power_loss(process.id)
         arguments = self.server_arguments(process)
         entry = ENTRIES["coordinator" if process.id == COORDINATOR else "broker"]
@@ -259,7 +259,7 @@ class Supervisor:
         )
 
     def _begin_compaction(self, id: int) -> None:
-        self.spawn(self.compactors.fork(id, self.server_arguments(self.processes[id])))
+        self.start_task(self.compactors.fork(id, self.server_arguments(self.processes[id])))
 
     def _on_compaction_exit(self, id: int, incarnation: int, number: int, status: int) -> None:
         process = self.processes.get(id)
@@ -278,7 +278,7 @@ class Supervisor:
             self.send((other.id for other in others), Died(process.id, incarnation))
         self.announce_processes()
         self.compactors.kill(process.id)
-        self.workdir.remove_inbox(process.id, incarnation)
+        self.workdir.remove_socket_file(process.id, incarnation)
         reason = f" ({process.failure})" if process.failure else ""
         self.log(f"{process_name(process.id)} ended: {process.last_end}{reason}")
         text = f"ended: {process.last_end}{reason}"
@@ -292,7 +292,7 @@ class Supervisor:
         if process.state == "starting":
             self.log("a fork may cause that; from now on, each server is a new interpreter")
             self._spawner.may_fork = False
-            self.spawn(self.launch(process))
+            self.start_task(self.launch(process))
         elif delay_ms is not None and self.phase == "up":
             self.restart_later(process.id, delay_ms)
         self.waiting.notify_change(process.id)
@@ -309,15 +309,15 @@ class Supervisor:
     def restart_later(self, id: int, delay_ms: int) -> None:
         self.cancel_restart(id)
         self._restarts[id] = self._loop.call_later(
-            delay_ms / 1000, lambda: self.spawn(self._restart_process(id))
+            delay_ms / 1000, lambda: self.start_task(self._restart_process(id))
         )
 
     async def _restart_process(self, id: int) -> None:
         self._restarts.pop(id, None)
         if self.phase == "up":
-            await self.launch_if_ended(self.processes[id])
+            await self.launch_if_down(self.processes[id])
 
-    async def launch_if_ended(self, process: ServerProcess) -> None:
+    async def launch_if_down(self, process: ServerProcess) -> None:
         """Start the process unless it is running or starting. No other task runs between the check
         and the start, so a process is started once."""
         if not process.is_active:
@@ -344,7 +344,7 @@ class Supervisor:
             if process.recovered is not None:
                 deadline = max(deadline, process.moved_ms + patience_ms)
             if not await self.waiting.wait([process.id], deadline) and deadline <= now_ms():
-                raise StartFailed(process, process.stall_reason(patience_ms))
+                raise StartFailed(process, process.start_timeout_reason(patience_ms))
 
     async def _await_exit_reason(self, process: ServerProcess) -> str:
         """Return why a process has exited. Wait briefly for its own message about that, which may
@@ -354,7 +354,7 @@ class Supervisor:
         )
         return process.failure or process.last_end
 
-    async def wait_ended(self, ids: Iterable[int], deadline: int | None = None) -> bool:
+    async def wait_for_exit(self, ids: Iterable[int], deadline: int | None = None) -> bool:
         """Wait until none of these processes runs. False when the deadline came first."""
         processes = [self.processes[id] for id in ids if id in self.processes]
         return not await self.waiting.wait_for_all(processes, lambda p: not p.is_active, deadline)
@@ -376,7 +376,7 @@ class Supervisor:
         from kcluster.processes.supervisor.power_failure import lose_power  # noqa: PLC0415 - rarely needed
 
         await self.waiting.wait_for_all([process], lambda p: not p.has_process)
-        await self.compactors.wait_ended([process.id])
+        await self.compactors.wait_for_exit([process.id])
         try:
             lost = await asyncio.to_thread(lose_power, self.workdir.data_dir(process.id), Random())
             text = f"lost power, and with it unsynced data of {pluralize(len(lost), 'file')}"
@@ -433,7 +433,7 @@ class Supervisor:
     # --- the bus --------------------------------------------------------------------------
 
     def _on_bus_event(self, event: Event) -> None:
-        if not isinstance(event, Received):
+        if not isinstance(event, MessageReceived):
             return
         process = self.processes.get(event.source)
         match event.message:
@@ -529,7 +529,7 @@ class Supervisor:
         with contextlib.suppress(OSError):  # a full disk must not stop the supervisor
             print(f"{wall_ms()} {text}", file=sys.stderr, flush=True)  # noqa: T201 - its log
 
-    def spawn(self, work: Coroutine[object, object, None]) -> None:
+    def start_task(self, work: Coroutine[object, object, None]) -> None:
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)

@@ -69,7 +69,7 @@ class AvroSchema(Schema):
     def normalized(self) -> str:
         return _AvroPrinter(self._referenced, is_sorted=True).print_schema(self._root)
 
-    def identity(self) -> str:
+    def equivalence_key(self) -> str:
         """Return a text that is equal for equivalent schemas. As Confluent's
         `AvroSchema.equivalent` does, it covers the parsed types with their docs and their sets of
         aliases. Unlike `normalized`, it tells the default 1 from 1.0. The named types are listed
@@ -94,7 +94,7 @@ class AvroSchema(Schema):
 
         return json.dumps([describe_type(node) for node in nodes], sort_keys=True)  # `nodes` grows
 
-    def resolved(self) -> str:
+    def resolved_text(self) -> str:
         """Return the schema's text with all referenced types written out. Raises InvalidSchema if
         they are nested too deeply."""
         return _AvroPrinter(set(), is_sorted=False).print_schema(self._root)
@@ -109,7 +109,7 @@ class AvroSchema(Schema):
     def decode(self, data: bytes) -> object:
         return avro_values.decode(self._root, data)
 
-    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+    def encode(self, value: object, original: bytes | None = None, message: str = "") -> bytes:
         return avro_values.encode(self._root, value)
 
     def fields(self) -> Iterator[SchemaField]:

@@ -147,7 +147,7 @@ class _JsonComparison:
                     node, step, reason = finding
                     if len(reasons) < REASONS_MAX:
                         text = reason if isinstance(reason, str) else reason()
-                        reasons[f"{_shorten_text(node.place + step, 300)}: {text}"] = None
+                        reasons[f"{_shorten_text(node.location + step, 300)}: {text}"] = None
                 elif not self._is_compatible(finding) and finding not in seen:
                     seen.add(finding)
                     pairs.append(finding)
@@ -247,7 +247,7 @@ class _JsonComparison:
         elif len(new) < len(old) and writer.kind in _UNIONS:
             yield node, "", f"the writer has {len(old)} alternatives, the reader only {len(new)}"
         elif unmatched := self._unmatched_members(new, old):
-            lost = _shorten_text(unmatched[0][1].node.place, 100)
+            lost = _shorten_text(unmatched[0][1].node.location, 100)
             yield node, "", f"no member of the reader's {reader.kind} reads the writer's {lost}"
             # What is left over on both sides most likely belongs together, and has better reasons.
             yield from unmatched

@@ -135,10 +135,10 @@ class Node(dict[str, Any]):
         """Where `$ref` leads."""
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The location of this subschema, such as `#/properties/id`, or
         `address.json#/properties/city` in a reference."""
-        return self.parent.place + self.step if self.parent is not None else self.step
+        return self.parent.location + self.step if self.parent is not None else self.step
 
     @property
     def is_alias(self) -> bool:
@@ -205,7 +205,7 @@ class SchemaGraph:
             _check_keyword_value(node, at, value, kind := _KIND_OF[word])
             patterns = {"pattern": [value], "patternProperties": value}.get(word, ())
             if wrong := [write(text) for text in patterns if not has_balanced_brackets(text)]:
-                raise InvalidSchema(f"{node.place}{at}: {wrong[0]:.60} has unpaired brackets")
+                raise InvalidSchema(f"{node.location}{at}: {wrong[0]:.60} has unpaired brackets")
             if word == "$id":
                 _join_uri(outer.base, value)
             elif word in _REFS:
@@ -293,8 +293,8 @@ class SchemaGraph:
                 return Node(True, None, address)
             else:
                 raise InvalidSchema(
-                    f"{node.place} refers to {write(name)}, which is not among the references of "
-                    "the schema; nothing is fetched from an address"
+                    f"{node.location} refers to {write(name)}, which is not among the references "
+                    "of the schema; nothing is fetched from an address"
                 )
         start, scope = target
         nothing = InvalidSchema(f"the $ref {write(address)} leads to nothing")
@@ -338,7 +338,7 @@ class SchemaGraph:
         end = node.target
         while end is not None and end.is_alias:
             if id(end) in chain:
-                raise InvalidSchema(f"the $ref at {end.place} leads back to itself in a circle")
+                raise InvalidSchema(f"the $ref at {end.location} leads back to itself in a circle")
             chain[id(end)] = end
             end = end.target
         for link in chain.values():
@@ -372,7 +372,7 @@ def _keywords_as_2020(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
 def _check_keyword_value(node: Node, step: str, value: object, kind: str) -> None:
     is_right, _ = _KINDS[kind]
     if not is_right(value):
-        raise InvalidSchema(f"{node.place}{step} must be {kind}, and is {write(value):.60}")
+        raise InvalidSchema(f"{node.location}{step} must be {kind}, and is {write(value):.60}")
 
 
 def _base_uri(document: SchemaDocument) -> str:

@@ -67,8 +67,8 @@ class JsonSchema(Schema):
         except ValueError as error:
             raise InvalidValue(f"the value is not JSON: {error}") from None
 
-    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
-        if self.flaw and like is None:  # A value that replaces an earlier one is not validated.
+    def encode(self, value: object, original: bytes | None = None, message: str = "") -> bytes:
+        if self.flaw and original is None:  # A value that replaces an earlier one is not validated.
             raise InvalidValue(f"an invalid schema cannot validate the value: {self.flaw}")
         try:
             text = json_text.write(value)

@@ -187,14 +187,14 @@ class ProtobufSchema(Schema):
         # The printed text is empty for a proto2 file without content.
         return self._print_proto(normalize=True) or self.text
 
-    def identity(self) -> str:
+    def equivalence_key(self) -> str:
         if self.flaw:
             return self.text
         has_entries = ProtoSource(self.text).map_entries > 0
         return self._print_proto(types_last=True, keep_map_entries=has_entries)
 
     @classmethod
-    def outline(cls, text: str) -> str:
+    def field_names_key(cls, text: str) -> str:
         """The sorted names of the fields and enum values, which are found without protoc. Texts
         with different outlines are different schemas. A descriptor in base64 has an empty one."""
         return " ".join(sorted(numbered_names(text)))
@@ -225,11 +225,11 @@ class ProtobufSchema(Schema):
         except Exception as error:  # the library raises many kinds for a wrong value
             raise InvalidValue(f"the data is no {message.DESCRIPTOR.full_name}: {error}") from None
 
-    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+    def encode(self, value: object, original: bytes | None = None, message: str = "") -> bytes:
         if message:
             path = self._message_indexes(message)
         else:
-            path = _read_message_indexes(like)[0] if like else [0]
+            path = _read_message_indexes(original)[0] if original else [0]
         filled = self._new_message(path)
         name = filled.DESCRIPTOR.full_name
         if not isinstance(value, dict) and not name.startswith("google.protobuf."):

@@ -82,13 +82,14 @@ class Schema(abc.ABC):
         """Return the text for `normalize=true`: the canonical text, with everything sorted whose
         order has no meaning."""
 
-    def identity(self) -> str:
+    def equivalence_key(self) -> str:
         """A text that is equal for the schemas that Confluent's registry takes for the same one
         (`ParsedSchema.equivalent`), however a client has printed them."""
         return self.text
 
-    def resolved(self) -> str:
-        """The text for `format=resolved`, in which Avro writes out the types of its references."""
+    def resolved_text(self) -> str:
+        """The text for `format=resolved_text`, in which Avro writes out the types of its
+        references."""
         return self.text
 
     def type_names(self) -> list[str]:
@@ -111,10 +112,10 @@ class Schema(abc.ABC):
         Raises InvalidValue."""
 
     @abc.abstractmethod
-    def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
+    def encode(self, value: object, original: bytes | None = None, message: str = "") -> bytes:
         """Encode a value of JSON types as the data that follows the id of the schema in a record.
         For Protobuf, the message type is the one named `message`, else that of the earlier data
-        `like`, else the first. Raises InvalidValue."""
+        `original`, else the first. Raises InvalidValue."""
 
     @abc.abstractmethod
     def fields(self) -> Iterable[SchemaField]:

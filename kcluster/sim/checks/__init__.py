@@ -1,8 +1,8 @@
 """This package observes a simulation, and reports what it sees to the checks of `kcluster.check`.
 
-watch                   reads the state machines after every turn: begin here
+cluster_observer        reads the state machines after every turn: begin here
 turns                   checks the events that a process receives in a turn, and its responses
-share_watch             passes on the requests and states of share groups
+share_observer          passes on the requests and states of share groups
 fetch_sessions          checks that fetch sessions miss no change
 transactional_offsets   checks programs that process records exactly once
 final_checks            the checks after the last fault

@@ -11,7 +11,7 @@ from kcluster.check.observations import require
 from kcluster.check.share_states import RULES, ShareState, StateLifetime
 from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.traces import DeadLettersWritten
-from kcluster.sim.checks.watch import ClusterObserver
+from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.process import SimProcess
 from kcluster.wire.records.share_state_records import DeliveryState, ShareSnapshotValue
 
@@ -23,9 +23,9 @@ Place = tuple[str, str, int, int]
 
 
 class DeadLetterChecker:
-    def __init__(self, watch: ClusterObserver, reached: Counter[str]) -> None:
+    def __init__(self, watch: ClusterObserver, rare_state_counts: Counter[str]) -> None:
         self._watch = watch
-        self._reached = reached
+        self._reached = rare_state_counts
         self._archiving: set[Place] = set()
         self._written: set[Place] = set()
         self._given_up: set[Place] = set()
@@ -52,12 +52,14 @@ class DeadLetterChecker:
                 self._written.add(place)
 
     def check_snapshot(
-        self, state: ShareState, life: StateLifetime, before: ShareSnapshotValue
+        self, state: ShareState, lifetime: StateLifetime, before: ShareSnapshotValue
     ) -> None:
         """Check that each record which the newest snapshot of a share partition archives has a dead
         letter, or needs none. `before` is the previous snapshot."""
-        ended = set(range(max(before.start_offset, life.origin), life.snapshot.start_offset))
-        for batch in life.snapshot.state_batches:
+        ended = set(
+            range(max(before.start_offset, lifetime.origin), lifetime.snapshot.start_offset)
+        )
+        for batch in lifetime.snapshot.state_batches:
             offsets = range(batch.first_offset, batch.last_offset + 1)
             if batch.delivery_state == DeliveryState.ARCHIVING:
                 self._archiving.update((state.key.group, *state.log.tp, at) for at in offsets)
@@ -69,6 +71,6 @@ class DeadLetterChecker:
             place = state.key.group, *state.log.tp, offset
             state.require(
                 place in self._written or place in self._given_up
-                or state.needs_no_dead_letter(life, offset),
+                or state.needs_no_dead_letter(lifetime, offset),
                 "SHR-13", f"offset {offset} is archived without a letter",
             )  # fmt: skip

@@ -10,7 +10,7 @@ from typing import Any
 from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.check.history import ClientHistory
 from kcluster.errors import CorruptLogError
-from kcluster.sim.checks.watch import ClusterObserver, summarize_record
+from kcluster.sim.checks.cluster_observer import ClusterObserver, summarize_record
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.cluster import SimCluster
 from kcluster.wire.records.batches import Record, iter_batches, read_records
@@ -31,12 +31,12 @@ class FinalChecks:
         self,
         tp: TopicPartition,
         consumers: list[SimConsumer],
-        of_groups: Callable[[TopicPartition, int, int], str] = lambda tp, start, end: "",
+        why_not_committed: Callable[[TopicPartition, int, int], str] = lambda tp, start, end: "",
     ) -> str:
         """Return why a partition has not recovered yet, or an empty string if it has.
 
         It has when all replicas are in sync and equal, and `consumers` have read all records.
-        `of_groups` says whether groups have committed its end."""
+        `why_not_committed` says whether groups have committed its end."""
         controller = self._core(COORDINATOR)
         if controller is None:
             return "no coordinator"
@@ -63,7 +63,7 @@ class FinalChecks:
         for consumer in consumers:
             if consumer.tp == tp and consumer.position < end:
                 return f"{consumer.client.name} is at {consumer.position} of {end}"
-        return of_groups(tp, max(starts.values()), end)
+        return why_not_committed(tp, max(starts.values()), end)
 
     def pending_reassignment(self) -> str:
         """A description of a reassignment that is not complete; empty when there is none."""

@@ -11,7 +11,7 @@ from kcluster.basics.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartitio
 from kcluster.core import traces as t
 from kcluster.core.turn import Event, ProcessStalled
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.watch import ClusterObserver, partition_responses
+from kcluster.sim.checks.cluster_observer import ClusterObserver, partition_responses
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import FAILED, STOPPED, SimProcess
 from kcluster.wire.bus import servers as bus
@@ -134,7 +134,7 @@ _ERRORS: Final[dict[int, str]] = {
 _RETURNS: Final = {"crash": "crash return", "clean": "clean return", "lossy": "unclean return"}
 
 
-class RareStates:
+class RareStateCounter:
     """Counts the rare states of a simulation. It does not influence the simulation."""
 
     def __init__(self, cluster: SimCluster, watch: ClusterObserver) -> None:
@@ -198,7 +198,7 @@ class RareStates:
             case t.Elected(topic=topic, partition=partition, source=source):
                 if source in _ELECTIONS:
                     self.reached[_ELECTIONS[source]] += 1
-                before = self._watch.state(TopicPartition(topic, partition))
+                before = self._watch.partition_state(TopicPartition(topic, partition))
                 if source == "isr" and before is not None and len(set(before.isr)) <= 2:
                     self.reached["election from one candidate"] += 1
             case t.BecameLeader(topic=topic) if topic == TRANSACTIONS_TOPIC:

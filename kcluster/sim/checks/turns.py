@@ -23,7 +23,7 @@ from kcluster.check.observations import InvariantViolated, require
 from kcluster.core.broker.fast_path.repeated_produce import FastProduce
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.core.turn import Event, Received, Synced
+from kcluster.core.turn import Event, MessageReceived, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.peek import peek_batches
 from kcluster.sim.cluster import SimCluster
@@ -79,7 +79,7 @@ class TurnChecks:
     def check_received_messages(self, process: SimProcess, events: list[Event]) -> None:
         known = self._known.get(process.id, {})
         for event in events:
-            if isinstance(event, Received):
+            if isinstance(event, MessageReceived):
                 require(
                     event.source_epoch >= known.get(event.source, 0), "INV-10",
                     "messages of dead incarnations are ignored",
@@ -102,13 +102,13 @@ class TurnChecks:
         self._made[process.id] = _queued_responses(process.core_attribute("connections"))
         has_image = has_delta = False
         for event in events:
-            if isinstance(event, Received):
+            if isinstance(event, MessageReceived):
                 message = event.message
                 if isinstance(message, bus.Open):
                     self._check_follower_epochs(core, event, message)
                 has_image |= isinstance(message, bus.Registered)
                 has_delta |= isinstance(message, bus.MetadataDelta)
-            elif isinstance(event, Synced) and not event.errno:
+            elif isinstance(event, SyncCompleted) and not event.errno:
                 self._check_synced_bytes(process, core, event.path)
         # A delta in the same turn may delete replicas that the image has just added.
         if has_image and not has_delta:
@@ -144,7 +144,7 @@ class TurnChecks:
             f"{log.flushed_end}",
         )  # fmt: skip
 
-    def _check_follower_epochs(self, core: Any, event: Received, message: bus.Open) -> None:
+    def _check_follower_epochs(self, core: Any, event: MessageReceived, message: bus.Open) -> None:
         for entry in message.entries:
             name = core.image.topic_names.get(entry.topic_id)
             replica = core.replicas.get((name, entry.partition))
@@ -230,13 +230,15 @@ class TurnChecks:
             known = image.brokers.get(id)
             if known is not None and known.incarnation == message.incarnation != registered.get(id):
                 elections.check_registration(id, _intact_logs(message), after)
-        if len(events) == 1 and isinstance(events[0], Received):
+        if len(events) == 1 and isinstance(events[0], MessageReceived):
             # The event was the only one in its turn, so it caused all changes.
-            self._check_request(core, events[0], before, after)
+            self._check_controller_decision(core, events[0], before, after)
         alive = frozenset(broker.id for broker in image.alive_brokers())
         elections.record_live_brokers(image.topics, alive, self._cluster.now_ms)
 
-    def _check_request(self, core: Any, event: Received, before: States, after: States) -> None:
+    def _check_controller_decision(
+        self, core: Any, event: MessageReceived, before: States, after: States
+    ) -> None:
         message = event.message
         if isinstance(message, bus.AlterPartition):
             epochs = {id: broker.broker_epoch for id, broker in core.image.brokers.items()}
@@ -264,7 +266,9 @@ class TurnChecks:
 
     # --- clients --------------------------------------------------------------------------
 
-    def check_response(self, broker: int, request: Message, response: Any, which: Asked) -> None:
+    def check_response(
+        self, broker: int, request: Message, response: Any, request_id: Asked
+    ) -> None:
         """Check a Fetch, Metadata or CreateTopics response that `broker` has just sent. The
         broker's own checks (`check_broker`) must have run before."""
         if isinstance(request, FetchRequest) and response.responses:
@@ -285,7 +289,7 @@ class TurnChecks:
                 f"end at {end}",
             )  # fmt: skip
         elif isinstance(request, MetadataRequest):
-            if which not in self._made_before:
+            if request_id not in self._made_before:
                 self._check_no_dead_leaders(broker, response)
         elif isinstance(request, CreateTopicsRequest):
             for topic in response.topics:
@@ -341,7 +345,7 @@ def first_registrations(events: Sequence[Event]) -> dict[int, bus.Register]:
     fewer intact logs."""
     first: dict[int, bus.Register] = {}
     for event in events:
-        if isinstance(event, Received) and isinstance(event.message, bus.Register):
+        if isinstance(event, MessageReceived) and isinstance(event.message, bus.Register):
             message = event.message
             known = first.get(message.broker_id)
             if known is None or known.incarnation < message.incarnation:
@@ -355,7 +359,7 @@ def known_dead_incarnations(known: Mapping[int, int], events: Sequence[Event]) -
     Later notices do not count."""
     dead = dict(known)
     for event in events:
-        if not isinstance(event, Received) or not isinstance(event.message, bus.Died):
+        if not isinstance(event, MessageReceived) or not isinstance(event.message, bus.Died):
             break
         id, incarnation = event.message.id, event.message.incarnation
         dead[id] = max(incarnation, dead.get(id, -1))

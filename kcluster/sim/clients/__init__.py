@@ -1,6 +1,6 @@
 """The simulated clients send real Kafka frames, and record a history for the checks.
 
-raw                     connections, retries and a simple producer: begin here
+sim_client              connections, retries and a simple producer: begin here
 consumer                reads one partition without a group
 session_consumer        reads several partitions with fetch sessions
 admin                   the requests of an administrator

@@ -9,7 +9,14 @@ from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kcluster.core.metadata.quotas import Entity
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.sim_client import (
+    RETRY_BACKOFF_MS,
+    SimClient,
+    SimRequest,
+    Sleep,
+    Step,
+    Task,
+)
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import alter_client_quotas_request as aq
 from kcluster.wire.messages import alter_partition_reassignments as apr
@@ -68,15 +75,15 @@ def grow_topic(client: SimClient, topic: str, count: int) -> Task:
 
 
 def alter_config(
-    client: SimClient, owner: str, name: str, value: str | None, kind: int = TOPIC_RESOURCE
+    client: SimClient, resource_name: str, name: str, value: str | None, kind: int = TOPIC_RESOURCE
 ) -> Task:
     """Change a config of a topic or of another `kind` of resource, and repeat the request until it
     succeeds. None restores the default."""
-    resource = _config_resource(kind, owner, [name], value)
+    resource = _config_resource(kind, resource_name, [name], value)
     request = ic.IncrementalAlterConfigsRequest(resources=[resource])
     code = yield from _retry_until_done(client, request, 1, "responses", ErrorCode.INVALID_CONFIG)
     if code == ErrorCode.INVALID_CONFIG:
-        client.unexpected_errors.append(f"{owner}: {name}={value} was refused")
+        client.unexpected_errors.append(f"{resource_name}: {name}={value} was refused")
 
 
 def _config_resource(
@@ -138,16 +145,16 @@ def throttle_replication(
 
 
 def _retry_until_done(
-    client: SimClient, request: Message, version: int, results: str, final: ErrorCode
+    client: SimClient, request: Message, version: int, results_field: str, final_error: ErrorCode
 ) -> Generator[Step, Any, int]:
     """Send the request to one broker after another, until it succeeds or fails with the error
-    `final`. Returns the error code. `results` is the name of the reply's list of results, which has
-    one item."""
+    `final_error`. Returns the error code. `results_field` is the name of the reply's list of
+    results, which has one item."""
     while True:
         response = yield SimRequest(client.random_broker(), request, version)
         if response is not None:
-            code: int = getattr(response, results)[0].error_code
-            if code in (ErrorCode.NONE, final):
+            code: int = getattr(response, results_field)[0].error_code
+            if code in (ErrorCode.NONE, final_error):
                 return code
         yield Sleep(RETRY_BACKOFF_MS)
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Any, Generic, Protocol, TypeVar
 
 from kcluster.client_core.exchange import Exchange, OutgoingRequest, Timeouts
-from kcluster.sim.clients.raw import SimClient, SimRequest
+from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.scheduler import MS
 from kcluster.wire.codec.message import Message
 
@@ -81,7 +81,7 @@ class SimApplication(Generic[C]):
         """Kill the program, as SIGKILL does."""
         self.client.log_line("dies")
         self.core = None
-        self.client.hang_up()
+        self.client.close_all_connections()
 
     def _pause(self) -> None:
         self._missed = []
@@ -133,15 +133,17 @@ class SimApplication(Generic[C]):
     def _send(self, core: C, outgoing: OutgoingRequest) -> None:
         on_response = self._on_request_sent(outgoing)
 
-        def handle_response(response: Any, is_old: bool) -> None:
+        def handle_response(response: Any, is_stale: bool) -> None:
             if self._missed is not None:
-                self._missed.append(lambda: handle_response(response, is_old))
+                self._missed.append(lambda: handle_response(response, is_stale))
             elif self.core is core:
-                response = on_response(response, is_old)
+                response = on_response(response, is_stale)
                 core.exchange.on_response(outgoing.correlation, response, self._now_ms)
                 self._run_pending_work()
 
         call = SimRequest(outgoing.broker_id, outgoing.request, outgoing.version, NO_END_MS)
         call.has_response = outgoing.response is not None
         call.late_ms = self._send_delay_ms(outgoing.request)
-        self.client.call(call, lambda result: handle_response(result, self._may_be_stale(outgoing)))
+        self.client.send_request(
+            call, lambda result: handle_response(result, self._may_be_stale(outgoing))
+        )

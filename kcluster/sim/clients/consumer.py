@@ -13,7 +13,14 @@ from typing import Any
 from kcluster.basics.model import READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.check.transaction_rules import aborted_filter_of
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.sim_client import (
+    RETRY_BACKOFF_MS,
+    SimClient,
+    SimRequest,
+    Sleep,
+    Step,
+    Task,
+)
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import list_offsets as lo
 from kcluster.wire.records.batches import iter_batches, read_records

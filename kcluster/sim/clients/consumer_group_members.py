@@ -10,15 +10,15 @@ from collections.abc import Sequence
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
+from kcluster.client_core.classic_membership import CONSUMER, MembershipSettings
 from kcluster.client_core.consumer_membership import JOINS
 from kcluster.client_core.exchange import OutgoingRequest
-from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
-from kcluster.client_core.membership import CONSUMER, MembershipSettings
+from kcluster.client_core.group_consumer import GroupConsumerCore, PartitionsAssigned
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.application import OnResponse
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.clients.group_members import CoordinatorTracker, GroupPlan, SimGroupMember
-from kcluster.sim.clients.raw import SimClient
+from kcluster.sim.clients.sim_client import SimClient
 from kcluster.wire.messages import consumer_group_heartbeat as h
 
 
@@ -71,7 +71,7 @@ class ConsumerGroupMember(SimGroupMember):
         assert self.core is not None
         return self.core.membership.member_id
 
-    def _record_assignment(self, event: Assigned) -> None:
+    def _record_assignment(self, event: PartitionsAssigned) -> None:
         assert self.core is not None
         history, generation, member = self._history, event.generation, self._member_id
         self.client.cluster.log_line(f"{member} epoch {generation}: {list(event.partitions)}")
@@ -91,7 +91,7 @@ class ConsumerGroupMember(SimGroupMember):
         if not isinstance(response, h.ConsumerGroupHeartbeatResponse):
             super()._record_response(request, response, asked, is_old)
         elif not response.error_code and self.core is not None:
-            responded = self._history.next_moment()
+            responded = self._history.next_logical_time()
             if request.member_epoch > JOINS and not is_old:
                 # A heartbeat without partitions means that the member still owns the same ones.
                 for owned in map(self._group_partition, sorted(self.core.membership.owned)):

@@ -28,14 +28,14 @@ class ConsumerGroupPlan:
     """The chance that a member leaves, dies or is paused."""
 
     @staticmethod
-    def draw(group: str, choice: Random) -> ConsumerGroupPlan:
+    def draw(group: str, random: Random) -> ConsumerGroupPlan:
         return ConsumerGroupPlan(
             group,
-            choice.choice([1, 2, 2, 3]),
-            choice.choice([0, 0, 1]),
-            choice.choice([0, 0, 1, 2]),
-            choice.choice([RANGE, COOPERATIVE_STICKY]),
-            choice.choice([None, UNIFORM, RANGE_OF_TOPICS]),
-            choice.random() < 0.25,
-            choice.choice([0.02, 0.05, 0.1]),
+            random.choice([1, 2, 2, 3]),
+            random.choice([0, 0, 1]),
+            random.choice([0, 0, 1, 2]),
+            random.choice([RANGE, COOPERATIVE_STICKY]),
+            random.choice([None, UNIFORM, RANGE_OF_TOPICS]),
+            random.random() < 0.25,
+            random.choice([0.02, 0.05, 0.1]),
         )

@@ -8,7 +8,7 @@ from __future__ import annotations
 from kcluster.sim.clients.consumer_group_members import ConsumerGroupMember
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.clients.group_members import GroupLoad, GroupPlan, SimGroupMember
-from kcluster.sim.clients.raw import ClientFactory
+from kcluster.sim.clients.sim_client import ClientFactory
 
 
 def start_consumer_group(
@@ -21,9 +21,11 @@ def start_consumer_group(
         client = make_client(f"{plan.group}/{number}")
         instance_id = f"{plan.group}-{number}" if number < plan.static else None
         member = ConsumerGroupMember(client, plan, topics, load.coordinators, instance_id)
-        load.add(plan.group, member, number * client.random.randint(0, 3000))
+        load.add_member(plan.group, member, number * client.random.randint(0, 3000))
     terms = GroupPlan(plan.group, plan.classic, plan.classic_assignor, plan.restless)
     for number in range(plan.classic):
         client = make_client(f"{plan.group}/classic{number}")
         classic = SimGroupMember(client, terms, topics, load.coordinators)
-        load.add(plan.group, classic, client.random.choice([0, client.random.randint(0, 6000)]))
+        load.add_member(
+            plan.group, classic, client.random.choice([0, client.random.randint(0, 6000)])
+        )

@@ -17,10 +17,10 @@ from kcluster.check.groups import CommitAttempt, MemberHistory
 from kcluster.check.observations import require
 from kcluster.check.ownership import GroupPartition
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
-from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From
+from kcluster.client_core.classic_membership import MembershipSettings
+from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, OffsetSpec
 from kcluster.client_core.exchange import OutgoingRequest, broker_of_connection
-from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
-from kcluster.client_core.membership import MembershipSettings
+from kcluster.client_core.group_consumer import GroupConsumerCore, PartitionsAssigned
 from kcluster.config import Settings
 from kcluster.core.coordinators.placement import partition_of
 from kcluster.core.metadata.records import GroupPlacement
@@ -35,7 +35,7 @@ from kcluster.core.traces import (
 )
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.application import OnResponse, SimApplication
-from kcluster.sim.clients.raw import (
+from kcluster.sim.clients.sim_client import (
     RETRY_BACKOFF_MS,
     ClientFactory,
     SimClient,
@@ -74,10 +74,10 @@ class GroupPlan:
     """The chance that a member leaves, dies or is paused, each time that it may."""
 
     @staticmethod
-    def draw(group: str, choice: Random) -> GroupPlan:
-        members = choice.choice([1, 2, 3])
-        assignor = choice.choice([RANGE, COOPERATIVE_STICKY])
-        return GroupPlan(group, members, assignor, restless=choice.choice([0.1, 0.3, 0.6]))
+    def draw(group: str, random: Random) -> GroupPlan:
+        members = random.choice([1, 2, 3])
+        assignor = random.choice([RANGE, COOPERATIVE_STICKY])
+        return GroupPlan(group, members, assignor, restless=random.choice([0.1, 0.3, 0.6]))
 
 
 class CoordinatorTracker:
@@ -88,12 +88,12 @@ class CoordinatorTracker:
         self,
         cluster: SimCluster,
         topic: str = OFFSETS_TOPIC,
-        partitions: str = "offsets.topic.num.partitions",
+        count_setting: str = "offsets.topic.num.partitions",
     ) -> None:
-        """Track the leaders of the internal `topic`. `partitions` is the name of the setting with
-        the number of its partitions."""
+        """Track the leaders of the internal `topic`. `count_setting` is the name of the setting
+        with the number of its partitions."""
         self._topic = topic
-        self._partitions = Settings(cluster.settings).int(partitions)
+        self._partitions = Settings(cluster.settings).int(count_setting)
         self._leaders: dict[int, tuple[int, int]] = {}
         """The latest leader of each partition: (leader epoch, broker)."""
         self._processes = cluster.processes
@@ -213,7 +213,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
             self._new_exchange(),
             self.plan.group,
             self.topics,
-            From(),
+            OffsetSpec(),
             membership=self._membership_settings(),
             consumer=ConsumerSettings(max_wait_ms=200),
             commit_ms=self._random.choice([50, 500]),
@@ -253,7 +253,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
 
     def _process_results(self, core: GroupConsumerCore) -> None:
         for event in core.events:
-            if isinstance(event, Assigned):
+            if isinstance(event, PartitionsAssigned):
                 self._serial += 1
                 self._assignments.update(dict.fromkeys(event.partitions, self._serial))
                 self._record_assignment(event)
@@ -284,11 +284,11 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
 
     def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         request = outgoing.request
-        asked, commits = self._history.next_moment(), self._record_commit_attempts(request)
+        asked, commits = self._history.next_logical_time(), self._record_commit_attempts(request)
 
         def on_response(response: Any, is_old: bool) -> Any:
             if isinstance(response, oc.OffsetCommitResponse):
-                record_commits(self._history, response, commits)
+                record_commit_results(self._history, response, commits)
             self._record_response(request, response, asked, is_old)
             return response
 
@@ -298,7 +298,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
         broker_id = broker_of_connection(outgoing.broker_id)
         return self._coordinators.is_deposed(broker_id, self.plan.group)
 
-    def _record_assignment(self, event: Assigned) -> None:
+    def _record_assignment(self, event: PartitionsAssigned) -> None:
         """Record newly assigned partitions in the history. The classic protocol does nothing here,
         because `_record_response` records them from SyncGroup."""
 
@@ -355,7 +355,7 @@ def commit_request(
     return oc.OffsetCommitRequest(group, generation, commit.member, topics=[topic])
 
 
-def record_commits(
+def record_commit_results(
     history: MemberHistory,
     response: oc.OffsetCommitResponse,
     commits: Mapping[TopicPartition, CommitAttempt],
@@ -364,13 +364,17 @@ def record_commits(
         for partition in topic.partitions:
             commit = commits[TopicPartition(topic.name, partition.partition_index)]
             if partition.error_code == ErrorCode.NONE:
-                commit.acknowledged = history.next_moment()
+                commit.acknowledged = history.next_logical_time()
             elif partition.error_code in CERTAINLY_REFUSED:
                 commit.is_refused = True
 
 
 def record_fetched_offsets(
-    history: MemberHistory, group: str, who: str, response: of.OffsetFetchResponse, asked: int
+    history: MemberHistory,
+    group: str,
+    client_name: str,
+    response: of.OffsetFetchResponse,
+    asked: int,
 ) -> None:
     for result in response.groups:
         if result.error_code:
@@ -379,7 +383,9 @@ def record_fetched_offsets(
             for partition in topic.partitions:
                 if partition.error_code == ErrorCode.NONE:
                     tp = TopicPartition(topic.name, partition.partition_index)
-                    history.record_offset_fetch((group, tp), who, partition.committed_offset, asked)
+                    history.record_offset_fetch(
+                        (group, tp), client_name, partition.committed_offset, asked
+                    )
 
 
 def find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:
@@ -411,7 +417,7 @@ class GroupLoad:
         ):
             self.members[0].client.history.groups.record_deletion(trace.group)
 
-    def add(self, group: str, member: SimGroupMember, after_ms: int) -> None:
+    def add_member(self, group: str, member: SimGroupMember, after_ms: int) -> None:
         if group not in self.groups:
             self.groups.append(group)
         self.members.append(member)
@@ -422,7 +428,7 @@ class GroupLoad:
         for number in range(plan.members):
             client = make_client(f"{plan.group}/{number}")
             member = SimGroupMember(client, plan, sorted(self.topics), self.coordinators)
-            self.add(plan.group, member, number * client.random.randint(0, 3000))
+            self.add_member(plan.group, member, number * client.random.randint(0, 3000))
 
     @property
     def have_all_groups_formed(self) -> bool:
@@ -480,14 +486,14 @@ class GroupLoad:
         request = commit_request(group, tp, commit, was.generation)
         response = yield SimRequest(coordinator, request, 9)
         if response is not None:
-            record_commits(history, response, {tp: commit})
+            record_commit_results(history, response, {tp: commit})
 
     def _fetch_offsets(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
         """Fetch the committed offsets of a group. Returns whether that succeeded."""
         coordinator = yield from find_coordinator(client, group)
         if coordinator is None:
             return False
-        history, asked = client.history.groups, client.history.groups.next_moment()
+        history, asked = client.history.groups, client.history.groups.next_logical_time()
         topics = [
             of.OffsetFetchRequestTopics(name=topic, partition_indexes=list(range(count)))
             for topic, count in sorted(self.topics.items())

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.sim.clients.consumer import SimConsumer
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Task
+from kcluster.sim.clients.sim_client import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Task
 from kcluster.wire.messages import fetch as f
 
 PAUSED = 0.05
@@ -50,16 +50,16 @@ def _as_forgotten_topic(topic: f.FetchTopic) -> f.ForgottenTopic:
     return f.ForgottenTopic(topic.topic, topic.topic_id, [topic.partitions[0].partition])
 
 
-def read_in_sessions(client: SimClient, parts: list[SimConsumer], version: int) -> Task:
+def read_in_sessions(client: SimClient, consumers: list[SimConsumer], version: int) -> Task:
     """Keep fetching these partitions from all their brokers in parallel, with one fetch session for
     each broker, until the client is stopped."""
     sessions = {id: FetchSessionHandler() for id in client.cluster.broker_ids}
     while not client.is_stopped:
         sources: dict[int, list[SimConsumer]] = {}
-        for topic in sorted({part.tp.topic for part in parts if part.tp not in client.leaders}):
+        for topic in sorted({part.tp.topic for part in consumers if part.tp not in client.leaders}):
             yield from client.refresh_metadata(topic)
         leaders = dict(client.leaders)
-        for part in parts:
+        for part in consumers:
             if part.tp in leaders and client.random.random() >= PAUSED:
                 source = leaders[part.tp] if part.reads_from < 0 else part.reads_from
                 sources.setdefault(source, []).append(part)
@@ -75,10 +75,10 @@ def read_in_sessions(client: SimClient, parts: list[SimConsumer], version: int) 
                     yield from part.handle_partition_data(result, leaders[part.tp])
 
 
-def _partition_results(part: SimConsumer, response: f.FetchResponse) -> list[f.PartitionData]:
+def _partition_results(consumer: SimConsumer, response: f.FetchResponse) -> list[f.PartitionData]:
     """Return the data for this consumer's partition in a Fetch response; the list is empty if there
     is none."""
-    name, index = part.tp
-    id = part.client.topic_ids[name]
+    name, index = consumer.tp
+    id = consumer.client.topic_ids[name]
     topics = [topic for topic in response.responses if topic.topic == name or topic.topic_id == id]
     return [data for topic in topics for data in topic.partitions if data.partition_index == index]

@@ -11,14 +11,14 @@ from kcluster.check.history import ClientHistory
 from kcluster.config.dead_letters import ENABLED
 from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
 from kcluster.core.metadata.image import GROUP_RESOURCE
+from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.checks.dead_letters import LETTERS
-from kcluster.sim.checks.rare_states import RareStates
-from kcluster.sim.checks.share_watch import STATE_PARTITIONS, ShareClient, ShareGroupObserver
-from kcluster.sim.checks.watch import ClusterObserver
+from kcluster.sim.checks.rare_states import RareStateCounter
+from kcluster.sim.checks.share_observer import STATE_PARTITIONS, ShareClient, ShareGroupObserver
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import find_coordinator
-from kcluster.sim.clients.raw import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.clients.share_members import ShareMember, SharePlan
+from kcluster.sim.clients.sim_client import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
@@ -86,7 +86,7 @@ class ShareLoad:
     def start_members(
         self,
         watch: ClusterObserver,
-        rare: RareStates,
+        rare: RareStateCounter,
         topics: list[str],
         partitions: Callable[[], list[TopicPartition]],
         make_client: ClientFactory,
@@ -123,7 +123,7 @@ class ShareLoad:
                 if unfinished := self._watch.state(plan.group, tp).describe_unfinished():
                     return f"SHR-4, SHR-11: {unfinished}"
         for state in self._watch.states():
-            if state.life is not None and self._watch.is_deleted(state):
+            if state.current_lifetime is not None and self._watch.is_topic_deleted(state):
                 return f"SHR-12: {state.key.group} has a state of the deleted {state.log.tp}"
         return ""
 

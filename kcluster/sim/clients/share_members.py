@@ -15,7 +15,7 @@ from kcluster.check.share_states import ShareGroupSettings
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.sim.clients.application import SimApplication
-from kcluster.sim.clients.raw import SimClient, Sleep, Task
+from kcluster.sim.clients.sim_client import SimClient, Sleep, Task
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
 KINDS: Final = (AcknowledgeType.RELEASE, AcknowledgeType.REJECT, AcknowledgeType.RENEW)
@@ -43,19 +43,19 @@ class SharePlan:
 
     @staticmethod
     def draw(
-        group: str, choice: Random, limits: tuple[int, int, int], has_dead_letters: bool
+        group: str, random: Random, limits: tuple[int, int, int], has_dead_letters: bool
     ) -> SharePlan:
         """Choose the properties of a group at random. `limits` are the first three fields of
         `ShareGroupSettings`, which all groups have in common."""
-        is_earliest, is_read_committed = choice.random() < 0.6, choice.random() < 0.5
+        is_earliest, is_read_committed = random.random() < 0.6, random.random() < 0.5
         return SharePlan(
             group,
             ShareGroupSettings(*limits, is_earliest, is_read_committed, has_dead_letters),
-            choice.choice([1, 2, 3, 4]),
-            choice.choice([0.05, 0.3, 0.6]),
-            choice.choice([0.02, 0.1, 0.4]),
-            choice.choice([0.0, 0.02, 0.1]),
-            choice.random() < 0.35,
+            random.choice([1, 2, 3, 4]),
+            random.choice([0.05, 0.3, 0.6]),
+            random.choice([0.02, 0.1, 0.4]),
+            random.choice([0.0, 0.02, 0.1]),
+            random.random() < 0.35,
         )
 
 

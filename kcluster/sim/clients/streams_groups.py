@@ -20,7 +20,7 @@ from kcluster.core.metadata.records import GroupPlacement
 from kcluster.core.turn import Event
 from kcluster.errors import ErrorCode
 from kcluster.sim.changes import REPLICAS
-from kcluster.sim.checks.watch import ClusterObserver
+from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import (
     GroupLoad,
@@ -28,7 +28,7 @@ from kcluster.sim.clients.group_members import (
     SimGroupMember,
     find_coordinator,
 )
-from kcluster.sim.clients.raw import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.sim_client import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.clients.streams_members import HEARTBEAT_MS, OUTAGES, StreamsMember
 from kcluster.sim.process import SimProcess
 from kcluster.wire.messages import streams_group_heartbeat as h
@@ -84,7 +84,9 @@ class StreamsLoad(GroupLoad):
             self.topics |= topics
             plan = GroupPlan(group, 1, RANGE, restless=0.0)
             classic = make_client(f"{group}/classic")
-            self.add(group, SimGroupMember(classic, plan, sorted(topics), self.coordinators), 0)
+            self.add_member(
+                group, SimGroupMember(classic, plan, sorted(topics), self.coordinators), 0
+            )
             yield Sleep(choice.randint(1_000, 4_000))
             classic.is_stopped = True
             while classic.running:

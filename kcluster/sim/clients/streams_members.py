@@ -20,9 +20,9 @@ from kcluster.sim.clients.group_members import (
     CoordinatorTracker,
     commit_request,
     find_coordinator,
-    record_commits,
+    record_commit_results,
 )
-from kcluster.sim.clients.raw import SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.sim_client import SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import streams_group_heartbeat as h
 
@@ -38,14 +38,14 @@ class StreamsMember:
         process: str,
         topology: h.Topology,
         inputs: Mapping[str, str],
-        truth: StreamsGroupChecker,
+        checker: StreamsGroupChecker,
         coordinators: CoordinatorTracker,
     ) -> None:
         """Create a member that has not joined yet. `inputs` has the topic that each subtopology
         reads."""
         self.client, self.process = client, process
         self._topology, self._inputs = topology, inputs
-        self._truth, self._coordinators = truth, coordinators
+        self._truth, self._coordinators = checker, coordinators
         self._history = client.history.groups
         self.restless = 0.0
         """The chance that the member loses a response, and that it joins again."""
@@ -117,11 +117,11 @@ class StreamsMember:
         if self._reported != self.owned:
             request.active_tasks, request.standby_tasks = map(_task_ids, self.owned)
             request.warmup_tasks = []
-        asked, self._reported = self._history.next_moment(), None
+        asked, self._reported = self._history.next_logical_time(), None
         response = yield from self._send_to_coordinator(request, 1)
         if response is None:
             return
-        code, responded = response.error_code, self._history.next_moment()
+        code, responded = response.error_code, self._history.next_logical_time()
         if code in RETRIABLE:
             self._coordinator = None
         elif code in _FENCED or code == ErrorCode.GROUP_ID_NOT_FOUND:
@@ -138,7 +138,7 @@ class StreamsMember:
                 ownership.record_claim(partition, self._id, asked, responded)
             if response.active_tasks is None:
                 return
-            self._assigned = new = TasksByRole.of(response)
+            self._assigned = new = TasksByRole.from_assignment(response)
             self.client.cluster.log_line(f"{self._id} epoch {self._epoch}: {[*map(sorted, new)]}")
             for task in sorted(new.active - active):
                 ownership.record_assignment(self._input_partition(task), self._id, asked, responded)
@@ -150,11 +150,13 @@ class StreamsMember:
         one in which the task was assigned. The history records the latter as the generation, which
         rises when the task moves."""
         place, since = self._input_partition(task), self._since[task]
-        commit = self._history.record_commit(place, self._id, since, self._history.next_moment())
+        commit = self._history.record_commit(
+            place, self._id, since, self._history.next_logical_time()
+        )
         epoch, (group, tp) = self.client.random.choice([since, self._epoch]), place
         request = commit_request(group, tp, commit, epoch)
         if (response := (yield from self._send_to_coordinator(request, 9))) is not None:
-            record_commits(self._history, response, {tp: commit})
+            record_commit_results(self._history, response, {tp: commit})
             is_stale = response.topics[0].partitions[0].error_code == ErrorCode.STALE_MEMBER_EPOCH
             self._truth.require(not is_stale, "STR-2", self._id, task, "in epoch", epoch)
 

@@ -13,20 +13,20 @@ from typing import Any, Final
 from kcluster.basics.model import TopicPartition
 from kcluster.check.history import FAIL, OK, UNKNOWN, SentRecord
 from kcluster.check.observations import require
-from kcluster.check.transaction_rules import EpochOwners
+from kcluster.check.transaction_rules import ProducerEpochChecker
 from kcluster.client_core.admin import AdminCore
-from kcluster.client_core.coordination import GROUP, TRANSACTION
+from kcluster.client_core.coordinator_connection import GROUP, TRANSACTION
 from kcluster.client_core.exchange import OutgoingRequest
 from kcluster.client_core.group_operations import committed
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.transaction_errors import FENCED
-from kcluster.client_core.transaction_offsets import GroupMember
+from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
 from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.sim.checks.transactional_offsets import MARK
 from kcluster.sim.clients.application import OnResponse
 from kcluster.sim.clients.group_members import CoordinatorTracker
-from kcluster.sim.clients.raw import SimClient, Sleep, Step, Task
+from kcluster.sim.clients.sim_client import SimClient, Sleep, Step, Task
 from kcluster.sim.clients.writer import (
     POLL_MS,
     REQUEST_MS,
@@ -91,7 +91,7 @@ class SimTransactionalProducer(ProducerApplication):
         self,
         client: SimClient,
         plan: TransactionPlan,
-        owners: EpochOwners,
+        owners: ProducerEpochChecker,
         coordinators: dict[int, CoordinatorTracker],
         *,
         has_rival: bool,
@@ -176,7 +176,9 @@ class SimTransactionalProducer(ProducerApplication):
                 yield from self._wait_until(lambda: core.is_idle or self._gives_up)
         is_open = not (transactions.must_drop_records or self._gives_up or self.has_stopped)
         if plan.has_input and is_open:
-            transactions.send_offsets(GroupMember(plan.id), {plan.partitions[0]: self._number + 1})
+            transactions.send_offsets(
+                ConsumerGroupMetadata(plan.id), {plan.partitions[0]: self._number + 1}
+            )
             core.flush(self._now_ms)
             self._run_pending_work()
             yield from self._wait_until(lambda: transactions.has_sent_offsets)

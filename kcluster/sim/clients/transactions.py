@@ -13,12 +13,12 @@ from random import Random
 from typing import Final
 
 from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition
-from kcluster.check.transaction_rules import EpochOwners
-from kcluster.client_core.coordination import GROUP, TRANSACTION
+from kcluster.check.transaction_rules import ProducerEpochChecker
+from kcluster.client_core.coordinator_connection import GROUP, TRANSACTION
 from kcluster.core.coordinators.transactions import transaction
 from kcluster.sim.clients.admin import alter_config
 from kcluster.sim.clients.group_members import CoordinatorTracker
-from kcluster.sim.clients.raw import ClientFactory, SimClient, Sleep, Task
+from kcluster.sim.clients.sim_client import ClientFactory, SimClient, Sleep, Task
 from kcluster.sim.clients.transactional_producer import SimTransactionalProducer, TransactionPlan
 from kcluster.sim.mutants.mutant import Patch
 
@@ -49,7 +49,7 @@ class TransactionLoad:
         different record keys; with 0, records have none."""
         indexes = range(PARTITIONS if count else 0)
         self.partitions = [TopicPartition(PAYMENTS, index) for index in indexes]
-        self.owners = EpochOwners()
+        self.owners = ProducerEpochChecker()
         self._coordinators: dict[int, CoordinatorTracker] = {}
         """The true coordinators, by key type."""
         self._starts = 0

@@ -10,10 +10,10 @@ from typing import Any
 from kcluster.basics.model import TopicPartition
 from kcluster.check.history import OK, SentRecord
 from kcluster.client_core.exchange import ASK_AGAIN, OutgoingRequest
-from kcluster.client_core.producer import Delivery, Failed, ProducerCore, ProducerSettings
+from kcluster.client_core.producer import Delivery, FailedBatch, ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.application import OnResponse, SimApplication
-from kcluster.sim.clients.raw import TOMBSTONES, SimClient, Sleep, Task
+from kcluster.sim.clients.sim_client import TOMBSTONES, SimClient, Sleep, Task
 from kcluster.sim.world import WALL_START_MS
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.produce import ProduceRequest, ProduceResponse
@@ -133,7 +133,7 @@ class SimTopicWriter(ProducerApplication):
     def _process_results(self, core: ProducerCore) -> None:
         super()._process_results(core)
         for event in core.events:
-            if isinstance(event, Failed) and event.code != ErrorCode.REQUEST_TIMED_OUT:
+            if isinstance(event, FailedBatch) and event.code != ErrorCode.REQUEST_TIMED_OUT:
                 self.client.unexpected_errors.append(f"{self.client.name}: {event}")
         core.events.clear()
 

@@ -225,22 +225,22 @@ def format_table_row(mutant: Mutant) -> str:
     return f"| `{mutant.name}` | {mutant.what} | {mutant.breaks} | {bugs} |"
 
 
-def format_inexpressible(bug: str) -> str:
+def format_impossible_bug(bug: str) -> str:
     return f"- {bug}: {INEXPRESSIBLE[bug]}."
 
 
-def format_result(mutant: Mutant, found: Sequence[MutantSearch], *, is_markdown: bool) -> str:
-    seeds, detectors = _format_seed_count(found), _format_detectors(found)
+def format_result(mutant: Mutant, searches: Sequence[MutantSearch], *, is_markdown: bool) -> str:
+    seeds, detectors = _format_seed_count(searches), _format_detectors(searches)
     if is_markdown:
         return f"{format_table_row(mutant)} {seeds} | {detectors} |"
     bugs = ", ".join(mutant.bugs) or "-"
     return f"{mutant.name:32} {seeds:>12}  {mutant.breaks:26} {bugs:24} {detectors}"
 
 
-def cheapest_seeds(found: Iterable[MutantSearch]) -> dict[str, dict[str, int]]:
+def cheapest_seeds(searches: Iterable[MutantSearch]) -> dict[str, dict[str, int]]:
     """For each mutant, the seed that catches it in the fewest steps."""
     cheapest: dict[str, dict[str, int]] = {}
-    for search in found:
+    for search in searches:
         best = cheapest.get(search.name)
         if search.catch is not None and (best is None or search.catch.steps < best["steps"]):
             cheapest[search.name] = {"seed": search.seed, "steps": search.catch.steps}
@@ -312,5 +312,5 @@ def main() -> int:
     if options.markdown and not options.names:
         _print_line("\nThese bugs cannot occur in the design of kcluster:\n")
         for bug in INEXPRESSIBLE:
-            _print_line(format_inexpressible(bug))
+            _print_line(format_impossible_bug(bug))
     return 0 if all(search.catch is not None for search in everything) else 1

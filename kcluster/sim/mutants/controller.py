@@ -17,7 +17,7 @@ from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.replication.replica import Replica
 from kcluster.core.traces import Cause
-from kcluster.core.turn import Delete, Synced
+from kcluster.core.turn import Delete, SyncCompleted
 from kcluster.sim.mutants.mutant import Mutant, always_return, index_by_name, patch, wrap
 from kcluster.wire.bus import servers as bus
 
@@ -73,7 +73,7 @@ def _commits_before_sync(real: Any, self: Any, turn: Any) -> Any:
     before = self._syncs_under_way
     real(self, turn)
     for _ in range(self._syncs_under_way - before):
-        self.synced(turn, Synced("", 0))
+        self.on_synced(turn, SyncCompleted("", 0))
     self._syncs_under_way = 0
 
 
@@ -157,13 +157,13 @@ CONTROLLER_MUTANTS = index_by_name(
         "applies-before-the-sync",
         "the metadata log counts records as committed before they are synced to disk",
         "INV-17", ("KAFKA-10533",),
-        wrap(MetadataLog, "settle", _commits_before_sync)
-        + patch(MetadataLog, "synced", _ignores_real_syncs),
+        wrap(MetadataLog, "start_sync", _commits_before_sync)
+        + patch(MetadataLog, "on_synced", _ignores_real_syncs),
     ),
     Mutant(
         "deletes-what-it-does-not-know",
         "a broker deletes partitions on its disk that the metadata does not contain",
-        "INV-17", ("NATS #7556",), wrap(LocalReplicas, "_set_aside", _deletes_stray_replicas),
+        "INV-17", ("NATS #7556",), wrap(LocalReplicas, "_rename_as_stray", _deletes_stray_replicas),
     ),
     Mutant(
         "completes-before-in-sync",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.consumer import OffsetSpec, OffsetSpecType
 from kcluster.client_core.group_consumer import GroupConsumerCore
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
@@ -41,7 +41,7 @@ def _starts_at_log_end(
     real: Any, self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int
 ) -> None:
     if tp in self.membership.owned:
-        self.consumer.add(tp, From(Place.END), now_ms)
+        self.consumer.add(tp, OffsetSpec(OffsetSpecType.END), now_ms)
 
 
 GROUP_MUTANTS = index_by_name(

@@ -212,7 +212,7 @@ REPLICATION_MUTANTS = index_by_name(
     Mutant(
         "joins-below-epoch-start",
         "a follower joins the ISR before it has reached the start of the new leader epoch",
-        "INV-2", ("KAFKA-7128",), wrap(LeaderState, "may_join", _joins_isr_at_high_watermark),
+        "INV-2", ("KAFKA-7128",), wrap(LeaderState, "may_join_isr", _joins_isr_at_high_watermark),
     ),
     Mutant(
         "truncates-without-dialogue",

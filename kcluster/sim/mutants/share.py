@@ -16,7 +16,7 @@ from kcluster.core.coordinators import share_state
 from kcluster.core.coordinators.groups.share import offsets
 from kcluster.core.coordinators.share_state import ShareStateShard
 from kcluster.core.purgatory import DelayedCall
-from kcluster.core.traces import Returned
+from kcluster.core.traces import ReturnCause
 from kcluster.errors import ErrorCode
 from kcluster.sim.mutants.mutant import (
     ClientCounts,
@@ -80,7 +80,7 @@ def _archives_gaps(real: Any, self: Any, *arguments: Any) -> None:
 
 def _ignores_expiry_after_a_store(real: Any, self: Any, lock: Any, cause: str, turn: Any) -> None:
     was_stored = self._confirmed_ms > lock.until_ms - self.settings.lock_duration_ms
-    if cause != Returned.LOCK_EXPIRED or not was_stored:
+    if cause != ReturnCause.LOCK_EXPIRED or not was_stored:
         real(self, lock, cause, turn)
 
 
@@ -110,7 +110,7 @@ def _keeps_state_epoch(real: Any, self: Any, turn: Any, command: Any, stored: An
 
 def _stops_at_a_foreign_record(real: Any, self: Any, lock: Any, cause: str, turn: Any) -> None:
     first = next(iter(self._active_locks()))
-    if cause != Returned.SESSION_ENDED or first.holder is lock.holder:
+    if cause != ReturnCause.SESSION_ENDED or first.holder is lock.holder:
         real(self, lock, cause, turn)
 
 
@@ -190,7 +190,7 @@ SHARE_MUTANTS = index_by_name(
         "lock-outlasts-a-store",
         "a lock does not expire if the state was stored while it was held",
         "SHR-4", ("KAFKA-19476",),
-        wrap(SharePartition, "give_back", _ignores_expiry_after_a_store),
+        wrap(SharePartition, "release_lock", _ignores_expiry_after_a_store),
     ),
     _share_mutant(
         "stores-an-earlier-state",
@@ -222,7 +222,7 @@ SHARE_MUTANTS = index_by_name(
     _share_mutant(
         "release-stops-at-a-foreign-record",
         "the end of a session releases no records that follow those of another member",
-        "SHR-9", ("KAFKA-19953",), wrap(SharePartition, "give_back", _stops_at_a_foreign_record),
+        "SHR-9", ("KAFKA-19953",), wrap(SharePartition, "release_lock", _stops_at_a_foreign_record),
     ),
     _share_mutant(
         "old-connection-ends-the-session",

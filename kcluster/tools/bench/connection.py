@@ -30,7 +30,7 @@ def open_connection(
         if security is None:
             opened = socket.create_connection(address, CONNECT_S)
         else:
-            from kcluster.client.security.access import open_socket  # noqa: PLC0415 - it imports ssl
+            from kcluster.client.security.connection_security import open_socket  # noqa: PLC0415 - it imports ssl
 
             opened = open_socket(address, security, CONNECT_S)
     except OSError as error:

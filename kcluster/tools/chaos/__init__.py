@@ -4,5 +4,5 @@ load/          writes and reads the records, and stores what happened to each: b
 scenarios/     runs a file of timed faults while a load and a program of the user run
 checkers/        finds lost, duplicated and reordered records, and their causes
 reports/       the verdict as a value, as text, as JUnit XML and as HTML
-checked_kills  runs a load during the kills of `kill-broker --check`
+kill_under_load  runs a load during the kills of `kill-broker --check`
 """

@@ -100,7 +100,7 @@ class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
             index = min(range(1, PAIRS_MAX), key=lambda at: sources[at + 1] - sources[at - 1])
             del sources[index], targets[index]
 
-    def enclosing_pairs(self, source: int) -> tuple[int, int, int, int]:
+    def enclosing_checkpoints(self, source: int) -> tuple[int, int, int, int]:
         """Return the checkpoints before (or at) and after this source offset, as (source, target,
         next source, next target)."""
         at = bisect_right(self.sources, source)
@@ -111,5 +111,5 @@ class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
         `source` lies below it in the target."""
         if source >= self.source:
             return self.target
-        before, target, _, target_after = self.enclosing_pairs(source)
+        before, target, _, target_after = self.enclosing_checkpoints(source)
         return min(target + source - before, target_after)

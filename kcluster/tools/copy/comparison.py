@@ -14,8 +14,8 @@ from typing import Final
 
 from kcluster.basics.model import pluralize
 from kcluster.client_core.admin import Operation, OperationStopped
-from kcluster.client_core.list_offsets import LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
+from kcluster.client_core.partition_requests import LATEST
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.reading import CommittedBatch, RangeReader, record_hash
 from kcluster.tools.copy.resuming import DELETE_IT

@@ -15,9 +15,9 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation, OperationStopped
 from kcluster.client_core.concurrent import Semaphore
-from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED, PRODUCE
-from kcluster.client_core.shared_requests import GIVE_UP_MS, SharedRequests
+from kcluster.client_core.partition_requests import EARLIEST, LATEST
+from kcluster.client_core.request_batcher import GIVE_UP_MS, PartitionRequestBatcher
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
 from kcluster.tools.copy import resuming
 from kcluster.tools.copy.checkpoints import (
@@ -67,14 +67,14 @@ def _other_copy_error(saved: CopyFingerprint | None, own: CopyFingerprint) -> Op
 class PartitionCopy:
     def __init__(
         self,
-        turns: Semaphore,
-        source: SharedRequests,
-        target: SharedRequests,
+        semaphore: Semaphore,
+        source: PartitionRequestBatcher,
+        target: PartitionRequestBatcher,
         task: TopicCopyTask,
         index: int,
     ) -> None:
         self.source, self.target, self.task = source, target, task
-        self.turns = turns
+        self.turns = semaphore
         """The semaphore that all partitions share. Each holds it while it has records in memory."""
         self.tp = TopicPartition(task.name, index)
         self.pairs: OffsetCheckpoints | None = None
@@ -151,7 +151,7 @@ class PartitionCopy:
         yield from self._load_checkpoints(is_empty=False)
         assert self.pairs is not None
         unsaved = self.read_target(self.pairs.target, self._target_end)
-        yield from self.turns.run(resuming.unsaved_records(unsaved, self.pairs))
+        yield from self.turns.run(resuming.hashes_after_checkpoint(unsaved, self.pairs))
 
     def load_state(self) -> Operation[None]:
         """Read the start and end offsets of the source, and the checkpoints of an earlier run."""
@@ -249,7 +249,7 @@ class PartitionCopy:
             end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
             source = self.read_source(pairs.source, end)
             target = self.read_target(pairs.target, self._target_end)
-            yield from self.turns.run(resuming.resume(source, target, pairs))
+            yield from self.turns.run(resuming.find_resume_offset(source, target, pairs))
             self._failing_since_ms = None
         if pairs.source > self.end:
             end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset

@@ -11,9 +11,9 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Future, Operation, OperationStopped
 from kcluster.client_core.fetch_requests import ResponseBatch, extract_batches
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
-from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import FETCH, FETCH_UNCOMMITTED, LIST
-from kcluster.client_core.shared_requests import SharedRequests
+from kcluster.client_core.partition_requests import EARLIEST, LATEST
+from kcluster.client_core.request_batcher import PartitionRequestBatcher
 from kcluster.errors import RemoteProtocolError, UsageError
 from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.wire.records.batches import (
@@ -95,7 +95,7 @@ class CommittedBatch:
 class RangeReader:
     def __init__(
         self,
-        cluster: SharedRequests,
+        cluster: PartitionRequestBatcher,
         tp: TopicPartition,
         start: int,
         end: int,
@@ -198,7 +198,7 @@ class RangeReader:
 
 
 def has_committed_records(
-    cluster: SharedRequests, tp: TopicPartition, start: int, end: int
+    cluster: PartitionRequestBatcher, tp: TopicPartition, start: int, end: int
 ) -> Operation[bool]:
     """Whether there are committed records from `start`, the last stable offset, to before `end`.
     An open transaction holds them back from read_committed readers."""
@@ -224,7 +224,9 @@ def has_committed_records(
     return start < end
 
 
-def _parse_batches(cluster: SharedRequests, position: int, part: Any) -> list[ResponseBatch]:
+def _parse_batches(
+    cluster: PartitionRequestBatcher, position: int, part: Any
+) -> list[ResponseBatch]:
     """Return the batches in a partition's part of a Fetch response. There is at least one."""
     batches, code = extract_batches(part)
     if not batches:

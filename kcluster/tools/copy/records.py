@@ -1,6 +1,7 @@
 """Copies the records of topics that exist on both sides. All I/O happens in the caller's thread.
 
-RecordCopier --> an operation for each partition --> SharedRequests (source, target) --> Driver
+RecordCopier --> an operation for each partition --> PartitionRequestBatcher (source, target) -->
+Driver
 
 The operations run in the core of the source, and wait for the responses of both cores.
 """
@@ -16,9 +17,9 @@ from typing import Any, Final, Self
 from kcluster.basics.model import TopicPartition
 from kcluster.client.runners.driver import LOGGER, STEP_MS_MAX, Driver
 from kcluster.client.transport.connect import Target
-from kcluster.client_core.admin import Operation, OperationStopped, Running, Start
+from kcluster.client_core.admin import Operation, OperationStopped, PendingOperation, StartOperation
 from kcluster.client_core.concurrent import Semaphore, run_concurrently
-from kcluster.client_core.shared_requests import PATIENCE, SharedRequests
+from kcluster.client_core.request_batcher import PATIENCE, PartitionRequestBatcher
 from kcluster.errors import UsageError
 from kcluster.tools.copy.comparison import PartitionComparison
 from kcluster.tools.copy.masks.sampling import sample_records
@@ -49,18 +50,20 @@ class RecordCopier:
         self._copies: dict[TopicPartition, PartitionCopy] = {}
         self._lacking: dict[str, PartitionProblem] = {}
         """Topics of which one side lacks partitions."""
-        self._starting: Running[None] | None = None
-        self._runs: list[Running[None]] = []
+        self._starting: PendingOperation[None] | None = None
+        self._runs: list[PendingOperation[None]] = []
         self._is_finished = False
         self._is_busy = False
         """Whether the drivers have to take another step before the thread may wait."""
-        self._drivers: list[tuple[SharedRequests, Driver]] = []
-        self._warnings: dict[SharedRequests, str] = {}
+        self._drivers: list[tuple[PartitionRequestBatcher, Driver]] = []
+        self._warnings: dict[PartitionRequestBatcher, str] = {}
         with contextlib.ExitStack() as stack:
             self._selector = stack.enter_context(selectors.DefaultSelector())
             for name, cluster in (("the source", source), ("the target", target)):
                 transport = stack.enter_context(contextlib.closing(cluster.connect()))
-                core = SharedRequests(name, transport.brokers(), gives_up=not follows, hint=AGAIN)
+                core = PartitionRequestBatcher(
+                    name, transport.brokers(), gives_up=not follows, hint=AGAIN
+                )
                 self._drivers.append((core, Driver(core, transport, logs_waits=False)))
                 self._selector.register(transport.fileno(), selectors.EVENT_READ)
             self._stack = stack.pop_all()
@@ -82,7 +85,7 @@ class RecordCopier:
         return has_started and all(copy.is_caught_up for copy in self._copies.values())
 
     @property
-    def stopped(self) -> list[PartitionProblem]:
+    def stopped_partitions(self) -> list[PartitionProblem]:
         """The partitions that cannot go on."""
         stopped = [copy.stopped for copy in self._copies.values() if copy.stopped]
         return [*stopped, *self._lacking.values()]
@@ -106,7 +109,7 @@ class RecordCopier:
         return {copy.tp: copy.end for copy in copies if copy.has_open_transaction}
 
     @property
-    def held_back(self) -> dict[TopicPartition, int]:
+    def blocked_partitions(self) -> dict[TopicPartition, int]:
         """The partitions in which an open transaction hides later committed records from the copy,
         each with the first offset of that transaction."""
         offsets = self.open_transactions
@@ -169,7 +172,7 @@ class RecordCopier:
         while not all(run.is_done for run in self._runs) and self._now_ms() < until_ms:
             self._poll_clusters(STEP_MS_MAX)
 
-    def translate(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
+    def translate_offsets(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
         """Map offsets of the source to the target: each becomes the offset of the first copied
         record at or after it. An offset that the copy has not reached is left out. After `finish`,
         such an offset gives the target's end offset if its partition was copied completely."""
@@ -265,14 +268,14 @@ class RecordCopier:
                 copy.stopped = copy.stopped or PartitionProblem(copy.tp, stopped.text, stopped.hint)
         for copy in new:
             if not copy.stopped:
-                self._runs.append((yield Start(copy.run(follows=self._follows))))
+                self._runs.append((yield StartOperation(copy.run(follows=self._follows))))
 
     # --- I/O
 
     def _now_ms(self) -> int:
         return self._drivers[0][1].now_ms()
 
-    def _start(self, operation: Operation[Any]) -> Running[Any]:
+    def _start(self, operation: Operation[Any]) -> PendingOperation[Any]:
         self._source.now_ms = self._target.now_ms = self._now_ms()
         self._is_busy = True
         return self._source.start(operation, self._source.now_ms, None)
@@ -297,14 +300,14 @@ class RecordCopier:
             self._is_busy |= driver.step(0)
             self._warn_if_waiting(core)
 
-    def _warn_if_waiting(self, core: SharedRequests) -> None:
+    def _warn_if_waiting(self, core: PartitionRequestBatcher) -> None:
         why = core.delay_reason(WARN_MS)
         if why and not self._warnings.get(core):
             logging.getLogger(LOGGER).warning("still waiting for %s: %s", core.name, why)
         self._warnings[core] = why
 
 
-def _raise_if_stopped(running: Running[Any]) -> None:
+def _raise_if_stopped(running: PendingOperation[Any]) -> None:
     if isinstance(running.error, OperationStopped):
         raise UsageError("the copy cannot go on", running.error.text, running.error.hint)
     if running.error is not None:

@@ -21,7 +21,9 @@ def foreign_write_error(offset: int) -> OperationStopped:
     return OperationStopped(what, f"if these records are not needed, {DELETE_IT}")
 
 
-def unsaved_records(target: RangeReader, pairs: OffsetCheckpoints) -> Operation[Counter[int]]:
+def hashes_after_checkpoint(
+    target: RangeReader, pairs: OffsetCheckpoints
+) -> Operation[Counter[int]]:
     """Return the hashes of the records that the target has beyond the last checkpoint."""
     digests: Counter[int] = Counter()
     first, count = target.position, 0
@@ -37,10 +39,12 @@ def unsaved_records(target: RangeReader, pairs: OffsetCheckpoints) -> Operation[
     return digests
 
 
-def resume(source: RangeReader, target: RangeReader, pairs: OffsetCheckpoints) -> Operation[None]:
+def find_resume_offset(
+    source: RangeReader, target: RangeReader, pairs: OffsetCheckpoints
+) -> Operation[None]:
     """Find the source offset that matches the end of the target, and add this checkpoint. Both
     readers begin at the last checkpoint."""
-    unsaved = yield from unsaved_records(target, pairs)
+    unsaved = yield from hashes_after_checkpoint(target, pairs)
     count, kept = target.end - pairs.target, unsaved.total()
     if kept:
         position = yield from _skip_equal_records(source, unsaved, count - kept)

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from kcluster.basics import clock
-from kcluster.basics.model import TopicPartition, join_first_names, pluralize, printable
+from kcluster.basics.model import TopicPartition, join_truncated, pluralize, printable
 from kcluster.client.admin import connect_admin
 from kcluster.client_core.results import Topic
 from kcluster.errors import (
@@ -72,10 +72,12 @@ def copy_topics(
     return CopyReport(copy.plan, result)
 
 
-def named_topics(source: CopyEndpoint, names: Sequence[str], here: list[Topic]) -> list[Topic]:
-    """Return the topics in `here` that have these names. Raises UsageError for a missing or
-    internal one."""
-    known = {topic.name: topic for topic in here}
+def named_topics(
+    source: CopyEndpoint, names: Sequence[str], source_topics: list[Topic]
+) -> list[Topic]:
+    """Return the topics in `source_topics` that have these names. Raises UsageError for a missing
+    or internal one."""
+    known = {topic.name: topic for topic in source_topics}
     for name in names:
         if name not in known:
             near = ", ".join(difflib.get_close_matches(name, known))
@@ -153,29 +155,35 @@ class ClusterCopy:
         if self._request.acls:
             self._plan_acls()
 
-    def _refuse_same_cluster(self, here: list[Topic], there: dict[str, Topic]) -> None:
+    def _refuse_same_cluster(
+        self, source_topics: list[Topic], target_topics: dict[str, Topic]
+    ) -> None:
         # The id alone does not tell, because container images give all their clusters the same one.
         one, other = self._source.cluster(), self._target.cluster()
         shares_broker = not set(one.brokers).isdisjoint(other.brokers)
-        shares_topic = not {topic.id for topic in here}.isdisjoint(x.id for x in there.values())
+        shares_topic = not {topic.id for topic in source_topics}.isdisjoint(
+            x.id for x in target_topics.values()
+        )
         if one.id == other.id and (shares_broker or shares_topic):
             why = f"{self._from.name} and {self._to.name} both have the cluster id {one.id}"
             raise InvalidInput("the source and the target are the same cluster", why, "kcluster ls")
 
-    def _choose_topics(self, here: list[Topic]) -> list[Topic]:
+    def _choose_topics(self, source_topics: list[Topic]) -> list[Topic]:
         if self._request.topics:
-            return named_topics(self._from, self._request.topics, here)
-        if left := [topic.name for topic in here if is_internal(topic) and topic.name[0] != "_"]:
+            return named_topics(self._from, self._request.topics, source_topics)
+        if left := [
+            topic.name for topic in source_topics if is_internal(topic) and topic.name[0] != "_"
+        ]:
             text = f"left out as internal, unless they are named: {', '.join(left)}"
             self._add_plan_note("topics", text)
-        return [topic for topic in here if not is_internal(topic)]
+        return [topic for topic in source_topics if not is_internal(topic)]
 
     def _plan_topics(
-        self, topics: list[Topic], there: dict[str, Topic], warnings: list[CopyProblem]
+        self, topics: list[Topic], target_topics: dict[str, Topic], warnings: list[CopyProblem]
     ) -> tuple[list[TopicPlan], list[CopyProblem]]:
         """Return the plans of these topics, and why some of them cannot be copied. Warnings about
         their masks that do not refuse them are added to `warnings`."""
-        plans = [self._topics.plan_topic(topic, there.get(topic.name)) for topic in topics]
+        plans = [self._topics.plan_topic(topic, target_topics.get(topic.name)) for topic in topics]
         reasons = {plan.name: plan.refusal for plan in plans if plan.refusal}
         refusals = [CopyProblem(name, text) for name, text in reasons.items()]
         with self._record_copier([plan for plan in plans if not plan.refusal]) as records:
@@ -196,11 +204,11 @@ class ClusterCopy:
 
     def _classify_warnings(
         self,
-        doubts: Iterable[MaskWarning],
+        mask_warnings: Iterable[MaskWarning],
         refusals: list[CopyProblem],
         warnings: list[CopyProblem],
     ) -> None:
-        for doubt in doubts:
+        for doubt in mask_warnings:
             problems = refusals if doubt.is_mistake or self._request.strict else warnings
             problems.append(CopyProblem(doubt.topic, doubt.text, doubt.hint))
 
@@ -243,7 +251,7 @@ class ClusterCopy:
                 self._add_plan_note(f"group {name}", group.note)
         names = [name for name, group in by_group.items() if any(group.metadata.values())]
         if names and self._masks is not None:
-            listed = join_first_names(names, NAMED_MAX)
+            listed = join_truncated(names, NAMED_MAX)
             self._add_plan_note("masks", f"the metadata of offsets is copied unmasked: {listed}")
 
     def _read_groups(self, note: Callable[[CopyProblem], None]) -> dict[str, SourceGroupOffsets]:
@@ -260,7 +268,7 @@ class ClusterCopy:
             return  # This user may not read groups.
         if names := groups.find_share_groups(self._source, set(self._topic_names)):
             text = (
-                f"not copied: {join_first_names(names, NAMED_MAX)}. In the target they begin at the"
+                f"not copied: {join_truncated(names, NAMED_MAX)}. In the target they begin at the"
                 " end, unless `kcluster group reset --share` gives them a start"
             )
             self._add_plan_note("share groups", text)
@@ -319,13 +327,13 @@ class ClusterCopy:
     def _report_caught_up(self, records: RecordCopier) -> None:
         """Tell the user that all records are copied, or which open transactions hold some back.
         Users stop their programs when they read that all are copied."""
-        held_back = records.held_back
+        held_back = records.blocked_partitions
         if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
             self._held_back.update(new.items())
             for problem in self._describe_transactions(new, is_held_back=True):
                 self._notify(problem)
         if not held_back:
-            copied = "those of the other partitions" if records.stopped else "all"
+            copied = "those of the other partitions" if records.stopped_partitions else "all"
             self._notify(CopyProblem("records", f"{copied} are copied, and new ones follow"))
 
     def _sync_metadata(self, records: RecordCopier, schemas: SchemaFollower) -> bool:
@@ -390,7 +398,7 @@ class ClusterCopy:
             result.differences += self._write_schemas()
             result.notes += self._schema_notes()
             differences = records.compare(self._watcher.on_compare_progress)
-            problems = [*records.stopped, *records.missed_offsets, *differences]
+            problems = [*records.stopped_partitions, *records.missed_offsets, *differences]
             result.differences += map(self._to_problem, problems)
             self._report_transactions(records)
             self._write_groups(records)
@@ -403,7 +411,7 @@ class ClusterCopy:
         result.is_complete = True
 
     def _report_transactions(self, records: RecordCopier) -> None:
-        held_back = records.held_back
+        held_back = records.blocked_partitions
         others = {tp: at for tp, at in records.open_transactions.items() if tp not in held_back}
         self._result.differences += self._describe_transactions(held_back, is_held_back=True)
         self._result.notes += self._describe_transactions(others, is_held_back=False)
@@ -415,7 +423,7 @@ class ClusterCopy:
             now = records.step(STEP_MS)
             result.records, result.bytes = before[0] + now.records, before[1] + now.bytes
             self._watcher.on_copy_progress(replace(now, records=result.records, bytes=result.bytes))
-            for finding in (*records.stopped, *records.missed_offsets):
+            for finding in (*records.stopped_partitions, *records.missed_offsets):
                 self._notify(self._to_problem(finding))
             yield
 
@@ -435,7 +443,9 @@ class ClusterCopy:
     def _write_groups(self, records: RecordCopier) -> None:
         if not self._request.is_partial:
             now = self._read_groups(self._notify)
-            self._result.groups = groups.write_group_offsets(self._target, records.translate, now)
+            self._result.groups = groups.write_group_offsets(
+                self._target, records.translate_offsets, now
+            )
 
     def _finalize_topics(self) -> None:
         """Give the copied topics their final settings. A topic with differences stays without

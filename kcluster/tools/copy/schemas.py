@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kcluster.basics.model import join_first_names, pluralize, printable
+from kcluster.basics.model import join_truncated, pluralize, printable
 from kcluster.errors import UsageError
 from kcluster.registry import retries
 from kcluster.registry.client import (
@@ -30,7 +30,7 @@ from kcluster.registry.client import (
     SchemaEntry,
     subject_path,
 )
-from kcluster.registry.errors import Code
+from kcluster.registry.errors import RegistryErrorCode
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.records import Place
 
@@ -175,7 +175,7 @@ class SchemaCopy:
         if others := sorted(name for name in rest if not name.endswith(("-key", "-value"))):
             self._add_note(
                 f"These subjects are left out, since their names do not show that the topics use"
-                f" them: {join_first_names(others, NAMED_MAX)}. A copy that"
+                f" them: {join_truncated(others, NAMED_MAX)}. A copy that"
                 " names no topics has them."
             )
 
@@ -450,9 +450,9 @@ class SchemaCopy:
         path = f"{subject_path(subject)}/versions/{number}"
         try:
             # The first attempt of a request that was repeated may have deleted it.
-            self._write_ignoring("DELETE", path, None, Code.VERSION_SOFT_DELETED)
+            self._write_ignoring("DELETE", path, None, RegistryErrorCode.VERSION_SOFT_DELETED)
         except RegistryRefused as refusal:
-            if refusal.code != Code.STILL_REFERENCED:
+            if refusal.code != RegistryErrorCode.STILL_REFERENCED:
                 raise
             what = f"Version {number} of {subject} is not deleted in the target"
             self._add_note(f"{what}, since a schema there refers to it.")
@@ -460,7 +460,9 @@ class SchemaCopy:
     def _begin_import(self, subject: str) -> None:
         # Redpanda before 25.3 lacks the mode, and takes ids without it (redpanda#9691).
         path = f"{subject_path(subject, 'mode')}?force=true"
-        self._write_ignoring("PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405)
+        self._write_ignoring(
+            "PUT", path, {"mode": "IMPORT"}, RegistryErrorCode.INVALID_MODE, 404, 405
+        )
 
     def _end_import(self, subject: str, earlier: str | None) -> None:
         """Restore the subject's earlier mode. If that was IMPORT, a killed copy left it so, and the

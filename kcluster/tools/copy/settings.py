@@ -74,11 +74,11 @@ def final_settings(source: Sequence[Config], defaults: Mapping[str, str], given:
     } | given
 
 
-def settings_during_copy(last: Values, present: Mapping[str, str], given: Values) -> Values:
-    """Return the settings that a topic has while it is copied. `last` is the result of
+def settings_during_copy(final: Values, present: Mapping[str, str], given: Values) -> Values:
+    """Return the settings that a topic has while it is copied. `final` is the result of
     `final_settings`, and `present` has the values that the topic has in the target, or would have
     by default."""
-    values = {name: value for name, value in last.items() if name not in OPEN}
+    values = {name: value for name, value in final.items() if name not in OPEN}
     # Old records may be larger than the source allows today.
     if MAX_BYTES not in given and int_setting(values, MAX_BYTES) < int_setting(present, MAX_BYTES):
         values.pop(MAX_BYTES, None)
@@ -92,7 +92,7 @@ def _target_value(values: Mapping[str, str], name: str) -> str | None:
     return values.get(name, UNLIMITED if is_lacking else None)
 
 
-def risky_differences(wanted: Mapping[str, str], actual: Mapping[str, str]) -> list[str]:
+def settings_risking_loss(wanted: Mapping[str, str], actual: Mapping[str, str]) -> list[str]:
     """Return the names of the cleanup settings in which `actual` differs from `wanted` so that the
     topic may lose records."""
     wanted = CLEANUP_DEFAULTS | {**actual, **wanted}

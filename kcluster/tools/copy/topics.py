@@ -79,13 +79,13 @@ def final_alter_options(plan: TopicPlan) -> list[str]:
 class TargetTopics:
     def __init__(self, source: Admin, target: Admin, request: CopyRequest) -> None:
         self._source, self._target, self._request = source, target, request
-        self._brokers = len(target.ids())
+        self._brokers = len(target.broker_ids())
 
-    def plan_topic(self, topic: Topic, there: Topic | None) -> TopicPlan:
-        """Plan the copy of a source topic. `there` is the topic with the same name in the target,
-        if it exists."""
-        count, before = len(topic.partitions), len(there.partitions) if there else 0
-        replicas = there.replication_factor if there else 0
+    def plan_topic(self, topic: Topic, target_topic: Topic | None) -> TopicPlan:
+        """Plan the copy of a source topic. `target_topic` is the topic with the same name in the
+        target, if it exists."""
+        count, before = len(topic.partitions), len(target_topic.partitions) if target_topic else 0
+        replicas = target_topic.replication_factor if target_topic else 0
         plan = TopicPlan(topic.name, topic.id, count, replicas, before)
         if before > count:
             plan.refusal = (
@@ -96,7 +96,7 @@ class TargetTopics:
         elif 0 < before < count:
             plan.notes.append(f"the target gets {count:,} partitions in place of {before:,}")
         try:
-            defaults = self._defaults if there else self._plan_replicas(plan, topic)
+            defaults = self._defaults if target_topic else self._plan_replicas(plan, topic)
         except ApiError as error:
             _raise_if_temporary(error)
             plan.refusal = f"the target does not create it: {_error_text(error)}"
@@ -116,12 +116,12 @@ class TargetTopics:
             more = min(3, self._brokers)
             plan.notes.append(f"only 1 replica, as in the source; --replicas {more} gives more")
         try:
-            return self._validate_new(plan, {}).configs or {}
+            return self._validate_creation(plan, {}).configs or {}
         except ApiError as error:
             if error.code not in (ErrorCode.POLICY_VIOLATION, ErrorCode.INVALID_REPLICATION_FACTOR):
                 raise
             refused, plan.replicas = pluralize(plan.replicas, "replica"), -1
-            result = self._validate_new(plan, {})
+            result = self._validate_creation(plan, {})
             plan.replicas = result.replication_factor
             plan.notes.append(f"the target refuses {refused}, and chooses: {_error_text(error)}")
             return result.configs or {}
@@ -130,7 +130,7 @@ class TargetTopics:
     def _defaults(self) -> Values:
         """The defaults of the target's topics; none if it does not tell them."""
         try:
-            return self._validate_new(TopicPlan(PROBE, "", 1, -1, 0), {}).configs or {}
+            return self._validate_creation(TopicPlan(PROBE, "", 1, -1, 0), {}).configs or {}
         except ApiError as error:
             _raise_if_temporary(error)
             return {}
@@ -177,7 +177,7 @@ class TargetTopics:
         reset = {name: defaults.get(name, UNKNOWN) for name in plan.settings_reset}
         after = during | reset | plan.settings
         known = {name: value for name, value in after.items() if value != UNKNOWN}
-        risky = settings.risky_differences(refused, known)
+        risky = settings.settings_risking_loss(refused, known)
         plan.settings_unprotected = {name: refused[name] for name in risky if name in refused}
         if plan.settings_unprotected:
             plan.notes.append(_data_loss_warning(plan.settings_unprotected, "refuses"))
@@ -192,7 +192,7 @@ class TargetTopics:
 
     def _accepted_settings(self, plan: TopicPlan, values: Values) -> Values:
         """Return the settings that the target allows. The plan gets a note about the others."""
-        validate = self._validate_change if plan.partitions_before else self._validate_new
+        validate = self._validate_change if plan.partitions_before else self._validate_creation
         # Kafka counts the partitions of a validation towards its quota, too (KIP-599).
         small = msgspec.structs.replace(plan, partitions=1)
         refused = _try_settings(values, lambda some: validate(small, some))
@@ -236,7 +236,7 @@ class TargetTopics:
         elif self._request.is_partial:
             plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
 
-    def _validate_new(self, plan: TopicPlan, values: Values) -> CreatedTopic:
+    def _validate_creation(self, plan: TopicPlan, values: Values) -> CreatedTopic:
         topic = NewTopic(plan.name, plan.partitions, plan.replicas, values)
         return self._target.do(ops.create_topics([topic], validate_only=True))[0]
 
@@ -310,7 +310,7 @@ class TargetTopics:
             while True:
                 configs = yield from ops.configs(plan.name)
                 actual = {config.name: config.value or "" for config in configs}
-                names = settings.risky_differences(final, actual)
+                names = settings.settings_risking_loss(final, actual)
                 lacking = {name: wanted[name] for name in names if name in wanted}
                 if all(name in refused for name in lacking):
                     return
@@ -366,7 +366,7 @@ def _try_settings(
 def _wait_for_leaders(plan: TopicPlan) -> Operation[None]:
     """Wait until the target names a leader for each partition of the topic."""
     partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
-    while (yield from ops.led(partitions)) != partitions:
+    while (yield from ops.partitions_with_leader(partitions)) != partitions:
         yield Pause(why=f"not all partitions of {plan.name} have a leader in the target")
 
 

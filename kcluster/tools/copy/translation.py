@@ -24,7 +24,7 @@ def translate_offset(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     offset = max(offset, pairs.sources[0])
     if offset == pairs.source:
         return pairs.target
-    source, target, source_end, target_end = pairs.enclosing_pairs(offset)
+    source, target, source_end, target_end = pairs.enclosing_checkpoints(offset)
     if source_end - source == target_end - target:
         return target + offset - source
     # A copy that follows translates the offsets of its groups again and again.

@@ -162,9 +162,9 @@ class CommandCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return None if self.says or happening.exit_code else {}
 
 
-def _output_pattern(says: str) -> str:
+def _output_pattern(template: str) -> str:
     """A regular expression for a text in which names in braces stand for words."""
-    parts = re.split(r"\{(\w+)\}", says)
+    parts = re.split(r"\{(\w+)\}", template)
     return "".join(
         f"(?P<{part}>\\S+)" if place % 2 else re.escape(part) for place, part in enumerate(parts)
     )
@@ -352,7 +352,7 @@ class ConditionTracker:
         self._note_unmet_conditions(self.before)
 
     @property
-    def is_over(self) -> bool:
+    def are_all_met(self) -> bool:
         return self.reached == len(self.conditions)
 
     def on_cluster_state(self, now: ClusterView) -> None:
@@ -363,7 +363,7 @@ class ConditionTracker:
     def advance(self, now: ClusterView) -> None:
         """Mark the next conditions as met, as long as they are about the cluster's state and hold
         in `now`."""
-        while not self.is_over:
+        while not self.are_all_met:
             condition = self.conditions[self.reached]
             if not isinstance(condition, StateCondition):
                 return

@@ -78,7 +78,7 @@ class OpenLesson:
         return self.read.name
 
     @property
-    def end(self) -> int:
+    def last_position(self) -> int:
         """The value of `place` at the final explanation, which follows the last step."""
         return len(self.lesson.steps) + 1
 
@@ -86,7 +86,7 @@ class OpenLesson:
     def step(self) -> LessonStep | None:
         """The current step of the lesson; None at the opening question and at the final
         explanation."""
-        return self.lesson.steps[self.place - 1] if 0 < self.place < self.end else None
+        return self.lesson.steps[self.place - 1] if 0 < self.place < self.last_position else None
 
     @property
     def is_complete(self) -> bool:
@@ -94,7 +94,7 @@ class OpenLesson:
 
     def skipped_steps_note(self) -> str:
         """Return a sentence that lists the skipped steps, or "" if the lesson is complete."""
-        steps = [str(place) for place in range(1, self.end) if place not in self.noticed]
+        steps = [str(place) for place in range(1, self.last_position) if place not in self.noticed]
         if not steps:
             return ""
         noun = "steps" if len(steps) > 1 else "step"
@@ -160,10 +160,10 @@ class LessonCourse:
         skipped. After the explanation, the lesson is closed."""
         lesson = self.open
         assert lesson is not None
-        if lesson.place == lesson.end:
+        if lesson.place == lesson.last_position:
             self.open = None
             return
-        self._go_to_place(lesson, lesson.place + 1, now_ns)
+        self._go_to_position(lesson, lesson.place + 1, now_ns)
 
     def start_commands(self, run: Callable[[Sequence[str]], bool], now_ns: int) -> str:
         """Start the commands of this step with `run`, which returns False when it cannot. Returns
@@ -182,9 +182,9 @@ class LessonCourse:
     def go_back(self, now_ns: int) -> None:
         """Go back one step in the lesson. A step that is done stays done."""
         if self.open is not None and self.open.place:
-            self._go_to_place(self.open, self.open.place - 1, now_ns)
+            self._go_to_position(self.open, self.open.place - 1, now_ns)
 
-    def _go_to_place(self, lesson: OpenLesson, place: int, now_ns: int) -> None:
+    def _go_to_position(self, lesson: OpenLesson, place: int, now_ns: int) -> None:
         lesson.place = place
         lesson.waiting, lesson.started = None, []
         if lesson.step is not None and place not in lesson.noticed:
@@ -230,14 +230,14 @@ class LessonCourse:
             waiting.advance(self.state)
         waiting.on_cluster_state(self.state)
         lesson.figures.update(waiting.figures)
-        if not waiting.is_over:
+        if not waiting.are_all_met:
             return None
         number = lesson.place
         text = fill_placeholders(lesson.step.then, self.state, lesson.figures, lesson.output)
         lesson.noticed[number] = text
         if lesson.is_complete:
             self.progress.mark_done(lesson.name)
-        self._go_to_place(lesson, number + 1, now_ns)
+        self._go_to_position(lesson, number + 1, now_ns)
         return StepCompleted(number, text)
 
     # --- what the TUI shows ---------------------------------------------------------------

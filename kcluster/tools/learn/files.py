@@ -93,7 +93,7 @@ def read_lesson(path: Path) -> CheckedLesson:
         raise _lesson_error(f"{path} is not a lesson", str(error)) from None
     texts = [lesson.end.why, *(text for step in lesson.steps for text in (step.do, step.then))]
     needs_groups = any(isinstance(one, GroupCondition) for step in conditions for one in step)
-    needs_groups |= any(map(placeholders.names_a_group, texts))
+    needs_groups |= any(map(placeholders.has_group_placeholder, texts))
     own = [one.ran for step in conditions for one in step if isinstance(one, CommandCondition)]
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
@@ -129,7 +129,7 @@ def _parse_conditions(lesson: Lesson, step: int) -> Iterator[Condition]:
             raise ValueError(f"{at}: {error}") from None
 
 
-def _lesson_mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
+def _lesson_mistakes(lesson: Lesson, captured_names: set[str]) -> Iterator[tuple[str, str]]:
     """Yield the location and a description of each mistake in a lesson that type validation does
     not catch."""
     if not 0 < len(lesson.steps) <= STEPS_MAX:
@@ -141,14 +141,17 @@ def _lesson_mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]
             yield "topics", f"{topic!r} does not begin with {PREFIX}, and would be deleted"
     for command in lesson.prepare:
         yield from (("prepare", problem) for problem in _command_mistakes(command))
-    for problem in placeholders.placeholder_errors(lesson.end.why, said):
+    for problem in placeholders.placeholder_errors(lesson.end.why, captured_names):
         yield "end, why", problem
     for number, step in enumerate(lesson.steps, 1):
         place = f"steps {number}"
         if not step.until:
             yield f"{place}, until", "it needs a condition, or the step would never be done"
         for text in (step.do, step.then, *step.commands):
-            yield from ((place, problem) for problem in placeholders.placeholder_errors(text, said))
+            yield from (
+                (place, problem)
+                for problem in placeholders.placeholder_errors(text, captured_names)
+            )
         for command in step.commands:
             yield from ((f"{place}, run", problem) for problem in _command_mistakes(command))
 

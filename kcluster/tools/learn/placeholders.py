@@ -137,13 +137,13 @@ def _as_argument(value: Value) -> str:
     return " ".join(map(str, value)) if isinstance(value, list) else str(value)
 
 
-def names_a_group(text: str) -> bool:
+def has_group_placeholder(text: str) -> bool:
     return any(found[1] in OF_GROUP and found[3] for found in PLACE.finditer(text))
 
 
-def placeholder_errors(text: str, said: set[str]) -> Iterator[str]:
-    """Yield what is wrong with the placeholders in a text. `said` has the words that conditions
-    find in the output of commands."""
+def placeholder_errors(text: str, captured_names: set[str]) -> Iterator[str]:
+    """Yield what is wrong with the placeholders in a text. `captured_names` has the words that
+    conditions find in the output of commands."""
     rest = PLACE.sub("", text)
     if "{" in rest or "}" in rest:
         yield "a brace without a name; names are like {Elected.leader} or {leader learn-first-0}"
@@ -156,8 +156,9 @@ def placeholder_errors(text: str, said: set[str]) -> Iterator[str]:
             elif word in OF_PARTITION and not re.fullmatch(r"\S+-\d+", subject):
                 yield f"{match[0]} needs a partition, such as learn-first-0"
         elif field is None:
-            if word not in said:
-                yield f"{match[0]} is in no `says` of a condition; there are {sorted(said)}"
+            if word not in captured_names:
+                known = sorted(captured_names)
+                yield f"{match[0]} is in no `says` of a condition; there are {known}"
         elif word not in EVENTS:
             yield f"{match[0]} is not an event; there are {', '.join(sorted(EVENTS))}"
         elif field not in (names := (*EVENT_FIELDS, *EVENTS[word], "ms")):

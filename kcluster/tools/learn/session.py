@@ -54,7 +54,7 @@ class CourseSession:
             noticed = self.course.on_event(news, time.monotonic_ns()) or noticed
         if noticed is not None:
             return noticed
-        snapshot, events = self._watch.look()
+        snapshot, events = self._watch.next_update()
         if noticed := self.course.update(snapshot, events, time.monotonic_ns()):
             return noticed
         if self.course.needs_groups and time.monotonic() - self._groups_s > GROUPS_S:

@@ -8,9 +8,9 @@ trials        the table of trials, with all that other modules know of each
 *_trials      the functions of the trials: which fault each triggers, and at which moment
 trial_context the steps of which trials consist: portions of the input, faults and waits
 recovery      lets the program finish after a fault, with restarts, and waits for late results
-reference     runs the program without faults, and learns what it reads and writes
+reference_runs  runs the program without faults, and learns what it reads and writes
 run           one cluster with the program: waits for it, kills it, and reads its results
-instance      one instance of the program, with its directory and its output
+program_instance  one instance of the program, with its directory and its output
 dependencies  the databases and HTTP services of a run, with their relays
 addresses     finds the host and the port in the address of a dependency
 relay         the TCP relay to a dependency, which holds, resets or refuses on demand
@@ -23,5 +23,5 @@ dead_letters  finds the input records in dead letters
 verdict       turns the differences into findings with a cause, and the findings into a verdict
 causes        the cause of a finding, and its fix in the words of the program's library
 report        the outcome as one value, which is also the JSON output
-documents     the outcome as text, JUnit XML and HTML
+report_formats  the outcome as text, JUnit XML and HTML
 """

@@ -17,7 +17,7 @@ from typing import IO, Final
 
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.addresses import without_passwords
-from kcluster.tools.trials.instance import command_error
+from kcluster.tools.trials.program_instance import command_error
 from kcluster.tools.trials.run import ProgramRun
 
 _REPAIR_AFTER_LINE: Final = """
@@ -60,14 +60,14 @@ class _RepairAttempt:
     to, or when kcluster is killed."""
 
     def __init__(self, run: ProgramRun) -> None:
-        self._run, self._output = run, tempfile.TemporaryFile()  # noqa: SIM115 - see `carry_out`
+        self._run, self._output = run, tempfile.TemporaryFile()  # noqa: SIM115 - see `run_command`
         self._shell = subprocess.Popen(
             ["/bin/sh", "-c", _REPAIR_AFTER_LINE, "sh", run.plan.repair_command, Path.cwd()],
             env=run.instance.environment, cwd=run.instance.directory, start_new_session=True,
             stdin=subprocess.PIPE, stdout=self._output, stderr=self._output,
         )  # fmt: skip
 
-    def carry_out(self) -> None:
+    def run_command(self) -> None:
         with self._output:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._shell.communicate(b"\n", self._run.plan.timeout)
@@ -78,13 +78,13 @@ def _repair_with_retry(run: ProgramRun, first: _RepairAttempt) -> None:
     """Run the repair. If it fails, kill the program and try again, because a program whose write
     has failed may still hold a lock."""
     with contextlib.suppress(Unhealthy):
-        return first.carry_out()
+        return first.run_command()
     second = _RepairAttempt(run)
     for instance in run.instances:
         instance.kill()
     run.log_step("the command of --repair has failed, so the program is killed")
     try:
-        second.carry_out()
+        second.run_command()
     except Unhealthy as error:
         command = without_passwords(run.plan.repair_command, run.setup.passwords)
         run.setup.on_progress(f"the break is NOT repaired: {command}")  # Ctrl-C prints no verdict.

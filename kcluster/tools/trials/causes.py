@@ -41,7 +41,7 @@ def _detect_library(libraries: dict[str, str], *names: str) -> str:
     return next((library for part, library in libraries.items() if part in text), "")
 
 
-class ClientUsage(msgspec.Struct, frozen=True):
+class ClientProfile(msgspec.Struct, frozen=True):
     """How one connection of the program writes or reads."""
 
     library: str
@@ -52,7 +52,9 @@ class ClientUsage(msgspec.Struct, frozen=True):
     isolation_level: str
 
     @classmethod
-    def from_connection(cls, client: ClientConnection, names: Collection[str] = ()) -> ClientUsage:
+    def from_connection(
+        cls, client: ClientConnection, names: Collection[str] = ()
+    ) -> ClientProfile:
         """Detect the library and the settings of a client connection. `names` are the program's
         client ids and assignors, its command line and the start of its output. They identify Spring
         Kafka, and a library that sends no software name: the Writer of kafka-go has no client id,
@@ -77,7 +79,7 @@ class ClientUsage(msgspec.Struct, frozen=True):
         return f"{self.software} reads with {self.isolation_level}"
 
 
-def describe_clients(usages: Collection[ClientUsage]) -> list[str]:
+def describe_clients(usages: Collection[ClientProfile]) -> list[str]:
     """Return sentences about the libraries and settings of the program's clients, as the brokers
     saw them."""
     reads = {usage.consumer_summary for usage in usages if usage.isolation_level}
@@ -98,7 +100,7 @@ class FindingCause(msgspec.Struct, frozen=True):
     in_share_group: FindingCause | None = None
     """The cause that replaces this one if the program reads in a share group."""
 
-    def fix_for(self, usages: Collection[ClientUsage]) -> str:
+    def fix_for(self, usages: Collection[ClientProfile]) -> str:
         """Return the fix in the words of the client library that has the cause."""
         readers = [usage for usage in usages if usage.isolation_level]
         writers = [usage for usage in usages if usage.acks is not None]
@@ -367,7 +369,7 @@ DEAD_LETTERS: Final = FindingCause(
 
 
 def explain_cause(
-    cause: FindingCause, usages: Collection[ClientUsage], is_share_group: bool
+    cause: FindingCause, usages: Collection[ClientProfile], is_share_group: bool
 ) -> tuple[str, str]:
     """Return the text of a cause with what the brokers have seen, and its fix for this program."""
     if is_share_group:

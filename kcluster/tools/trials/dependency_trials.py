@@ -24,136 +24,136 @@ _EFFECTS: Final = {
 }
 
 
-def _begin_trial(stage: TrialContext) -> TcpRelay:
+def _begin_trial(trial: TrialContext) -> TcpRelay:
     """Let the program process the input that comes before the fault, and return the relay of the
     dependency under test. The program is restarted if it is likely to have all responses in a
     cache."""
-    stage.begin()
-    if stage.is_second_try or stage.output == REGISTRY:
-        stage.run.restart()
-    return stage.run.dependencies.relays[stage.output]
+    trial.run_until_fault_point()
+    if trial.is_second_try or trial.output == REGISTRY:
+        trial.run.restart()
+    return trial.run.dependencies.relays[trial.output]
 
 
 @contextlib.contextmanager
-def _under_failure(
-    stage: TrialContext, relay: TcpRelay, failure: RelayFailure, is_due: Callable[[], bool] = bool
+def _trigger_relay_failure(
+    trial: TrialContext, relay: TcpRelay, failure: RelayFailure, is_due: Callable[[], bool] = bool
 ) -> Iterator[None]:
     """Make the relay fail, send the input that belongs under the fault, and enter the `with` block
     once a request of the program has hit the failure. The failure ends with the block."""
     with relay.inject_failure(failure, is_due):
-        stage.run.send(stage.fault_input)
-        stage.await_fault(lambda: relay.hit_count, "no request reached the relay during the fault")
+        trial.run.send(trial.fault_input)
+        trial.await_fault(lambda: relay.hit_count, "no request reached the relay during the fault")
         yield
 
 
-def _save_results_under_fault(stage: TrialContext, timeout_s: float = 0) -> None:
+def _save_results_under_fault(trial: TrialContext, timeout_s: float = 0) -> None:
     """Save the program's current results if it has committed its input although the dependency is
     failing. If none of them is missing, the compared results do not depend on the dependency, and
     the trial is inconclusive."""
-    if stage.run.feeder.is_nearly_confirmed:
-        names = [output.name for output in stage.reference.outputs]
-        stage.results_under_fault = {n: stage.run.results_so_far(n, timeout_s) for n in names}
+    if trial.run.feeder.is_nearly_confirmed:
+        names = [output.name for output in trial.reference.outputs]
+        trial.results_under_fault = {n: trial.run.results_so_far(n, timeout_s) for n in names}
 
 
-def kill_during_request(stage: TrialContext) -> None:
+def kill_during_request(trial: TrialContext) -> None:
     """Kill the program while its request to a dependency hangs, to see whether it commits input
     whose results are not stored yet."""
-    run, relay = stage.run, _begin_trial(stage)
+    run, relay = trial.run, _begin_trial(trial)
     position = run.feeder.position
-    with _under_failure(stage, relay, RelayFailure.HOLD):
-        run.log_step(f"its requests to {stage.output} are not forwarded")
-        stage.await_early_commit()
-        _save_results_under_fault(stage)
+    with _trigger_relay_failure(trial, relay, RelayFailure.HOLD):
+        run.log_step(f"its requests to {trial.output} are not forwarded")
+        trial.await_early_commit()
+        _save_results_under_fault(trial)
         # Workers may commit their own records, and with them an earlier one that is not stored.
         if run.feeder.position == position and relay.recover(still_held=1):
             run.log_step("all requests but the first are forwarded")
-            stage.await_early_commit()
+            trial.await_early_commit()
         run.kill()
         relay.reset_connections()
     run.restart()
 
 
-def fail_requests(stage: TrialContext, failure: RelayFailure = RelayFailure.RESET) -> None:
+def fail_requests(trial: TrialContext, failure: RelayFailure = RelayFailure.RESET) -> None:
     """Make the requests to a dependency fail, to see whether the program notices."""
-    run, relay = stage.run, _begin_trial(stage)
-    with _under_failure(stage, relay, failure):
-        run.log_step(f"its requests to {stage.output} {_EFFECTS[failure]}")
+    run, relay = trial.run, _begin_trial(trial)
+    with _trigger_relay_failure(trial, relay, failure):
+        run.log_step(f"its requests to {trial.output} {_EFFECTS[failure]}")
         # Nobody sees the tries at a port that refuses them, so the program may always be trying.
         is_refusing = failure is RelayFailure.RESET
-        stage.await_giving_up(
+        trial.await_giving_up(
             itertools.count().__next__ if is_refusing else lambda: relay.hit_count
         )
-        _save_results_under_fault(stage)
+        _save_results_under_fault(trial)
         if failure is RelayFailure.HOLD:
-            stage.outlasted_s = 0  # Many programs have no timeout.
+            trial.outlasted_s = 0  # Many programs have no timeout.
             relay.reset_connections(only_held=True)
     run.log_progress("the refusal ends")
 
 
-def drop_response(stage: TrialContext) -> None:
+def drop_response(trial: TrialContext) -> None:
     """Drop a response of the dependency, to see whether the program's retry takes effect twice. The
     response that is lost is the first one after which the results have changed, such as that to
     COMMIT. If the dependency has no results, it is the first of all."""
-    run, relay = stage.run, _begin_trial(stage)
-    output = stage.output if stage.output in run.dependencies.sinks else STATE
-    can_change = output in stage.reference.first.results and stage.output != REGISTRY
-    before = run.results_so_far(output) if can_change and not stage.is_second_try else None
+    run, relay = trial.run, _begin_trial(trial)
+    output = trial.output if trial.output in run.dependencies.sinks else STATE
+    can_change = output in trial.reference.first.results and trial.output != REGISTRY
+    before = run.results_so_far(output) if can_change and not trial.is_second_try else None
 
     def should_drop_response() -> bool:
         return before is None or run.results_so_far(output) != before
 
-    with _under_failure(stage, relay, RelayFailure.LOSE_RESPONSE, should_drop_response):
-        run.log_step(f"a request to {stage.output} takes effect, and its connection is reset")
+    with _trigger_relay_failure(trial, relay, RelayFailure.LOSE_RESPONSE, should_drop_response):
+        run.log_step(f"a request to {trial.output} takes effect, and its connection is reset")
 
 
-def deploy_during_request(stage: TrialContext, *, overlaps: bool = True) -> None:
+def deploy_during_request(trial: TrialContext, *, overlaps: bool = True) -> None:
     """Replace the program's instance while its request hangs, to see whether it commits unfinished
     work at a rebalance or at SIGTERM."""
-    run, relay = stage.run, _begin_trial(stage)
+    run, relay = trial.run, _begin_trial(trial)
 
     def let_second_instance_pass() -> None:
-        if run.dependencies.relays[stage.output] is relay:  # It has a fixed port.
+        if run.dependencies.relays[trial.output] is relay:  # It has a fixed port.
             relay.recover(still_held=relay.hit_count)
 
-    def end_hold(has_ended: bool) -> None:
+    def release_request(has_ended: bool) -> None:
         if has_ended:
             relay.reset_connections(only_held=True)
         relay.recover()
 
-    with _under_failure(stage, relay, RelayFailure.HOLD):
-        run.log_step(f"its requests to {stage.output} wait")
-        replace_instance(stage, end_hold, let_second_instance_pass if overlaps else None)
+    with _trigger_relay_failure(trial, relay, RelayFailure.HOLD):
+        run.log_step(f"its requests to {trial.output} wait")
+        replace_instance(trial, release_request, let_second_instance_pass if overlaps else None)
 
 
-def kill_while_broken(stage: TrialContext) -> None:
+def kill_while_broken(trial: TrialContext) -> None:
     """Kill the program while `--break` is in effect, to see whether it commits input whose results
     it cannot store yet."""
-    stage.begin()
-    with break_then_repair(stage.run):
-        stage.run.send(stage.fault_input)
-        stage.await_early_commit()
-        _save_results_under_fault(stage, BROKEN_STATE_S)
-        stage.run.kill()
-    stage.run.restart()
+    trial.run_until_fault_point()
+    with break_then_repair(trial.run):
+        trial.run.send(trial.fault_input)
+        trial.await_early_commit()
+        _save_results_under_fault(trial, BROKEN_STATE_S)
+        trial.run.kill()
+    trial.run.restart()
 
 
-def refuse_while_broken(stage: TrialContext) -> None:
+def refuse_while_broken(trial: TrialContext) -> None:
     """Keep `--break` in effect for a while, to see whether the program gives up on results that it
     cannot store. Its retries cannot be counted."""
-    stage.begin()
-    with break_then_repair(stage.run):
-        stage.run.send(stage.fault_input)
-        stage.await_giving_up(lambda: 1)
-        _save_results_under_fault(stage, BROKEN_STATE_S)
+    trial.run_until_fault_point()
+    with break_then_repair(trial.run):
+        trial.run.send(trial.fault_input)
+        trial.await_giving_up(lambda: 1)
+        _save_results_under_fault(trial, BROKEN_STATE_S)
 
 
-def stop_while_broken(stage: TrialContext) -> None:
+def stop_while_broken(trial: TrialContext) -> None:
     """Send SIGTERM while `--break` is in effect, to see whether the program commits what it could
     not store yet."""
-    stage.begin()
+    trial.run_until_fault_point()
     with contextlib.ExitStack() as breakage:
-        breakage.enter_context(break_then_repair(stage.run))
-        stage.run.send(stage.fault_input)
-        stage.await_early_commit()
-        _save_results_under_fault(stage, BROKEN_STATE_S)
-        replace_instance(stage, lambda has_ended: breakage.close(), None)
+        breakage.enter_context(break_then_repair(trial.run))
+        trial.run.send(trial.fault_input)
+        trial.await_early_commit()
+        _save_results_under_fault(trial, BROKEN_STATE_S)
+        replace_instance(trial, lambda has_ended: breakage.close(), None)

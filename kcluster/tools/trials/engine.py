@@ -26,21 +26,21 @@ from msgspec.structs import replace
 from kcluster.basics.model import join_with_and, printable, similar_names
 from kcluster.client.arguments import ArgumentChecker
 from kcluster.cluster import Cluster
-from kcluster.cluster.description import ClusterSpec, parse_topic_option
+from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, KclusterError, TimedOut, Unhealthy
 from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.supervisor.waiting import wall_ms
-from kcluster.tools.trials import dead_letters, dependencies, documents, verdict
+from kcluster.tools.trials import dead_letters, dependencies, report_formats, verdict
 from kcluster.tools.trials.addresses import without_passwords
 from kcluster.tools.trials.feeders import CommandFeeder
 from kcluster.tools.trials.plan import Line, TrialPlan, read_input_file
 from kcluster.tools.trials.recovery import ProgramRecovery, TrialResult
-from kcluster.tools.trials.reference import (
+from kcluster.tools.trials.reference_runs import (
     FAULT_BEGINS,
     FAULT_ENDS,
     Baseline,
-    InputPortions,
+    InputPhases,
     ReferenceRun,
     build_baseline,
     run_reference,
@@ -48,7 +48,7 @@ from kcluster.tools.trials.reference import (
 from kcluster.tools.trials.report import Report, TrialReport
 from kcluster.tools.trials.results import ResultRecord
 from kcluster.tools.trials.run import CONFIG, ProgramExited, SharedSetup, open_run
-from kcluster.tools.trials.trial_context import NotApplicable, NotTriggered, TrialContext
+from kcluster.tools.trials.trial_context import FaultNotTriggered, TrialContext, TrialNotApplicable
 from kcluster.tools.trials.trials import NAMES, ROWS, TrialSpec
 from kcluster.world import platform
 
@@ -66,7 +66,7 @@ ABORTED_FROM: Final = 0.6
 """From this share on, the input is left to a transaction that is never committed."""
 
 
-class Inconclusive(KclusterError):
+class TrialInconclusive(KclusterError):
     """A trial cannot decide, because a lost record would not change the compared results. The
     message says why."""
 
@@ -111,38 +111,38 @@ class TrialRunner(msgspec.Struct):
             portions = self._divide_input(trial)
             try:
                 tried = self._run_attempt(trial, report, portions, is_second_try=False)
-            except (NotTriggered, ProgramExited):
+            except (FaultNotTriggered, ProgramExited):
                 tried = self._run_attempt(trial, report, portions, is_second_try=True)
-        except NotApplicable as error:
+        except TrialNotApplicable as error:
             return TrialResult(trial, replace(report, outcome="not-applicable", reason=str(error)))
-        except Inconclusive as error:
+        except TrialInconclusive as error:
             tried = TrialResult(trial, replace(report, outcome="inconclusive", reason=str(error)))
-        except (NotTriggered, ProgramExited) as error:
+        except (FaultNotTriggered, ProgramExited) as error:
             tried = TrialResult(trial, replace(report, outcome="not-provoked", reason=str(error)))
         report = verdict.make_trial_report(self.setup, self.reference, tried)
-        self.setup.on_progress(f"{tried.title}: {documents.describe_outcome(report)}")
+        self.setup.on_progress(f"{tried.title}: {report_formats.describe_outcome(report)}")
         return tried
 
-    def _divide_input(self, trial: TrialSpec) -> InputPortions:
+    def _divide_input(self, trial: TrialSpec) -> InputPhases:
         """Divide the input into the records before, during and after the fault, so that losing
         those during the fault would change the results. Raises Inconclusive if this input cannot be
         divided like that."""
-        portion, reference = self.setup.portion, self.reference
+        portion, reference = self.setup.input_slice, self.reference
         watched, before = trial.watched_outputs(reference), portion(0, FAULT_BEGINS)
         blind = f"would not change {join_with_and(sorted(watched))}, so give it more varied input"
         if trial.surplus:
             aborted, after = portion(ABORTED_FROM, 1), portion(FAULT_BEGINS, ABORTED_FROM)
             if not reference.differs(self.fault_free_results(before + after), watched):
-                raise Inconclusive(f"the aborted records {blind}")
-            return InputPortions(before, aborted, after)
+                raise TrialInconclusive(f"the aborted records {blind}")
+            return InputPhases(before, aborted, after)
         if not reference.differs(reference.first.early_results, watched):
-            raise Inconclusive(f"a loss of all but the first fifth of the records {blind}")
+            raise TrialInconclusive(f"a loss of all but the first fifth of the records {blind}")
         if not trial.is_single:
             # Input after the repair would cover a loss, but --feed needs it to see a recovery.
             needs_later_input = trial.needs_later_input or self.setup.plan.feed
             can_cover = reference.covering or trial.routes
             end = 1 if can_cover and not needs_later_input else FAULT_ENDS
-            return InputPortions(before, portion(FAULT_BEGINS, end), portion(end, 1))
+            return InputPhases(before, portion(FAULT_BEGINS, end), portion(end, 1))
         # Find the last record that changes the results: look back in growing steps, and bisect.
         lines = before + portion(FAULT_BEGINS, 1)
 
@@ -152,18 +152,18 @@ class TrialRunner(msgspec.Struct):
         low, high, step = len(lines) - 1, len(lines), 1
         while is_complete(low):
             if low == len(before):
-                raise Inconclusive(f"a loss of all but the first fifth of the records {blind}")
+                raise TrialInconclusive(f"a loss of all but the first fifth of the records {blind}")
             low, high, step = max(low - step, len(before)), low, 2 * step
         last = bisect.bisect_left(range(high), True, low + 1, key=is_complete) - 1
-        return InputPortions(lines[:last], [lines[last]], [], is_single=True)
+        return InputPhases(lines[:last], [lines[last]], [], is_single=True)
 
     def _run_attempt(
-        self, trial: TrialSpec, report: TrialReport, portions: InputPortions, *, is_second_try: bool
+        self, trial: TrialSpec, report: TrialReport, portions: InputPhases, *, is_second_try: bool
     ) -> TrialResult:
         tried, given = TrialResult(trial, report), portions.before + portions.under + portions.after
         if trial.surplus:
             given = portions.before + portions.after
-        if len(given) < self.setup.records:
+        if len(given) < self.setup.record_count:
             tried.expected = self.fault_free_results(given)
         if portions.is_single:
             tried.before = self.fault_free_results(portions.before)
@@ -174,10 +174,10 @@ class TrialRunner(msgspec.Struct):
             tried.demanded = self.fault_free_results(required)
         elif tried.results_under_fault is not None:
             so_far = portions.before + portions.under
-            is_all = len(so_far) == self.setup.records
+            is_all = len(so_far) == self.setup.record_count
             expected = self.reference.first.results if is_all else self.fault_free_results(so_far)
-            if self.reference.has_all(tried.results_under_fault, expected):
-                raise Inconclusive(
+            if self.reference.has_expected_results(tried.results_under_fault, expected):
+                raise TrialInconclusive(
                     "all results came in spite of the failure, so nothing that is compared depends"
                     " on it; --state has to print what the program stores there"
                 )
@@ -185,7 +185,7 @@ class TrialRunner(msgspec.Struct):
 
 
 def _run_on_cluster(
-    runner: TrialRunner, portions: InputPortions, tried: TrialResult, *, is_second_try: bool
+    runner: TrialRunner, portions: InputPhases, tried: TrialResult, *, is_second_try: bool
 ) -> set[Line]:
     """Run a trial on a new cluster, and fill in `tried`. Returns the inputs of `--feed` that the
     program has not acknowledged."""
@@ -195,8 +195,8 @@ def _run_on_cluster(
         output = trial.output or reference.main_output
         stage = TrialContext(run, reference, portions, output, is_second_try)
         trial.trigger(stage)
-        if stage.later_input and not stage.is_rest_sent:
-            run.send(stage.later_input, is_last=True)
+        if stage.input_after_fault and not stage.is_rest_sent:
+            run.send(stage.input_after_fault, is_last=True)
         ProgramRecovery(stage, tried).finish_and_collect()
         run.log_progress("the trial ends")
         kept = run.cluster.name if is_kept else ""
@@ -228,8 +228,8 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
     if report.verdict == "ok":
         return report
     kind = CheckFailed if report.verdict == "broken" else Unhealthy
-    why = "\n".join(map(printable, documents.report_lines(report)))
-    raise kind(printable(documents.conclusion(report)), why)
+    why = "\n".join(map(printable, report_formats.report_lines(report)))
+    raise kind(printable(report_formats.conclusion(report)), why)
 
 
 def _describe_cluster(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:

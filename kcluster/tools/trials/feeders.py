@@ -14,14 +14,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, join_first_names
+from kcluster.basics.model import TopicPartition, join_truncated
 from kcluster.client import Producer
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError, Unhealthy, UsageError
 from kcluster.observe.files.jsonl import InputRecord
-from kcluster.tools.trials.instance import ProgramInstance
 from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
+from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.wire.bus.monitoring import ClientConnection
 
 Item = tuple[str, InputRecord]
@@ -151,7 +151,7 @@ class TopicFeeder:
         is_self_assigned = not self.has_group and len(unread) < len(self.offsets)
         for tp in () if is_self_assigned else self.offsets:
             if tp not in assigned:
-                others = join_first_names(sorted({other.topic for other in assigned}), PLACES_NAMED)
+                others = join_truncated(sorted({other.topic for other in assigned}), PLACES_NAMED)
                 return f"no group reads {tp}" + (others and f"; the program reads {others}")
         self.skips_partitions = is_self_assigned and bool(unread)
         return f"the program does not fetch from {unread[0]}" if unread else ""
@@ -168,7 +168,7 @@ class TopicFeeder:
     def position_text(self) -> str:
         own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in self._ends]
         places = [f"{tp} at {max(offset, 0)} of {self._ends[tp]}" for tp, offset in own]
-        return join_first_names(places, PLACES_NAMED) or "nothing"
+        return join_truncated(places, PLACES_NAMED) or "nothing"
 
     def _has_committed(self, least: dict[TopicPartition, int]) -> bool:
         own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in least]

@@ -10,7 +10,7 @@ from typing import Final
 from kcluster.errors import ApiError
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.trials.run import ProgramRun
-from kcluster.tools.trials.trial_context import UNTIL_HEALED_S, NotTriggered, TrialContext
+from kcluster.tools.trials.trial_context import UNTIL_HEALED_S, FaultNotTriggered, TrialContext
 
 REBALANCE_S: Final = 6
 """A member learns of a rebalance with its next heartbeat, within 3 s, or 5 s with KIP-848. A right
@@ -22,25 +22,25 @@ GRACE_S: Final = 30
 OUTAGE_S: Final = 10
 
 
-def deploy_during_write(stage: TrialContext, *, overlaps: bool = True) -> None:
+def deploy_during_write(trial: TrialContext, *, overlaps: bool = True) -> None:
     """Replace the program's instance while its write hangs, to see whether it commits unfinished
     work at a rebalance or at SIGTERM."""
-    stage.begin()
-    with stage.fail_output_writes(delay=UNTIL_HEALED_S) as faults:
-        stage.trigger_write(faults)
-        stage.run.log_step(f"its write to {stage.fault_target} waits")
+    trial.run_until_fault_point()
+    with trial.fail_output_writes(delay=UNTIL_HEALED_S) as faults:
+        trial.trigger_write(faults)
+        trial.run.log_step(f"its write to {trial.fault_target} waits")
 
-        def end_hold(has_ended: bool) -> None:
+        def release_write(has_ended: bool) -> None:
             # A request that is released meets the faults that remain.
-            with stage.fail_output_writes(close=True) if has_ended else contextlib.nullcontext():
+            with trial.fail_output_writes(close=True) if has_ended else contextlib.nullcontext():
                 for fault in faults:
                     fault.heal()
 
-        replace_instance(stage, end_hold, bool if overlaps else None)
+        replace_instance(trial, release_write, bool if overlaps else None)
 
 
 def replace_instance(
-    stage: TrialContext,
+    trial: TrialContext,
     end_hold: Callable[[bool], object],
     before_overlap: Callable[[], object] | None,
 ) -> None:
@@ -49,7 +49,7 @@ def replace_instance(
 
     `end_hold` is told whether the first instance has ended, and then has to drop its write.
     `before_overlap` is called when the second instance has its relays."""
-    run, old = stage.run, stage.run.instance
+    run, old = trial.run, trial.run.instance
     old_members, begun_ms = _group_members(run), wall_ms()
     run.add_instance(shares_directory=True)
     if before_overlap:
@@ -94,12 +94,12 @@ def _is_rebalanced(run: ProgramRun) -> bool:
     return all(group.state == "Stable" for group in run.feeder.groups)
 
 
-def kill_all_brokers(stage: TrialContext) -> None:
+def kill_all_brokers(trial: TrialContext) -> None:
     """Kill all brokers for a while, to see whether the program goes on afterwards, or at least
     exits."""
-    run, cluster = stage.run, stage.run.cluster
-    stage.begin()
-    with stage.stall_program():
+    run, cluster = trial.run, trial.run.cluster
+    trial.run_until_fault_point()
+    with trial.stall_program():
         for broker in cluster.own_admin.cluster().brokers:
             cluster.kill(broker.id)
     run.log_step(f"all brokers are killed, and stay down for {OUTAGE_S} s")
@@ -110,15 +110,15 @@ def kill_all_brokers(stage: TrialContext) -> None:
     run.log_step("the brokers are back")
 
 
-def evict_from_group(stage: TrialContext) -> None:
+def evict_from_group(trial: TrialContext) -> None:
     """Remove the program from its group, as after a long pause, to see whether it joins again."""
-    run = stage.run
-    stage.begin()
-    with stage.stall_program():
+    run = trial.run
+    trial.run_until_fault_point()
+    with trial.stall_program():
         try:
             removed = [run.cluster.evict(group.group) for group in run.feeder.groups]
         except ApiError as error:
-            raise NotTriggered(f"its member could not be removed: {error}") from None
+            raise FaultNotTriggered(f"its member could not be removed: {error}") from None
         if not any(removed):
-            raise NotTriggered("the program has left its group")
+            raise FaultNotTriggered("the program has left its group")
         run.log_step("the program is removed from its group")

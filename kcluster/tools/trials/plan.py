@@ -126,7 +126,7 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
         names = [name.strip().lower() for text in texts for name in text.split(",")]
         return {name.replace("_", "-").replace(" ", "-") for name in names} | BREAKS[self.expect]
 
-    def fails_at(self, kind: FindingKind) -> bool:
+    def is_failing_kind(self, kind: FindingKind) -> bool:
         """Whether a finding of this kind breaks the expectation."""
         return self.strict or kind in self._failing_kinds
 
@@ -145,8 +145,8 @@ class InputFile(msgspec.Struct, frozen=True):
         )
 
 
-def read_input_file(topic: str, file: str | Path, least: int = RECORDS_MIN) -> InputFile:
-    """Read the records for a topic from a file, which must have at least `least`. Raises
+def read_input_file(topic: str, file: str | Path, min_records: int = RECORDS_MIN) -> InputFile:
+    """Read the records for a topic from a file, which must have at least `min_records`. Raises
     InvalidInput."""
     path = Path(file).expanduser()
-    return InputFile(topic, path, read_records(path, least, EXAMPLE))
+    return InputFile(topic, path, read_records(path, min_records, EXAMPLE))

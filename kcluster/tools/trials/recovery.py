@@ -11,12 +11,12 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.trials.causes import ClientUsage
+from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.results import (
-    Difference,
     ExpectedOutput,
     FindingKind,
+    ResultDifference,
     ResultRecord,
     compare_results,
 )
@@ -47,13 +47,13 @@ class TrialResult(msgspec.Struct):
     dead-letter topic, if that is not all input."""
     diverted: list[ResultRecord] = []
     """The records in topics that are empty without faults."""
-    stall: Difference | None = None
+    stall: ResultDifference | None = None
     """Says that the program was stuck until it was restarted."""
-    unfinished: Difference | None = None
+    unfinished: ResultDifference | None = None
     """Says that the program stayed stuck, or is in a crash loop. Its results are not compared."""
     had_confirmed_all: bool = False
     """Whether the program was restarted, but had no input to read again."""
-    usages: set[ClientUsage] = set()
+    usages: set[ClientProfile] = set()
     results_under_fault: dict[str, list[ResultRecord]] | None = None
     """The results at the end of a dependency's failure, if the program had confirmed its input."""
 
@@ -96,7 +96,7 @@ class ProgramRecovery(msgspec.Struct):
             return
         run.restart()
         run.wait(lambda: run.is_done(2 * settle))
-        stuck = Difference(FindingKind.STUCK, "", 0, printed)
+        stuck = ResultDifference(FindingKind.STUCK, "", 0, printed)
         if FindingKind.LOST not in self._read_and_compare():
             self.tried.stall = stuck
         elif needs_last_commit and not run.feeder.is_confirmed:
@@ -109,7 +109,7 @@ class ProgramRecovery(msgspec.Struct):
         while not run.wait(lambda: run.is_done(quiet_s)):
             is_stuck = run.instance.exit_code is None
             kind = FindingKind.STUCK if is_stuck else FindingKind.CRASH_LOOP
-            finding = Difference(kind, "", 0, run.instance.output_tail())
+            finding = ResultDifference(kind, "", 0, run.instance.output_tail())
             if tried.stall is not None if is_stuck else run.exits + 1 >= EXITS_MAX:
                 run.exits += not is_stuck
                 tried.unfinished = finding

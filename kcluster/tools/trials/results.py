@@ -25,7 +25,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kcluster.basics.model import join_first_names
+from kcluster.basics.model import join_truncated
 from kcluster.errors import Unhealthy
 
 EXAMPLES_MAX: Final = 3
@@ -117,7 +117,7 @@ def _flatten_json(path: str, value: object) -> Iterator[tuple[str, str]]:
         yield path, repr(value)
 
 
-class Difference(msgspec.Struct, frozen=True):
+class ResultDifference(msgspec.Struct, frozen=True):
     kind: FindingKind
     output: str
     count: int
@@ -174,7 +174,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         `before` has lost the record."""
         before = self.with_results(before).results
         earlier = self.signatures(before).keys() - self.signatures(self.results).keys()
-        output = with_history(self, [before, self.results])
+        output = with_row_trends(self, [before, self.results])
         old = {output.row_identity(result): result for result in before}
         increments = {
             (row, field, total - previous)
@@ -214,7 +214,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         return contrast if name is None else f"{_shorten(name)}: {contrast}"
 
     @property
-    def is_distinct(self) -> bool:
+    def has_distinct_results(self) -> bool:
         """Whether nearly all results differ from each other, so that the duplicate of one cannot
         hide the loss of another."""
         return len(self.signatures(self.results)) >= DISTINCT * len(self.results)
@@ -223,7 +223,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
 # --- learning from the references -----------------------------------------------------------
 
 
-def learn_output(
+def infer_expected_output(
     name: str,
     references: Sequence[list[ResultRecord]],
     *,
@@ -245,10 +245,12 @@ def learn_output(
     if not _runs_agree(whole, references):
         # A counter of the process has the same values in each run, but with other keys.
         keyed = make_output(references, with_keys=True)
-        whole = keyed if keyed.is_distinct and _runs_agree(keyed, references) else whole
+        whole = keyed if keyed.has_distinct_results and _runs_agree(keyed, references) else whole
     agree = _runs_agree(whole, references)
     has_keys = all(map(_has_keys, references))
-    if has_keys and (by_last_value or not (agree and (whole.is_distinct or not whole.varying))):
+    if has_keys and (
+        by_last_value or not (agree and (whole.has_distinct_results or not whole.varying))
+    ):
         lasts = [_last_values(results) for results in references]
         last = replace(make_output(lasts, with_keys=True), by_last_value=True)
         if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):
@@ -263,7 +265,7 @@ def learn_output(
     counts = sorted({len(results) for results in references})
     reasons = [f"it had {' and '.join(map(str, counts))} results"] if len(counts) > 1 else []
     if whole.varying:
-        reasons.append(f"these fields differ: {join_first_names(whole.varying, FIELDS_NAMED)}")
+        reasons.append(f"these fields differ: {join_truncated(whole.varying, FIELDS_NAMED)}")
     raise Unhealthy(
         f"the results in {name} differ from run to run without any fault",
         "; ".join(reasons) or "the same values are combined in other ways",
@@ -272,7 +274,9 @@ def learn_output(
     )
 
 
-def with_history(output: ExpectedOutput, history: Sequence[list[ResultRecord]]) -> ExpectedOutput:
+def with_row_trends(
+    output: ExpectedOutput, history: Sequence[list[ResultRecord]]
+) -> ExpectedOutput:
     """Return the output with what `history` shows about its rows: which fields later input changes,
     and in which direction. `history` has the results after more and more input. For an output that
     is compared by last values, it may have all values that each key had."""
@@ -369,7 +373,7 @@ def _last_values(results: Iterable[ResultRecord]) -> list[ResultRecord]:
 
 def compare_results(
     output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None = None
-) -> list[Difference]:
+) -> list[ResultDifference]:
     """Return how the results of a trial differ from those without faults. `demanded` has the
     results that must be there, if not all of the references must."""
     examples: dict[FindingKind, list[str]] = {kind: [] for kind in FindingKind}
@@ -377,7 +381,7 @@ def compare_results(
     for kind, text in compare(output, results, demanded):
         examples[kind].append(text)
     return [
-        Difference(kind, output.name, len(texts), texts[:EXAMPLES_MAX])
+        ResultDifference(kind, output.name, len(texts), texts[:EXAMPLES_MAX])
         for kind, texts in examples.items()
         if texts
     ]

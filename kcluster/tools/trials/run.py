@@ -17,18 +17,18 @@ import msgspec
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client import Consumer
 from kcluster.cluster import Cluster
-from kcluster.cluster.description import ClusterSpec
 from kcluster.cluster.program_env import program_environment
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.programs import ProgramRunner
 from kcluster.supervisor_client.find import data_home
 from kcluster.tools.trials.addresses import find_passwords
-from kcluster.tools.trials.causes import ClientUsage
+from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.dependencies import Dependency, DependencyRelays
 from kcluster.tools.trials.feeders import CommandFeeder, Item, TopicFeeder
-from kcluster.tools.trials.instance import ProgramInstance
 from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
+from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.report import Step
 from kcluster.tools.trials.results import ResultRecord
 from kcluster.tools.trials.schemas import SchemaCodec
@@ -108,7 +108,7 @@ class SharedSetup(msgspec.Struct):
     """False if the program commits no offsets, as the references have shown."""
 
     @property
-    def records(self) -> int:
+    def record_count(self) -> int:
         return sum(len(file.records) for file in self.inputs)
 
     @property
@@ -133,7 +133,7 @@ class SharedSetup(msgspec.Struct):
         finally:
             self.run_numbers.remove(number)
 
-    def portion(self, begin: float, end: float) -> list[Line]:
+    def input_slice(self, begin: float, end: float) -> list[Line]:
         """Return the records between the fractions `begin` and `end` (0 to 1) of each input file,
         as (topic, line number)."""
         lines: list[Line] = []
@@ -157,7 +157,7 @@ class ProgramRun:
         self.instances: list[ProgramInstance] = []
         """The instances of the program. The last one is restarted when it exits."""
         self.steps: list[Step] = []
-        self.usages: set[ClientUsage] = set()
+        self.usages: set[ClientProfile] = set()
         self.exits = 0
         self.commits = setup.commits
         self.confirmed_at_restarts: list[bool] = []
@@ -210,7 +210,7 @@ class ProgramRun:
         was_idle = self.has_exited_cleanly
         self.feeder.send(items, is_last=is_last)
         if was_idle or (self.setup.is_job and not self.instance.is_started):
-            self._run_again()
+            self._rerun_batch_job()
         self._changed_s = self._confirmed_s = time.monotonic()
         self.log_step(f"the program is given {pluralize(len(items), 'record')}")
 
@@ -232,16 +232,16 @@ class ProgramRun:
         instance = ProgramInstance(self.programs, environment, log, shared, relayed, passwords)
         self.instances.append(instance)
 
-    def start(self, or_else: Callable[[], object] = bool) -> str:
-        """Start the last instance, and wait until it reads, or until `or_else` is true. Returns
-        why it does not read; empty if it does."""
+    def start(self, stop_waiting: Callable[[], object] = bool) -> str:
+        """Start the last instance, and wait until it reads, or until `stop_waiting` is true.
+        Returns why it does not read; empty if it does."""
         if isinstance(self.feeder, CommandFeeder):
             self.feeder.is_starting = True
         self._started_at = self.feeder.position
         self.instance.start(self.plan.program)
-        return self.await_reading(or_else)
+        return self.await_reading(stop_waiting)
 
-    def _run_again(self) -> None:
+    def _rerun_batch_job(self) -> None:
         """Start a batch job again after it has exited, as a scheduler would."""
         self.instance.kill()
         self.expire_client_sessions()
@@ -258,7 +258,7 @@ class ProgramRun:
         is_job_done = self.setup.is_job and (is_nearly_done or not self.commits)
         return self.feeder.is_confirmed or is_job_done
 
-    def await_reading(self, or_else: Callable[[], object] = bool) -> str:
+    def await_reading(self, stop_waiting: Callable[[], object] = bool) -> str:
         why, changed_s = "it has exited", time.monotonic()
 
         def is_over() -> bool:
@@ -267,7 +267,7 @@ class ProgramRun:
             if why != old_why:
                 changed_s = time.monotonic()
             is_hopeless = self.feeder.skips_partitions and time.monotonic() - changed_s > UNREAD_S
-            return not why or is_hopeless or self.has_exited_cleanly or bool(or_else())
+            return not why or is_hopeless or self.has_exited_cleanly or bool(stop_waiting())
 
         self.wait(is_over, what="the program to start reading")
         return why
@@ -280,12 +280,12 @@ class ProgramRun:
     def finish_first_start(self, why_not: str) -> None:
         """Let other runs start their programs, and raise Unhealthy if `why_not`, the result of
         `start`, is not empty."""
-        self.let_others_start()
+        self.release_start_slot()
         if why_not:
             raise self.failure_error(why_not)
         self._begun_s = time.monotonic()
 
-    def let_others_start(self) -> None:
+    def release_start_slot(self) -> None:
         if self.is_starting:
             self.is_starting = False
             self.setup.starts.release()
@@ -356,7 +356,7 @@ class ProgramRun:
             has_advanced = self.feeder.position != self._started_at
             has_job_exited = self.setup.is_job and exit_code == 0
             if has_job_exited and has_advanced and not self.feeder.is_confirmed:
-                self._run_again()  # A job may take a limited number of records in each run.
+                self._rerun_batch_job()  # A job may take a limited number of records in each run.
                 continue
             if is_over():
                 return True
@@ -426,7 +426,7 @@ class ProgramRun:
             self._names |= {connection.client_id for connection in connections}
             self._names |= {group.protocol for group in self.feeder.groups}
             names = [*self._names, *self.plan.program, self.instances[0].output_head()]
-            self.usages |= {ClientUsage.from_connection(client, names) for client in connections}
+            self.usages |= {ClientProfile.from_connection(client, names) for client in connections}
 
     def writer_client_ids(self, topic: str) -> set[str]:
         """The client ids with which the program has written to a topic."""
@@ -483,7 +483,7 @@ class ProgramRun:
         except Unhealthy:  # The program may create its tables with its first result.
             return []
 
-    def check_first_state(self) -> None:
+    def check_database_is_clean(self) -> None:
         """Check that the database is clean before any input, and raise Unhealthy if the command of
         `--state` prints results of another run. A program that loses records would pass with
         them."""
@@ -523,7 +523,7 @@ def open_run(
             if is_kept:
                 stack.push(lambda kind, *_: Workdir.claim(name).purge() if kind else None)
             # The program ends first. Otherwise it could join the next cluster on the same ports.
-            cluster = stack.enter_context(Cluster._from_description(description))
+            cluster = stack.enter_context(Cluster._from_spec(description))
             number = stack.enter_context(setup.reserve_run_number())
             registry_url = cluster.client_settings().registry_url
             dependencies = DependencyRelays(setup.dependencies, number, registry_url)
@@ -535,7 +535,7 @@ def open_run(
             setup.starts.release()
             raise
         run.is_starting = True
-        stack.callback(run.let_others_start)
+        stack.callback(run.release_start_slot)
         stack.callback(run.schemas.close)
         stack.callback(run.feeder.close)
         if plan.reset:

@@ -15,11 +15,11 @@ from typing import Any, Final
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cluster.faults import BegunFault
+from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import KclusterError
 from kcluster.tools.trials import dead_letters
 from kcluster.tools.trials.feeders import Item
-from kcluster.tools.trials.reference import Baseline, InputPortions
+from kcluster.tools.trials.reference_runs import Baseline, InputPhases
 from kcluster.tools.trials.results import ResultRecord
 from kcluster.tools.trials.run import QUIET_S, ProgramRun
 
@@ -30,14 +30,14 @@ ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
 UNTIL_HEALED_S: Final = 3600
 """A delay that ends with its fault."""
 
-Faults = contextlib.AbstractContextManager[list[BegunFault]]
+Faults = contextlib.AbstractContextManager[list[InjectedFault]]
 
 
-class NotTriggered(KclusterError):
+class FaultNotTriggered(KclusterError):
     """A trial could not trigger its failure. The message says why."""
 
 
-class NotApplicable(KclusterError):
+class TrialNotApplicable(KclusterError):
     """The failure cannot happen to this program. The message says why."""
 
 
@@ -47,7 +47,7 @@ class TrialContext(msgspec.Struct):
 
     run: ProgramRun
     reference: Baseline
-    portions: InputPortions
+    portions: InputPhases
     output: str
     """The output whose writes fail, or the dependency."""
     is_second_try: bool
@@ -71,7 +71,7 @@ class TrialContext(msgspec.Struct):
         return self.run.encoded_records(self.portions.under)
 
     @property
-    def later_input(self) -> list[Item]:
+    def input_after_fault(self) -> list[Item]:
         return self.run.encoded_records(self.portions.after)
 
     @property
@@ -93,12 +93,12 @@ class TrialContext(msgspec.Struct):
     def fault_target(self) -> str:
         return self.output if self.fails_all_partitions else str(self.partition)
 
-    def begin(self) -> None:
+    def run_until_fault_point(self) -> None:
         """Start the program, and let it process and commit the input that comes before the
         fault."""
         run = self.run
         run.start_first_time()
-        run.check_first_state()
+        run.check_database_is_clean()
         run.send(run.encoded_records(self.portions.before))
         # The only record under the fault must also be the only one whose results are on their way.
         quiet_s = run.plan.settle if self.portions.is_single else QUIET_S
@@ -132,7 +132,7 @@ class TrialContext(msgspec.Struct):
         return self.inject_faults({"api": api, **effect} for api in apis)
 
     @contextlib.contextmanager
-    def inject_faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[BegunFault]]:
+    def inject_faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[InjectedFault]]:
         inject = self.run.cluster.fault.request
         with contextlib.ExitStack() as stack:
             yield [stack.enter_context(inject(**options)) for options in wanted]
@@ -150,22 +150,23 @@ class TrialContext(msgspec.Struct):
 
     # --- waiting --------------------------------------------------------------------------
 
-    def await_fault(self, is_triggered: Callable[[], object], missing: str) -> None:
-        """Wait until the program has met the fault. Raises NotTriggered if it is done first."""
+    def await_fault(self, is_triggered: Callable[[], object], failure_reason: str) -> None:
+        """Wait until the program has met the fault. Raises FaultNotTriggered if it is done
+        first."""
         run, what = self.run, "the program to trigger the fault"
         run.wait(lambda: is_triggered() or run.is_done(run.plan.settle), what=what)
         if not is_triggered():
-            raise NotTriggered(missing)
+            raise FaultNotTriggered(failure_reason)
 
     def await_write(self, has_written: Callable[[], object]) -> None:
         self.await_fault(has_written, f"the program wrote nothing to {self.fault_target} in time")
 
-    def trigger_write(self, faults: list[BegunFault]) -> None:
+    def trigger_write(self, faults: list[InjectedFault]) -> None:
         """Send the input that belongs under the faults, and wait until a write triggers one."""
         self.run.send(self.fault_input)
         self.await_write(lambda: count_hits(faults))
 
-    def trigger_commit(self, faults: list[BegunFault]) -> None:
+    def trigger_commit(self, faults: list[InjectedFault]) -> None:
         """Send the input that belongs under the faults, and wait until a commit triggers one."""
         self.run.send(self.fault_input)
         self.await_fault(lambda: count_hits(faults), "the program did not commit in time")
@@ -176,10 +177,11 @@ class TrialContext(msgspec.Struct):
         run.wait(lambda: run.feeder.is_confirmed, self.commit_limit_s, "a commit that is too early")
         run.log_step(f"{run.commit_verb} meanwhile: {run.feeder.position_text}")
 
-    def await_giving_up(self, refused: Callable[[], int]) -> None:
+    def await_giving_up(self, count_attempts: Callable[[], int]) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input
         and stopped trying, has written a dead letter, or has exited. A program that retries for the
-        time of `--refuse-for` counts as one that retries for ever. `refused` counts its tries.
+        time of `--refuse-for` counts as one that retries for ever. `count_attempts` counts its
+        tries.
 
         A commit alone is not enough, because it may be that of earlier records, and because the
         relay of an outbox retries after the commit."""
@@ -190,7 +192,7 @@ class TrialContext(msgspec.Struct):
         def has_given_up() -> bool:
             nonlocal hit_s, hit_count, diverted_count
             now_s, old_hits, old_diverted = time.monotonic(), hit_count, diverted_count
-            hit_count, diverted_count = refused(), sum(self._dead_letter_ends().values())
+            hit_count, diverted_count = count_attempts(), sum(self._dead_letter_ends().values())
             if hit_count > old_hits:
                 hit_s = now_s
             if diverted_count > old_diverted:
@@ -220,6 +222,6 @@ class TrialContext(msgspec.Struct):
         return [result for topic in topics for result in self.run.read_results(topic)]
 
 
-def count_hits(faults: list[BegunFault]) -> int:
+def count_hits(faults: list[InjectedFault]) -> int:
     """Return how many requests have triggered these faults."""
-    return sum(fault.struck for fault in faults)
+    return sum(fault.hit_count for fault in faults)

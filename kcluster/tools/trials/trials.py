@@ -16,11 +16,11 @@ from msgspec.structs import replace
 
 from kcluster.tools.trials import causes, classic_trials, dependency_trials, operation_trials
 from kcluster.tools.trials.dependencies import REGISTRY, DependencyAccess
-from kcluster.tools.trials.reference import Baseline
+from kcluster.tools.trials.reference_runs import Baseline
 from kcluster.tools.trials.relay import RelayFailure
 from kcluster.tools.trials.results import FindingKind
 from kcluster.tools.trials.run import STATE, SharedSetup
-from kcluster.tools.trials.trial_context import NotApplicable, TrialContext
+from kcluster.tools.trials.trial_context import TrialContext, TrialNotApplicable
 
 TOPICS_MAX: Final = 5
 """A trial is repeated for at most this many output topics."""
@@ -47,7 +47,7 @@ class TrialSpec(msgspec.Struct, frozen=True):
     finds: FindingKind | None
     """If another trial finds this, the verdict does not need this one. None if it always does."""
     needs: Collection[TrialRequirement] = ()
-    is_safe: Callable[[causes.ClientUsage], bool] = lambda usage: False
+    is_safe: Callable[[causes.ClientProfile], bool] = lambda usage: False
     """If this is true of all clients, the verdict does not need the trial either."""
     is_optional: bool = False
     """Whether the verdict never needs the trial to be triggered."""
@@ -124,7 +124,7 @@ class TrialSpec(msgspec.Struct, frozen=True):
         return name if self.fails_output and (self.routes or name in reference.topics) else ""
 
     def check_applies(self, setup: SharedSetup, reference: Baseline) -> None:
-        """Raise NotApplicable if the program does not meet a requirement of this trial."""
+        """Raise TrialNotApplicable if the program does not meet a requirement of this trial."""
         plan, output = setup.plan, self.output or reference.main_output
         is_met = {
             TrialRequirement.INPUT_TOPIC: not plan.feed,
@@ -138,7 +138,7 @@ class TrialSpec(msgspec.Struct, frozen=True):
         has_no_commits = (plan.feed or not setup.commits) and not self.routes
         for need in (*self.needs, *([TrialRequirement.OUTPUT_TOPIC] if has_no_commits else [])):
             if not is_met[need]:
-                raise NotApplicable(need.value)
+                raise TrialNotApplicable(need.value)
 
 
 RESENT: Final = (

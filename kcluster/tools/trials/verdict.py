@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from kcluster.basics.model import pluralize
 from kcluster.tools.trials import causes, dead_letters
 from kcluster.tools.trials.recovery import TrialResult
-from kcluster.tools.trials.reference import Baseline
+from kcluster.tools.trials.reference_runs import Baseline
 from kcluster.tools.trials.report import (
     DependencyReport,
     OutputReport,
@@ -18,9 +18,9 @@ from kcluster.tools.trials.report import (
     TrialReport,
 )
 from kcluster.tools.trials.results import (
-    Difference,
     ExpectedOutput,
     FindingKind,
+    ResultDifference,
     ResultRecord,
     compare_results,
     has_new_values,
@@ -53,7 +53,7 @@ def _comparable_results(output: ExpectedOutput, tried: TrialResult) -> list[Resu
     return [result for result in results if result is not new]
 
 
-def _output_differences(output: ExpectedOutput, tried: TrialResult) -> Iterator[Difference]:
+def _output_differences(output: ExpectedOutput, tried: TrialResult) -> Iterator[ResultDifference]:
     trial, output = tried.trial, tried.expected_output(output)
     if not (trial.can_skip_input or trial.is_single):
         output = replace(output, trends={}, earlier=frozenset())
@@ -79,7 +79,7 @@ def _output_differences(output: ExpectedOutput, tried: TrialResult) -> Iterator[
 
 def _find_loss(
     output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
-) -> Difference | None:
+) -> ResultDifference | None:
     differences = compare_results(output, results, demanded)
     return next((one for one in differences if one.kind is FindingKind.LOST), None)
 
@@ -106,7 +106,7 @@ def make_trial_report(setup: SharedSetup, reference: Baseline, tried: TrialResul
         if trial.routes and kind is FindingKind.WRONG_TOTALS and output not in reference.covering:
             cause = causes.FALLBACK
         why, fix = causes.explain_cause(cause, tried.usages, reference.first.is_share_group)
-        fails = setup.plan.fails_at(kind)
+        fails = setup.plan.is_failing_kind(kind)
         finding = TrialFinding(kind, fails, output, difference.count, difference.examples, why, fix)
         findings.append(finding)
     report = replace(report, outcome="differs" if findings else "same", findings=findings)
@@ -125,7 +125,9 @@ def _apply_dead_letters(
     unknown = len(dead_letters.match_dead_letters(tried.diverted, setup.inputs).others)
     unknown -= tried.trial.has_malformed_record
     for output in reference.outputs:
-        if losses.get(output.name, 0) > max(unknown, 0) * -(-len(output.results) // setup.records):
+        if losses.get(output.name, 0) > max(unknown, 0) * -(
+            -len(output.results) // setup.record_count
+        ):
             return report
     reason = (
         f"results are missing, and the {pluralize(unknown, 'record')} that went to a topic that is"
@@ -136,7 +138,7 @@ def _apply_dead_letters(
 
 
 def diagnose_difference(
-    trial: TrialSpec, difference: Difference, usages: Collection[causes.ClientUsage],
+    trial: TrialSpec, difference: ResultDifference, usages: Collection[causes.ClientProfile],
     is_topic: bool, *, has_feed: bool,
 ) -> causes.FindingCause:  # fmt: skip
     """Return the likely cause of a difference that a trial has found. `is_topic` says whether the
@@ -184,7 +186,7 @@ def with_baseline(report: Report, setup: SharedSetup, reference: Baseline) -> Re
     outputs = [
         OutputReport(
             output.name, len(output.results), output.varying, output.by_last_value,
-            output.has_order, output.is_distinct,
+            output.has_order, output.has_distinct_results,
         )
         for output in reference.outputs
     ]  # fmt: skip
@@ -211,7 +213,7 @@ def with_verdict(
     trials = [*map(_merge_run_reports, runs.values())]
     findings = [finding for trial in trials for finding in trial.findings]
 
-    def is_needed(trial: TrialReport) -> bool:
+    def blocks_verdict(trial: TrialReport) -> bool:
         row = rows[trial.title]
         if not trial.is_compared:
             return not row.has_malformed_record  # That record is never repaired.
@@ -223,14 +225,18 @@ def with_verdict(
             return False  # A topic with few results may get none while the fault lasts.
         return row.finds not in {finding.kind for finding in findings}
 
-    def trials_failing(target: str) -> list[str]:
+    def trials_that_broke(target: str) -> list[str]:
         passed = [rows[trial.title] for trial in trials if trial.is_compared and not trial.reason]
         names = [row.name for row in passed if row.failing_target(reference) == target]
         return [*dict.fromkeys(names)]
 
-    trials = [replace(trial, is_needed=is_needed(trial)) for trial in trials]
-    outputs = [replace(output, failed_in=trials_failing(output.name)) for output in report.outputs]
-    used = [DependencyReport(name, trials_failing(name)) for name in reference.first.dependencies]
+    trials = [replace(trial, is_needed=blocks_verdict(trial)) for trial in trials]
+    outputs = [
+        replace(output, failed_in=trials_that_broke(output.name)) for output in report.outputs
+    ]
+    used = [
+        DependencyReport(name, trials_that_broke(name)) for name in reference.first.dependencies
+    ]
     omitted = [name for name in NAMES if all(trial.name != name for trial in trials)]
     report = replace(
         report, trials=trials, outputs=outputs, dependencies=used, omitted_trials=omitted

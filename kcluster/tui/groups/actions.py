@@ -15,7 +15,7 @@ from kcluster.basics.quantities import parse_integer
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client.offset_reset import compute_reset_offsets, require_inactive_group
 from kcluster.client.positions import parse_position
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import STREAMS, GroupMember
 from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
 from kcluster.tui.groups.members import MEMBERS_MAX, StartedMember, StartedMembers
@@ -60,12 +60,12 @@ class ResetTarget(NamedTuple):
     """The option of `kcluster group reset`."""
     text: str
     """The value of that option."""
-    to: From | int
+    to: OffsetSpec | int
     """The position, or by how many records to move forward."""
 
 
-START = ResetTarget("--to", "start", From(Place.START))
-END = ResetTarget("--to", "end", From(Place.END))
+START = ResetTarget("--to", "start", OffsetSpec(OffsetSpecType.START))
+END = ResetTarget("--to", "end", OffsetSpec(OffsetSpecType.END))
 
 
 def ask_to_reset(host: PageHost, group: WatchedGroup, only: TopicPartition | None = None) -> None:
@@ -88,16 +88,16 @@ def ask_to_reset(host: PageHost, group: WatchedGroup, only: TopicPartition | Non
 
 
 def _ask_for_target(
-    host: PageHost, group: WatchedGroup, to: Callable[[ResetTarget], object]
+    host: PageHost, group: WatchedGroup, on_target: Callable[[ResetTarget], object]
 ) -> None:
     def on_submit(texts: list[str]) -> None:
         where, by = (text.strip() for text in texts)
         if bool(where) == bool(by):
             raise ValueError("fill in exactly one of the two fields")
         if by:
-            to(ResetTarget("--shift", by, parse_integer(by)))
+            on_target(ResetTarget("--shift", by, parse_integer(by)))
         else:
-            to(ResetTarget("--to", where, parse_position(where, "1200 or @-5m")))
+            on_target(ResetTarget("--to", where, parse_position(where, "1200 or @-5m")))
 
     host.show_dialog(Form(f"move the offsets of {group.name}", [
         FormField("to", hint="1200, @-5m, @2026-01-31T12:00, or -100: before the end"),
@@ -110,7 +110,7 @@ def _confirm_reset(
 ) -> None:
     """Compute the new offsets of all partitions or of `only`, and ask whether to set them."""
     partitions = group.partitions if only is None else [only]
-    committed, deleted = group.course.committed, group.course.deleted
+    committed, deleted = group.course.committed, group.course.deleted_unread_counts
 
     def fetch_new_offsets() -> dict[TopicPartition, int]:
         with host.view.admin(GROUPS_MS) as admin:
@@ -128,7 +128,7 @@ def _confirm_reset(
         def commit_offsets(admin: Admin) -> None:
             for description in admin.describe_groups([group.name], with_offsets=False):
                 require_inactive_group(description, "")
-            admin.commit(group.name, changed, share=group.is_shared)
+            admin.commit(group.name, changed, share=group.is_share_group)
 
         action = client_action(
             host.view, "group reset", arguments, f"moving the offsets of {group.name}",
@@ -183,7 +183,7 @@ def ask_to_delete(host: PageHost, group: WatchedGroup) -> None:
 # --- members ------------------------------------------------------------------------------
 
 
-def add_member(host: PageHost, members: StartedMembers, group: WatchedGroup | None) -> None:
+def ask_to_add_member(host: PageHost, members: StartedMembers, group: WatchedGroup | None) -> None:
     """Ask for the kind of a new member, and start it."""
     topics = list(partitions_by_topic(group.partitions)) if group is not None else []
     if group is not None and group.listing.type == STREAMS:
@@ -192,10 +192,12 @@ def add_member(host: PageHost, members: StartedMembers, group: WatchedGroup | No
         return
     if group is None or not topics:
         # The form starts members of consumer groups.
-        _ask_for_member(host, members, "" if group is None or group.is_shared else group.name)
+        _ask_for_member(host, members, "" if group is None or group.is_share_group else group.name)
         return
     name, about = group.name, ", ".join(topics)
-    start = functools.partial(_start_member, host, members, name, topics, is_shared=group.is_shared)
+    start = functools.partial(
+        _start_member, host, members, name, topics, is_shared=group.is_share_group
+    )
     host.show_dialog(Menu(f"start a member of {name}, which reads {about}", [
         MenuChoice("a", "as fast as it can", start),
         MenuChoice("s", f"slowly: {SLOW_RATE} records a second", lambda: start(SLOW_RATE)),
@@ -248,18 +250,20 @@ def _start_member(
     host.run_in_thread(member.wait, on_member_exit)
 
 
-def end_member(
+def ask_to_stop_member(
     host: PageHost, members: StartedMembers, group: WatchedGroup, chosen: GroupMember | None
 ) -> None:
     """Ask how to end the chosen member, or else the newest one that this TUI has started."""
-    started = members.in_group(group.name) if chosen is None else members.matching(chosen)
+    started = (
+        members.in_group(group.name) if chosen is None else members.with_same_client_id(chosen)
+    )
     if not started:
         which = "this member" if chosen is not None else f"a member of {group.name}"
         host.view.show_note(f"this TUI has not started {which}: stop its program yourself", "warn")
         return
     member = started[-1]
-    ending = "gives back its records" if group.is_shared else "commits its offsets"
-    done = "accepted" if group.is_shared else "committed"
+    ending = "gives back its records" if group.is_share_group else "commits its offsets"
+    done = "accepted" if group.is_share_group else "committed"
     host.show_dialog(Menu(f"end {member.client_id}, a member of {group.name}", [
         MenuChoice("t", f"stop it: it {ending}, and leaves the group",
                lambda: _signal_member(host, member, signal.SIGTERM), "x"),
@@ -268,10 +272,10 @@ def end_member(
     ]))  # fmt: skip
 
 
-def _signal_member(host: PageHost, member: StartedMember, how: signal.Signals) -> None:
-    text = f"kill -{how.name.removeprefix('SIG')} {member.pid}  # {member.client_id}"
+def _signal_member(host: PageHost, member: StartedMember, signal_number: signal.Signals) -> None:
+    text = f"kill -{signal_number.name.removeprefix('SIG')} {member.pid}  # {member.client_id}"
     host.view.add_command_event(text)
-    if how is signal.SIGKILL:
+    if signal_number is signal.SIGKILL:
         member.kill()
         host.view.show_note(
             f"{member.client_id} was killed: the group notices when its session expires"

@@ -169,7 +169,7 @@ class LagHistory:
         return self.samples[-1].lag_of(tp) if self.samples else None
 
     @property
-    def deleted(self) -> dict[TopicPartition, int]:
+    def deleted_unread_counts(self) -> dict[TopicPartition, int]:
         """The number of records that were deleted before the group read them, for each partition
         that has any."""
         if not self.samples:
@@ -260,11 +260,11 @@ class LagHistory:
         lowest = min((sample.lag for sample in half), default=0)
         return lowest <= KEEPS_UP_S * (self.written_per_s or 0) and bool(self.read_per_s)
 
-    def outlook(self) -> CatchUpEstimate:
+    def catch_up_estimate(self) -> CatchUpEstimate:
         lag = self.lag
         if lag is None:
             return CatchUpEstimate("", "it has not committed an offset yet", "dim")
-        if lag == 0 and self.deleted:
+        if lag == 0 and self.deleted_unread_counts:
             return CatchUpEstimate("none left", "no records are left for it to read", "warn")
         if self.keeps_up and self.read_per_s:
             return CatchUpEstimate("keeps up", "it keeps up with the producers", "good")

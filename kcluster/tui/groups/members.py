@@ -38,7 +38,7 @@ class StartedMember:
     def kill(self) -> None:
         self._process.kill()
 
-    def end(self) -> None:
+    def stop_at_exit(self) -> None:
         """Make the member leave the group quickly, because the TUI exits."""
         self._worker.stop()
 
@@ -71,13 +71,13 @@ class StartedMembers:
         """Return the running members of this group, the newest last."""
         return [member for member in self._running_members() if member.group == group]
 
-    def matching(self, member: GroupMember) -> list[StartedMember]:
+    def with_same_client_id(self, member: GroupMember) -> list[StartedMember]:
         """Return the running members with the client id of `member`. There is at most one."""
         return [own for own in self._running_members() if own.client_id == member.client_id]
 
-    def end(self) -> None:
+    def stop_all(self) -> None:
         for member in self._members:
-            member.end()
+            member.stop_at_exit()
 
     def _running_members(self) -> list[StartedMember]:
         self._members = [member for member in self._members if member.is_running]

@@ -66,11 +66,11 @@ def state_label(group: WatchedGroup) -> tuple[str, str]:
     return group.state.lower(), {"Stable": "good", "Empty": "dim"}.get(group.state, "bad")
 
 
-def lag_graph(course: LagHistory, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
+def lag_graph(lag_history: LagHistory, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
     """Draw the lag of the last minutes as bars of this height, the newest on the right."""
-    cells = course.graph_values(width)
+    cells = lag_history.graph_values(width)
     highest = max(LOW, *(lag or 0 for lag in cells)) if cells else LOW
-    style = "warn" if course.is_growing else "graph"
+    style = "warn" if lag_history.is_growing else "graph"
     lines: list[Line] = []
     for above in reversed(range(height)):
         bars = ""
@@ -99,10 +99,10 @@ def format_rate(per_s: float | None) -> str:
 
 
 def summary_lines(
-    group: WatchedGroup, watch: GroupWatch, width: int, symbols: Symbols, *, tall: int = 1
+    group: WatchedGroup, watch: GroupWatch, width: int, symbols: Symbols, *, graph_height: int = 1
 ) -> list[Line]:
     """Draw the summary of a group: its state and lag, when it will catch up, why it is behind, what
-    it has missed, and why members are idle. `tall` is the height of the graph."""
+    it has missed, and why members are idle. `graph_height` is the height of the graph."""
     word, style = state_label(group)
     course = group.course
     assignor = clean(group.described.protocol) if group.described is not None else ""
@@ -118,14 +118,14 @@ def summary_lines(
     state = Row().add(left(" state", LABEL), "label").add(word, style)
     rows = [state.add("   " + "   ".join(facts)).line()]
     minutes = graph_width(width - LABEL - 7 - 14)
-    for place, bars in enumerate(lag_graph(course, minutes, symbols, tall)):
+    for place, bars in enumerate(lag_graph(course, minutes, symbols, graph_height)):
         row = Row().add(left("" if place else " lag", LABEL), "label")
         count = "" if place else figures.short_count(course.lag)
         row.add(left(count, 7), course.lag_style).extend(bars)
-        if place == tall - 1:
+        if place == graph_height - 1:
             row.add(f"  last {minutes * CELL_MS // 60_000} min", "dim")
         rows.append(row.line())
-    outlook = group.outlook()
+    outlook = group.catch_up_estimate()
     rows += _wrap_with_label("catches up", outlook.text, width, outlook.style)
     if text := explain_lag(group, watch):
         rows += _wrap_with_label("why", text, width)
@@ -167,7 +167,7 @@ class GroupRow(NamedTuple):
 def rows_by_member(group: WatchedGroup) -> list[GroupRow]:
     """Return a row for each member with its partitions below it, and then the partitions without a
     member."""
-    if group.is_shared:
+    if group.is_share_group:
         return _share_group_rows(group, group.partitions)
     rows = []
     for member in group.members:
@@ -187,7 +187,7 @@ def rows_by_lag(group: WatchedGroup) -> list[GroupRow]:
     """Return a row for each partition, those with the largest lag first."""
     owners, course = group.owners(), group.course
     ordered = sorted(group.partitions, key=lambda tp: (-(course.lag_of(tp) or 0), tp))
-    if group.is_shared:
+    if group.is_share_group:
         return _share_group_rows(group, ordered)
     return [GroupRow(owners.get(tp), tp) for tp in ordered]
 
@@ -238,7 +238,7 @@ def draw_row(
     """Draw one row of a group's table. `longest` is the result of `longest_name_width`.
     `with_member` adds the member to the row of a partition."""
     wide = _name_width(width, longest)
-    if group.is_shared and (row.tp is None or row.records is not None or row.more):
+    if group.is_share_group and (row.tp is None or row.records is not None or row.more):
         return _share_group_line(row, group, wide)
     if row.member is not None and row.tasks is not None:
         return _tasks_line(row.member, row.tasks)
@@ -247,7 +247,7 @@ def draw_row(
     tp, course = row.tp, group.course
     committed = course.committed.get(tp)
     end, lag = watch.high_watermark(tp), course.lag_of(tp)
-    indent = "" if with_member or group.is_shared else "  "
+    indent = "" if with_member or group.is_share_group else "  "
     text = Row().add(left(indent + shorten_partition(*tp, wide - len(indent) - 1), wide))
     text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
     if end is None:
@@ -258,7 +258,7 @@ def draw_row(
         text.add(right(str(end), OFFSET))
     text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
     text.add(right(format_rate(course.read_rate(tp)), RATE))
-    if with_member and not group.is_shared:
+    if with_member and not group.is_share_group:
         member = "no member" if row.member is None else member_label(row.member)
         text.add(f"  {member}", "warn" if row.member is None else "dim")
     elif (spare := width - text.width - 2) >= 8 and course.lag:
@@ -266,16 +266,16 @@ def draw_row(
     return text.line()
 
 
-def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
-    """Draw the row of a member. `wide` is the width of the name column; long details also use the
-    space that the name leaves free."""
+def _member_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
+    """Draw the row of a member. `name_width` is the width of the name column; long details also use
+    the space that the name leaves free."""
     course, member, partitions = group.course, row.member, row.partitions
     who, style = ("no member", "warn") if member is None else (member_label(member), "title")
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
     works = member is None or not is_idle(member)
     facts = f"  {pluralize(len(partitions), 'partition')}{host}" if works else f"  idle{host}"
-    taken = max(0, min(width_of(facts) - 2 * OFFSET, wide - width_of(who)))
-    text = Row().add(left(who, wide - taken), style)
+    taken = max(0, min(width_of(facts) - 2 * OFFSET, name_width - width_of(who)))
+    text = Row().add(left(who, name_width - taken), style)
     text.add(left(facts, 2 * OFFSET + taken), "" if works else "warn")
     lags = [lag for tp in partitions if (lag := course.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
@@ -293,7 +293,7 @@ def _tasks_line(member: GroupMember, tasks: Tasks) -> Line:
     return text.line()
 
 
-def _share_group_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
+def _share_group_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
     """The line of a member of a share group, or of records in flight."""
     from kcluster.observe import shares  # noqa: PLC0415 - few have share groups
 
@@ -303,7 +303,7 @@ def _share_group_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
             ranges = (span for state in group.in_flight.values() for span in state.ranges)
             held = shares.count_offsets(span for span in ranges if span.member_id == member.member)
             facts += f", holds {pluralize(held, 'record')}"
-        text = Row().add(left(member_label(member), wide), "title")
+        text = Row().add(left(member_label(member), name_width), "title")
         return text.add(f"  {facts}  {clean(member.host)}").line()
     if row.records is None or row.tp is None:
         return ((f"  and {pluralize(row.more, 'more range')}", "dim"),)

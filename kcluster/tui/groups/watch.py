@@ -95,7 +95,7 @@ class GroupFeed:
         for name, starts in (admin.do(ops.share_start_offsets(shared)) if shared else {}).items():
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
-        described = admin.do(ops.describe_listed(wanted))
+        described = admin.do(ops.describe_listed_groups(wanted))
         in_flight = self._fetch_in_flight([item.group for item in shared if item.group in shown])
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
@@ -144,7 +144,7 @@ class WatchedGroup:
         return self.listing.group
 
     @property
-    def is_shared(self) -> bool:
+    def is_share_group(self) -> bool:
         """Whether this group is a share group."""
         return self.listing.type == results.SHARE
 
@@ -152,11 +152,11 @@ class WatchedGroup:
     def members(self) -> list[GroupMember]:
         return self.described.members if self.described is not None else []
 
-    def outlook(self) -> CatchUpEstimate:
+    def catch_up_estimate(self) -> CatchUpEstimate:
         """When the group will have caught up."""
         if self.described is not None and not self.members and self.course.lag:
             return NOBODY_READS
-        return self.course.outlook()
+        return self.course.catch_up_estimate()
 
     @property
     def coordinator(self) -> int:
@@ -185,44 +185,44 @@ class GroupWatch:
         second, and pages reuse their lines while this number stays the same."""
         self._worst_first: list[WatchedGroup] | None = None
 
-    def apply_fetched(self, found: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
-        self.now_ms = found.at_ms
+    def apply_fetched(self, fetched: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
+        self.now_ms = fetched.at_ms
         self.looks += 1
         self._worst_first = None
         self.partitions = {status.tp: status for status in snapshot.partitions} if snapshot else {}
-        if found.listed is not None:
+        if fetched.listed is not None:
             self.is_known = True
             before, self.groups = self.groups, {}
-            for listing in found.listed:
+            for listing in fetched.listed:
                 listed = before.get(listing.group) or WatchedGroup(listing)
                 listed.listing, listed.state = listing, listing.state
                 self.groups[listing.group] = listed
-        for group in found.described:
+        for group in fetched.described:
             if (watched := self.groups.get(group.group)) is not None:
                 watched.set_description(group)
-                watched.in_flight = found.in_flight.get(group.group, {})
-        read = {tp for offsets in found.committed.values() for tp in offsets}
+                watched.in_flight = fetched.in_flight.get(group.group, {})
+        read = {tp for offsets in fetched.committed.values() for tp in offsets}
         logs = {tp: log for tp in read if (log := self._leader_replica(tp)) is not None}
         ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
         starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
-        for name, committed in found.committed.items():
+        for name, committed in fetched.committed.items():
             watched = self.groups.get(name)
             if watched is None:
                 continue
             watched.course.add(
-                found.at_ms,
+                fetched.at_ms,
                 committed,
                 {tp: ends[tp] for tp in committed if tp in ends},
                 {tp: starts[tp] for tp in committed if tp in starts},
-                found.unfinished.get(name),
+                fetched.unfinished.get(name),
             )
             watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
             if watched.state not in REBALANCES:
                 watched.rebalances_since_ms = None
             elif watched.rebalances_since_ms is None:
-                watched.rebalances_since_ms = found.at_ms
+                watched.rebalances_since_ms = fetched.at_ms
 
-    def worst_first(self) -> list[WatchedGroup]:
+    def groups_by_urgency(self) -> list[WatchedGroup]:
         """Return the groups sorted by urgency: first those that have members but fall behind, then
         those with the largest lag."""
 

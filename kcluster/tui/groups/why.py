@@ -26,7 +26,9 @@ def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
         or _explain_rebalance(group, watch)
         or _explain_no_members(group)
         or _explain_open_transaction(group, watch)
-        or (_explain_stuck_records(group) if group.is_shared else _explain_stuck_members(group))
+        or (
+            _explain_stuck_records(group) if group.is_share_group else _explain_stuck_members(group)
+        )
         or _explain_unassigned(group)
         or _explain_rates(group)
     )
@@ -151,7 +153,7 @@ def _explain_rates(group: WatchedGroup) -> str:
     tasks = sum(len(member.tasks.active) for member in group.members if member.tasks)
     # A task reads a partition of several topics, and cannot be split.
     count, unit = (tasks, "task") if tasks else (partitions, "partition")
-    if group.is_shared:
+    if group.is_share_group:
         advice = "more members can help, also more than there are partitions"
     elif working < count:
         advice = f"more members can help: {pluralize(working, 'member')} for {count} {unit}s"
@@ -163,7 +165,7 @@ def _explain_rates(group: WatchedGroup) -> str:
 def explain_deleted(group: WatchedGroup) -> str:
     """Say how many records retention or `topic trim` deleted before the group read them. Return ""
     if there are none."""
-    if not (counts := group.course.deleted):
+    if not (counts := group.course.deleted_unread_counts):
         return ""
     return f"{deleted_unread_text(sum(counts.values()))}: {format_partitions(sorted(counts))}"
 

@@ -54,8 +54,8 @@ class OtherLoads:
     """The number of loads that run."""
     _run: str = ""
 
-    def update(self, found: Sequence[PublishedLoad]) -> None:
-        others = [load for load in found if load.pid not in self.own]
+    def update(self, loads: Sequence[PublishedLoad]) -> None:
+        others = [load for load in loads if load.pid not in self.own]
         running = [load for load in others if load.verdict is None]
         self.count = len(running)
         if not others:

@@ -135,19 +135,25 @@ def _column_layout(
     return ids[first : first + shown], first, name, cell
 
 
-def _header_line(view: View, brokers: list[int], name: int, cell: int) -> Line:
-    row = Row().add("  ").add(left("PARTITION", name) + right("HIGH-WM ", HIGH_WATERMARK), "dim")
+def _header_line(view: View, brokers: list[int], name_width: int, cell_width: int) -> Line:
+    row = (
+        Row()
+        .add("  ")
+        .add(left("PARTITION", name_width) + right("HIGH-WM ", HIGH_WATERMARK), "dim")
+    )
     for id in brokers:
         style = "title" if id == view.selected else "dim"
-        if cell >= WITHOUT_SIZE:
-            bar = _bar_width(cell) - 1
-            title = left("segments" if bar > 9 else "segs", bar - 1 if cell >= FULL else bar + 2)
+        if cell_width >= WITHOUT_SIZE:
+            bar = _bar_width(cell_width) - 1
+            title = left(
+                "segments" if bar > 9 else "segs", bar - 1 if cell_width >= FULL else bar + 2
+            )
             row.add(" ").add(left(f"B{id}", 3), style).add(title, "dim")
-            row.add("   size  lag " if cell >= FULL else "lag ", "dim")
-        elif cell >= WITHOUT_BAR:
-            row.add(" ").add(left(f"B{id}", cell - 6), style).add(right("lag", 5), "dim")
+            row.add("   size  lag " if cell_width >= FULL else "lag ", "dim")
+        elif cell_width >= WITHOUT_BAR:
+            row.add(" ").add(left(f"B{id}", cell_width - 6), style).add(right("lag", 5), "dim")
         else:
-            row.add(left(f" {id}", cell), style)
+            row.add(left(f" {id}", cell_width), style)
     return row.line()
 
 
@@ -192,13 +198,13 @@ def _external_rows(
 
 
 def _first_columns(
-    symbols: Symbols, partition: PartitionStatus, name: int, *, is_cursor: bool
+    symbols: Symbols, partition: PartitionStatus, name_width: int, *, is_cursor: bool
 ) -> Row:
     """Start a row with the name of the partition and its high watermark."""
     row = Row().add(f"{symbols.cursor} " if is_cursor else "  ", "focus")
-    text = shorten_partition(partition.topic, partition.partition, name, symbols.more)
+    text = shorten_partition(partition.topic, partition.partition, name_width, symbols.more)
     style = "bad" if partition.is_offline else "warn" if partition.is_under_replicated else ""
-    row.add(left(text, name), "cursor" if is_cursor else style)
+    row.add(left(text, name_width), "cursor" if is_cursor else style)
     return row.add(right(_high_watermark_text(partition), HIGH_WATERMARK - 1) + " ")
 
 

@@ -175,7 +175,7 @@ def _blocking_transactions(snapshot: ClusterSnapshot) -> list[str]:
     """Describe each open transaction that blocks consumers with read_committed. The page of a
     partition has the details."""
     return [
-        f"readers wait {figures.format_age(snapshot.at_ms - held.since_ms)} for transaction"
+        f"readers wait {figures.short_duration(snapshot.at_ms - held.since_ms)} for transaction"
         f" {held.transactional_id or f'of producer {held.producer_id}'}"
         for held, _ in partitions_by_transaction(snapshot)
     ]
@@ -201,7 +201,7 @@ def state_label(
     status: BrokerStatus | CoordinatorStatus, now_ms: int, symbols: Symbols
 ) -> tuple[str, str, str]:
     """Return the symbol, the text and the style that show the state of a process."""
-    since = figures.format_age(now_ms - status.since_ms)
+    since = figures.short_duration(now_ms - status.since_ms)
     match status.state:
         case "running" if getattr(status, "is_fenced", False):
             return symbols.warns, "fenced", "warn"

@@ -14,7 +14,7 @@ faults      the active faults, and what each outage did
 learn       the lessons
 clients     the connected clients
 log         the end of the log file of a process
-verdict     the result of the TUI's load
+load_result  the result of the TUI's load
 help        the keys and the terms
 """
 

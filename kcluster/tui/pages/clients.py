@@ -45,11 +45,11 @@ class Clients(ListPage[ClientRow]):
     def fetch(self) -> dict[int, list[ClientConnection]]:
         return connected_clients(*self._connections.processes())
 
-    def apply_fetched(self, found: dict[int, list[ClientConnection]]) -> None:
+    def apply_fetched(self, fetched: dict[int, list[ClientConnection]]) -> None:
         if not self.view.is_frozen:
-            self._found = client_rows(found)
+            self._found = client_rows(fetched)
 
-    def end_fetch(self) -> None:
+    def close_connections(self) -> None:
         self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------
@@ -60,7 +60,7 @@ class Clients(ListPage[ClientRow]):
     def key_of(self, row: ClientRow) -> ClientRow:
         return row._replace(settings="", topics="")
 
-    def text_of(self, row: ClientRow) -> str:
+    def filter_text_of(self, row: ClientRow) -> str:
         return " ".join(row)
 
     def header_line(self, width: int) -> Line:

@@ -26,13 +26,13 @@ class Events(ListPage[ClusterEvent]):
     def key_of(self, row: ClusterEvent) -> int:
         return row.seq
 
-    def text_of(self, row: ClusterEvent) -> str:
+    def filter_text_of(self, row: ClusterEvent) -> str:
         return f"{row.type} {row.subject} {row.text}"
 
     def row_line(self, row: ClusterEvent, width: int) -> Line:
         return event_line(self.view, row, width)
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         """Open the partition that the event is about."""
         event = self.selected_row()
         if event is None or event.partition < 0:

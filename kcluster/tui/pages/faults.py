@@ -44,7 +44,7 @@ class Faults(ListPage[ActiveFault | Outage]):
     def key_of(self, row: ActiveFault | Outage) -> Hashable:
         return row.number if isinstance(row, ActiveFault) else ("outage", row.begun.seq)
 
-    def text_of(self, row: ActiveFault | Outage) -> str:
+    def filter_text_of(self, row: ActiveFault | Outage) -> str:
         return describe_outage(row) if isinstance(row, Outage) else f"fault {row.number} {row.text}"
 
     def row_line(self, row: ActiveFault | Outage, width: int) -> Line:
@@ -55,7 +55,7 @@ class Faults(ListPage[ActiveFault | Outage]):
         line.add(f"{self.view.symbols.warns} {text}", "warn")
         if row.ends_ms is not None and self.view.snapshot is not None:
             left_ms = max(0, row.ends_ms - self.view.snapshot.at_ms)
-            line.add(f", ends in {figures.format_age(left_ms)}")
+            line.add(f", ends in {figures.short_duration(left_ms)}")
         return line.line()
 
     def footer_lines(self, width: int, height: int) -> list[Line]:
@@ -67,23 +67,23 @@ class Faults(ListPage[ActiveFault | Outage]):
 
     # --- keys -----------------------------------------------------------------------------
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         row = self.selected_row()
         if isinstance(row, Outage):
             self.host.open(OutageEvents(self.host, row))
-        elif row is not None and self.host.may_change():
+        elif row is not None and self.host.may_change_cluster():
             self.on_end()
 
     def on_end(self) -> None:
         row = self.selected_row()
         if isinstance(row, ActiveFault):
-            self.host.perform_action(actions.heal(self.view, row.number))
+            self.host.perform_action(actions.heal_action(self.view, row.number))
         elif row is not None and row.is_over:
             self.view.show_note("this outage is over already")
         elif row is not None and row.returned_ns:
             self.view.show_note("its brokers run again, and will be in sync soon")
         elif row is not None:
-            self.host.perform_action(actions.end_outage(self.view, row))
+            self.host.perform_action(actions.end_outage_action(self.view, row))
 
 
 class OutageEvents(Events):

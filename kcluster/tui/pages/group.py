@@ -125,11 +125,11 @@ class GroupPage(ListPage[R]):
         self.every_s = self._feed.every_s
         return fetched
 
-    def apply_fetched(self, found: FetchedGroups) -> None:
+    def apply_fetched(self, fetched: FetchedGroups) -> None:
         if not self.view.is_frozen:
-            self.watch.apply_fetched(found, self.view.snapshot)
+            self.watch.apply_fetched(fetched, self.view.snapshot)
 
-    def end_fetch(self) -> None:
+    def close_connections(self) -> None:
         self._feed.connections.close()
 
     def _needs_redraw(self, *more: object) -> bool:
@@ -140,7 +140,7 @@ class GroupPage(ListPage[R]):
         return before != state
 
     def on_add(self) -> None:
-        actions.add_member(self.host, self.members, self.group)
+        actions.ask_to_add_member(self.host, self.members, self.group)
 
     def on_delete(self) -> None:
         if (group := self.group) is not None:
@@ -170,7 +170,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
 
     @property
     def _is_shared(self) -> bool:
-        return self.group is not None and self.group.is_shared
+        return self.group is not None and self.group.is_share_group
 
     # --- data -----------------------------------------------------------------------------
 
@@ -196,7 +196,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
             return row.member.member, "tasks"
         return row.tp or (row.member.member if row.member is not None else None)
 
-    def text_of(self, row: GroupRow) -> str:
+    def filter_text_of(self, row: GroupRow) -> str:
         member = row.member
         whose = f"{member_label(member)} {member.host}" if member is not None else "no member"
         if self._is_shared and member is None:
@@ -226,7 +226,9 @@ class GroupDetailPage(GroupPage[GroupRow]):
         else:
             self._longest = group_rows.longest_name_width(group)
             tall = TALL if height >= TALL_FROM else 1
-            lines = group_rows.summary_lines(group, self.watch, width - 2, symbols, tall=tall)
+            lines = group_rows.summary_lines(
+                group, self.watch, width - 2, symbols, graph_height=tall
+            )
         self._summary = len(lines) + 2
         title = f"group {clean(self._name)}"
         top = draw_box(title, lines, width, self._summary, symbols, hint="esc back")
@@ -261,7 +263,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
         row = self.selected_row()
         if self.group is not None:
             member = row.member if row is not None else None
-            actions.end_member(self.host, self.members, self.group, member)
+            actions.ask_to_stop_member(self.host, self.members, self.group, member)
 
     def on_why(self) -> None:
         self.host.open(RebalancesPage(self.host, self._rebalances, is_shared=self._is_shared))
@@ -269,7 +271,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
     def on_order(self) -> None:
         self._is_by_lag = not self._is_by_lag
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         row = self.selected_row()
         if row is not None and row.tp is not None:
             self.host.open_partition(*row.tp)

@@ -46,7 +46,7 @@ class Groups(GroupPage[WatchedGroup]):
 
     def __init__(self, host: PageHost) -> None:
         super().__init__(host, GroupWatch(), StartedMembers())
-        host.at_exit(self.members.end)
+        host.at_exit(self.members.stop_all)
 
     @property
     def group(self) -> WatchedGroup | None:
@@ -61,12 +61,12 @@ class Groups(GroupPage[WatchedGroup]):
         return "consumer groups"
 
     def rows(self) -> Sequence[WatchedGroup]:
-        return self.watch.worst_first()
+        return self.watch.groups_by_urgency()
 
     def key_of(self, row: WatchedGroup) -> Hashable:
         return row.name
 
-    def text_of(self, row: WatchedGroup) -> str:
+    def filter_text_of(self, row: WatchedGroup) -> str:
         return f"{row.name} {group_rows.state_label(row)[0]} {' '.join(row.topics)}"
 
     def draw(self, width: int, height: int) -> list[Line]:
@@ -115,7 +115,7 @@ class Groups(GroupPage[WatchedGroup]):
         text.extend(group_rows.lag_graph(course, graph, self.view.symbols)[0])
         is_empty = row.described is not None and not row.members
         text.add(right(group_rows.format_rate(0.0 if is_empty else course.read_per_s), RATE))
-        outlook = row.outlook()
+        outlook = row.catch_up_estimate()
         text.add("  " + left(outlook.brief, OUTLOOK - 2), outlook.style)
         if reason:
             text.add("  " + explain_lag(row, self.watch), "dim")
@@ -133,9 +133,9 @@ class Groups(GroupPage[WatchedGroup]):
             return draw_box(title, lines, width, REASONS + 2, symbols)
         room = max(height // 2, height - max(LIST_MIN, len(self.watch.groups) + 3))
         tall = 1 if room < TALL_FROM else TALL
-        lines = group_rows.summary_lines(group, self.watch, width - 2, symbols, tall=tall)
+        lines = group_rows.summary_lines(group, self.watch, width - 2, symbols, graph_height=tall)
         longest = group_rows.longest_name_width(group)
-        header = group_rows.header_line(width - 4, longest, is_shared=group.is_shared)
+        header = group_rows.header_line(width - 4, longest, is_shared=group.is_share_group)
         lines += [(), ((" ", ""), *header)]
         all_rows = group_rows.rows_by_member(group)
         rows, more = group_rows.rows_that_fit(all_rows, room - 2 - len(lines))
@@ -148,7 +148,7 @@ class Groups(GroupPage[WatchedGroup]):
 
     # --- keys -----------------------------------------------------------------------------
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         if (group := self.selected_row()) is not None:
             self.host.open(GroupDetailPage(self.host, self.watch, self.members, group.name))
 
@@ -158,4 +158,4 @@ class Groups(GroupPage[WatchedGroup]):
 
     def on_end(self) -> None:
         if (group := self.selected_row()) is not None:
-            actions.end_member(self.host, self.members, group, None)
+            actions.ask_to_stop_member(self.host, self.members, group, None)

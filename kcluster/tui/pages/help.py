@@ -48,16 +48,16 @@ class Help(ScrollPage):
         rows += self._key_lines(keys.KEYS, width)
         rows.append(())
         for name, text, only in TERMS:
-            if only in (None, self.view.kind):
+            if only in (None, self.view.cluster_kind):
                 rows += _entry_lines(name, "label", text, width)
         for place, text in enumerate(missing_info_texts(self.view)):
             rows += _entry_lines("" if place else "not known", "warn", text, width)
         return rows
 
-    def _key_lines(self, of: Sequence[keys.KeyBinding], width: int) -> list[Line]:
+    def _key_lines(self, bindings: Sequence[keys.KeyBinding], width: int) -> list[Line]:
         return [
             row
-            for key in self.view.available_keys(of)
+            for key in self.view.available_keys(bindings)
             if key.text and not (self.view.is_read_only and key.breaks)
             for row in _entry_lines(key.shown, "key", key.text, width)
         ]

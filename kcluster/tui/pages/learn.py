@@ -15,7 +15,7 @@ from typing import ClassVar, Final
 
 from kcluster.client.admin import GROUPS_MS
 from kcluster.client_core.results import Group
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.commands import CommandRunner
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, LearnerAction
@@ -149,7 +149,7 @@ class Learn(ListPage[CheckedLesson]):
     def key_of(self, row: CheckedLesson) -> str:
         return row.name
 
-    def text_of(self, row: CheckedLesson) -> str:
+    def filter_text_of(self, row: CheckedLesson) -> str:
         return row.lesson.title
 
     def row_line(self, row: CheckedLesson, width: int) -> Line:
@@ -183,18 +183,18 @@ class Learn(ListPage[CheckedLesson]):
         elif not lesson.place:
             self._choice = max(0, min(len(lesson.lesson.guess.choices) - 1, self._choice + by))
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         """Open the chosen lesson, or go on in the open one."""
         self._forward_key_presses()
         lesson, row = self._visible_lesson, self.selected_row()
         if lesson is None:
             if self.course.open is not None and self.course.open.read is row:
                 self._is_listed = False
-            elif row is not None and self.host.may_change():
+            elif row is not None and self.host.may_change_cluster():
                 self._confirm_ending_lesson(lambda: self._begin_lesson(row.name))
         elif not lesson.place:
             self.course.submit_guess(self._choice + 1, time.monotonic_ns())
-        elif lesson.place < lesson.end and lesson.place not in lesson.noticed:
+        elif lesson.place < lesson.last_position and lesson.place not in lesson.noticed:
             self.view.show_note("this step is not done yet; → skips it")
         else:
             self.on_next()
@@ -232,7 +232,7 @@ class Learn(ListPage[CheckedLesson]):
             do()
             return
         question, done = f"end the lesson {lesson.lesson.title}?", len(lesson.noticed)
-        fact = f"{done} of {lesson.end - 1} steps done; next time it begins at step 1"
+        fact = f"{done} of {lesson.last_position - 1} steps done; next time it begins at step 1"
         self.host.show_dialog(confirm_menu(question, [fact], "yes, end it", do))
 
     def on_next(self) -> None:
@@ -240,7 +240,7 @@ class Learn(ListPage[CheckedLesson]):
         lesson = self._visible_lesson
         if lesson is None:
             return
-        if lesson.place == lesson.end and self._part < 2:
+        if lesson.place == lesson.last_position and self._part < 2:
             self._part += 1
             return
         self._part = 0
@@ -255,13 +255,13 @@ class Learn(ListPage[CheckedLesson]):
         elif self._visible_lesson is not None:
             self.course.go_back(time.monotonic_ns())
 
-    def undo(self) -> bool:
+    def handle_escape(self) -> bool:
         """Handle Escape, which returns from a lesson to the list of lessons. The lesson stays open,
         unless it is complete and at its end."""
         lesson = self._visible_lesson
         if lesson is None:
-            return super().undo()
-        if lesson.is_complete and lesson.place == lesson.end:
+            return super().handle_escape()
+        if lesson.is_complete and lesson.place == lesson.last_position:
             self._end_lesson()
         else:
             self._is_listed, self.cursor = True, lesson.name
@@ -320,7 +320,7 @@ class Learn(ListPage[CheckedLesson]):
 
     # --- what happens ---------------------------------------------------------------------
 
-    def follow(self, update: Update) -> None:
+    def follow(self, update: ClusterUpdate) -> None:
         """Check the new snapshot, the events, the key presses and the output of commands, and
         advance the open lesson if they complete its step. This is called for each update, whichever
         page is shown."""
@@ -368,8 +368,8 @@ class Learn(ListPage[CheckedLesson]):
         self._groups_due_s = time.monotonic() + GROUPS_S
         self._show_completed_steps([self.course.update_groups(groups, time.monotonic_ns())])
 
-    def _show_completed_steps(self, found: Sequence[StepCompleted | None]) -> None:
-        for noticed in found:
+    def _show_completed_steps(self, completed: Sequence[StepCompleted | None]) -> None:
+        for noticed in completed:
             if noticed is not None:
                 self._noticed, self._noticed_s = noticed.text, time.monotonic()
                 if self.course.open is not None and self.course.open.is_complete:
@@ -407,7 +407,7 @@ class Learn(ListPage[CheckedLesson]):
         if not lesson.place:
             lines = guess_lines(self.course, self._choice, inner, symbols)
             hint = "↑ ↓ and enter: your guess   esc lessons"
-        elif lesson.place == lesson.end:
+        elif lesson.place == lesson.last_position:
             lines = end_lines(self.course, self._part, inner)
             hint = ("enter: why", "enter: the answer", "enter: all lessons")[self._part]
         else:
@@ -423,8 +423,8 @@ class Learn(ListPage[CheckedLesson]):
         number = self.course.lessons.index(lesson.read) + 1
         title = f"{number} {clean(lesson.lesson.title)}"
         if lesson.step is not None:
-            title += f"  {lesson.place}/{lesson.end - 1}"
-        if lesson.place == lesson.end and not self._part:
+            title += f"  {lesson.place}/{lesson.last_position - 1}"
+        if lesson.place == lesson.last_position and not self._part:
             # What the last step has printed is more important than the cluster.
             lines = self._with_output(lines, lesson.place, inner, height - 2)
         below = self._cluster_panel(width, height - len(lines) - 2)

@@ -12,7 +12,7 @@ from rich.cells import chop_cells
 from kcluster.core import traces
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.supervisor.event_texts import describe_trace
-from kcluster.supervisor_client.find import locate
+from kcluster.supervisor_client.find import cluster_directory
 from kcluster.tui.page import PageHost
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
@@ -42,15 +42,15 @@ class LogPage(ScrollPage):
 
     def fetch(self) -> list[str]:
         name = process_name(self.view.selected)
-        with (locate(self.view.name) / "logs" / f"{name}.log").open("rb") as file:
+        with (cluster_directory(self.view.name) / "logs" / f"{name}.log").open("rb") as file:
             end = file.seek(0, 2)
             file.seek(max(0, end - LOG_BYTES))
             lines = file.read(LOG_BYTES).decode("utf-8", "replace").splitlines()
         return [format_log_line(line) for line in (lines[1:] if end > LOG_BYTES else lines)]
 
-    def apply_fetched(self, found: list[str]) -> None:
-        if found != self._lines:
-            self._lines, self._width = found, 0
+    def apply_fetched(self, fetched: list[str]) -> None:
+        if fetched != self._lines:
+            self._lines, self._width = fetched, 0
 
     def content_lines(self, width: int) -> list[Line]:
         if self._width != width:

@@ -27,7 +27,7 @@ def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
     """Return the prompt that asks for the search words. `search` is not called if the user enters
     none."""
     hint = "words in keys, headers and values; enter searches"
-    return Prompt("search", hint, text=text, done=lambda text: text.split() and search(text))
+    return Prompt("search", hint, text=text, on_submit=lambda text: text.split() and search(text))
 
 
 class SearchResultsPage(RecordList):
@@ -202,13 +202,13 @@ class SearchResultsPage(RecordList):
         at = self._first + y - self._top
         if self._top <= y < self._top + self.room and at < len(self.rows()):
             self.cursor = self.key_of(self.rows()[at])
-            self.enter()
+            self.open_selected()
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         if (seen := self.selected_row()) is not None:
             self._show(seen)
 
-    def undo(self) -> bool:
+    def handle_escape(self) -> bool:
         """Stop the search if it is running, so that only the next Escape leaves the page."""
         if self._is_stopped or not self._matches.unfinished_scans():
             return False

@@ -153,8 +153,8 @@ class Overview(Page):
     def fetch(self) -> list[PublishedLoad]:
         return list_loads(self.view.name)
 
-    def apply_fetched(self, found: list[PublishedLoad]) -> None:
-        self.view.other_loads.update(found)
+    def apply_fetched(self, fetched: list[PublishedLoad]) -> None:
+        self.view.other_loads.update(fetched)
 
     # --- keys -----------------------------------------------------------------------------
 
@@ -164,7 +164,7 @@ class Overview(Page):
         else:
             self.host.switch_to(Events)
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         partition = self.partitions.selected_row()
         if self.panel == "events":
             self.host.switch_to(Events)
@@ -173,7 +173,7 @@ class Overview(Page):
         elif partition is not None:
             self.host.open_partition(partition.topic, partition.partition)
 
-    def undo(self) -> bool:
+    def handle_escape(self) -> bool:
         had, self.partitions.filter = bool(self.partitions.filter), ""
         return had
 
@@ -206,7 +206,7 @@ class Overview(Page):
             row = row_at(self.partitions, room.partitions, y - matrix_top)
             if row is not None:
                 if self.partitions.cursor == row.tp:
-                    self.enter()
+                    self.open_selected()
                 self.partitions.cursor = row.tp
         elif y < matrix_top + room.partitions + room.outage:
             self.host.open(OutageEvents(self.host, self.view.outages.found[-1]))

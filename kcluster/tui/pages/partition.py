@@ -18,7 +18,7 @@ from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.event_panel import STYLES
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
-from kcluster.tui.partitions.picture import ROLES, partition_picture, unsettled_record_count
+from kcluster.tui.partitions.picture import ROLES, partition_picture, pending_record_count
 from kcluster.tui.partitions.why import change_rows, leader_text
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
@@ -75,9 +75,9 @@ class PartitionPage(ScrollPage):
             return PartitionData()
         return self._files.read_data(snapshot, partition, list(self.view.recent_events))
 
-    def apply_fetched(self, found: PartitionData) -> None:
+    def apply_fetched(self, fetched: PartitionData) -> None:
         if not self.view.is_frozen or self._found.history is None:
-            self._found = found
+            self._found = fetched
 
     def on_records(self) -> None:
         if self._records is not None:
@@ -134,7 +134,7 @@ class PartitionPage(ScrollPage):
     def _log_diagram(self, partition: PartitionStatus, width: int) -> list[Line]:
         assert self.view.snapshot is not None
         symbols, logs = self.view.symbols, self._found.logs
-        unsettled = unsettled_record_count(partition, width, symbols, logs)
+        unsettled = pending_record_count(partition, width, symbols, logs)
         records = self._steady_scale(unsettled, self.view.snapshot.at_ms)
         states = {broker.id: broker.state for broker in self.view.snapshot.brokers}
         return partition_picture(

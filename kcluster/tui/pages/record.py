@@ -28,7 +28,7 @@ from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import EMPTY, Line, clean
 
 if TYPE_CHECKING:
-    from kcluster.tui.records.decoding import SchemaDecoding
+    from kcluster.tui.records.decoding import RecordRowDecoder
 
 READ_MS: Final = 10_000
 
@@ -62,11 +62,11 @@ class RecordPage(ScrollPage):
         self,
         host: PageHost,
         topic: str,
-        seen: RecordRow,
+        row: RecordRow,
         form: str,
         step: Callable[[int], RecordRow | None],
     ) -> None:
-        """Show the record `seen`. `step(n)` returns the record that is n rows below it in the
+        """Show the record `row`. `step(n)` returns the record that is n rows below it in the
         list."""
         super().__init__(host)
         self._topic = topic
@@ -75,12 +75,12 @@ class RecordPage(ScrollPage):
         self._decode = make_decoder(host)
         self._rows: list[Line] = []
         self._width = 0
-        self._show_record(seen)
+        self._show_record(row)
 
-    def _show_record(self, seen: RecordRow) -> None:
-        self._seen, self._width, self._first = seen, 0, 0
-        if seen.is_cut or seen.problem:
-            fetch_full_record(self.host, self._topic, seen, self._decode, self._apply_full_record)
+    def _show_record(self, row: RecordRow) -> None:
+        self._seen, self._width, self._first = row, 0, 0
+        if row.is_cut or row.problem:
+            fetch_full_record(self.host, self._topic, row, self._decode, self._apply_full_record)
 
     def _apply_full_record(self, whole: RecordRow) -> None:
         if whole.offset == self._seen.offset and whole.partition == self._seen.partition:
@@ -155,29 +155,29 @@ def _labelled_lines(name: str, texts: Iterable[str], before: str = "") -> Iterat
 # --- whole records --------------------------------------------------------------------------
 
 
-def make_decoder(host: PageHost) -> SchemaDecoding | None:
+def make_decoder(host: PageHost) -> RecordRowDecoder | None:
     """Return the decoder for a page, or None if there is no schema registry."""
     if host.view.registry is None:
         return None
-    from kcluster.tui.records.decoding import SchemaDecoding  # noqa: PLC0415 - only needed with a registry
+    from kcluster.tui.records.decoding import RecordRowDecoder  # noqa: PLC0415 - only needed with a registry
 
-    return SchemaDecoding(host.view.registry)
+    return RecordRowDecoder(host.view.registry)
 
 
 def fetch_full_record(
     host: PageHost,
     topic: str,
-    seen: RecordRow,
+    row: RecordRow,
     decode: Decode | None,
     then: Callable[[RecordRow], object],
 ) -> None:
     """Fetch a record again whose contents were truncated, and pass the complete record to
     `then`."""
-    partition = host.view.partition(topic, seen.partition)
+    partition = host.view.partition(topic, row.partition)
     if partition is None:
         host.view.show_note("the topic was deleted", "warn")
         return
-    wanted = FetchRange(seen.partition, partition.leader, seen.offset, seen.offset + 1, 0, 1)
+    wanted = FetchRange(row.partition, partition.leader, row.offset, row.offset + 1, 0, 1)
 
     def read_record() -> RecordRow | None:
         with host.view.admin() as admin:
@@ -189,26 +189,26 @@ def fetch_full_record(
         if found is None:
             host.view.show_note("the record cannot be read any more", "warn")
         else:
-            found.state = seen.state
+            found.state = row.state
             then(found)
 
     host.run_in_thread(read_record, on_record)
 
 
-def copy_record(host: PageHost, topic: str, seen: RecordRow) -> None:
+def copy_record(host: PageHost, topic: str, row: RecordRow) -> None:
     """Put a record into the clipboard, as `kcluster consume -o jsonl` prints it."""
-    if seen.is_cut:
-        fetch_full_record(host, topic, seen, make_decoder(host), partial(copy_record, host, topic))
+    if row.is_cut:
+        fetch_full_record(host, topic, row, make_decoder(host), partial(copy_record, host, topic))
         return
-    tp = TopicPartition(topic, seen.partition)
-    text = format_json_line(ConsumerRecord(tp, seen.record), seen.decoded).decode().rstrip("\n")
+    tp = TopicPartition(topic, row.partition)
+    text = format_json_line(ConsumerRecord(tp, row.record), row.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
-        command = f"kcluster consume {topic} -p {tp.partition} --from {seen.offset} -n 1 -o jsonl"
+        command = f"kcluster consume {topic} -p {tp.partition} --from {row.offset} -n 1 -o jsonl"
         note = rewrite_commands(f"too large for the clipboard; try: {command}")
         host.view.show_note(note, "warn")
         return
     host.copy_to_clipboard(text)
-    note = f"copied {tp}, offset {seen.offset}, as JSON"
+    note = f"copied {tp}, offset {row.offset}, as JSON"
     if len(text) > CLIPBOARD_BYTES:
         note += f"; it has {figures.size(len(text))}, and some terminals ignore so much"
     host.view.show_note(note, "good")

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.positions import parse_position
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 from kcluster.tui.keys import COPY, FORMAT, KeyBinding
 from kcluster.tui.page import FAR, PageHost
@@ -80,8 +80,8 @@ class RecordsPage(RecordList):
             self.cursor = self.key_of(self._window.rows[0])
         return has_advanced
 
-    def apply_fetched(self, found: tuple[PlannedRead, list[FetchedRange]] | None) -> None:
-        super().apply_fetched(found)
+    def apply_fetched(self, fetched: tuple[PlannedRead, list[FetchedRange]] | None) -> None:
+        super().apply_fetched(fetched)
         if self._is_centring and (place := self._cursor_index(self.rows())) > 0:
             self._first, self._is_centring = max(0, place - self.room // 2), False
 
@@ -117,14 +117,14 @@ class RecordsPage(RecordList):
         """Move the cursor. Home and End go to the oldest and the newest record of the topic."""
         self._is_centring = False
         if self._logs and abs(by) >= FAR:
-            self._jump_to(From(Place.END if by > 0 else Place.START))
+            self._jump_to(OffsetSpec(OffsetSpecType.END if by > 0 else OffsetSpecType.START))
             return
         super().move(by)
         # There may be more records than those that were read. Then the cursor stays where it is.
         self._is_at_end &= self._window.is_live or not self._window.newer_count(self._logs)
         self._schedule_read()
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         if (seen := self.selected_row()) is not None:
             page = RecordPage(self.host, self._topic, seen, self._format, self._step_cursor)
             self.host.open(page)
@@ -157,11 +157,11 @@ class RecordsPage(RecordList):
                 self.view.show_note(f"{problem.what}: {problem.why}", "warn")
 
         hint = "an offset, start, end, -100, @12:30, @-5m or @2026-01-31T12:00"
-        self.host.show_dialog(Prompt("go to", hint, done=on_submit))
+        self.host.show_dialog(Prompt("go to", hint, on_submit=on_submit))
 
-    def _jump_to(self, to: From) -> None:
+    def _jump_to(self, to: OffsetSpec) -> None:
         logs = self._logs
-        if to.place is Place.TIME:
+        if to.place is OffsetSpecType.TIME:
             wanted = [TopicPartition(self._topic, index) for index in logs]
 
             def fetch_offsets() -> dict[int, int]:
@@ -175,7 +175,11 @@ class RecordsPage(RecordList):
             return
         offsets = {}
         for index, log in logs.items():
-            places = {Place.START: log.start, Place.END: log.end, Place.LAST: log.end - to.value}
+            places = {
+                OffsetSpecType.START: log.start,
+                OffsetSpecType.END: log.end,
+                OffsetSpecType.LAST: log.end - to.value,
+            }
             offsets[index] = places.get(to.place, to.value)
         self._begin_at(offsets)
 

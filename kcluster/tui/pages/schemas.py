@@ -37,9 +37,9 @@ class SchemasPage(ScrollPage):
         assert registry is not None
         return [registry.version(name) for name in subjects_of(self._topic, registry.subjects())]
 
-    def apply_fetched(self, found: list[SchemaEntry]) -> None:
-        self._entries = found
-        self._note = "" if found else "the schema registry has no subject for this topic"
+    def apply_fetched(self, fetched: list[SchemaEntry]) -> None:
+        self._entries = fetched
+        self._note = "" if fetched else "the schema registry has no subject for this topic"
 
     def show_fetch_error(self, problem: str) -> None:
         self._note = problem

@@ -15,7 +15,12 @@ from kcluster.tui.page import PageHost
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.pages.schemas import SchemasPage, subjects_of
 from kcluster.tui.topics import actions
-from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of, topic_figures
+from kcluster.tui.topics.figures import (
+    RETENTION,
+    TopicFigures,
+    leader_or_longest_replica,
+    topic_figures,
+)
 from kcluster.tui.view import next_in_cycle
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, width_of
@@ -159,14 +164,14 @@ class Topics(ListPage[TopicFigures]):
         external = self.view.external_status
         return external is not None and "settings" in external.unknown
 
-    def apply_fetched(self, found: Mapping[str, str]) -> None:
-        self._defaults = {**self._defaults, **found}
+    def apply_fetched(self, fetched: Mapping[str, str]) -> None:
+        self._defaults = {**self._defaults, **fetched}
 
     def show_fetch_error(self, problem: str) -> None:
         """Ignore the error and keep the previous defaults. The rest of the page does not depend on
         them."""
 
-    def end_fetch(self) -> None:
+    def close_connections(self) -> None:
         self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------
@@ -177,7 +182,7 @@ class Topics(ListPage[TopicFigures]):
     def key_of(self, row: TopicFigures) -> str:
         return row.name
 
-    def text_of(self, row: TopicFigures) -> str:
+    def filter_text_of(self, row: TopicFigures) -> str:
         return row.name
 
     @property
@@ -255,7 +260,7 @@ class Topics(ListPage[TopicFigures]):
         if (topic := self.selected_row()) is not None:
             self.host.open(SchemasPage(self.host, topic.name))
 
-    def enter(self) -> None:
+    def open_selected(self) -> None:
         if (topic := self.selected_row()) is not None:
             self.host.open_records(topic.name)
 
@@ -303,7 +308,7 @@ def format_retention(settings: Mapping[str, str]) -> str:
     words = ["compact"] if "compact" in policy else []
     if "delete" in policy:
         age, size = int(settings["retention.ms"]), int(settings["retention.bytes"])
-        words += [figures.format_age(age, is_exact=True)] if age >= 0 else []
+        words += [figures.short_duration(age, is_exact=True)] if age >= 0 else []
         words += [figures.size(size)] if size >= 0 else []
     return " ".join(words) or "forever"
 
@@ -313,7 +318,7 @@ def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:
     texts, shown = [], topic.partitions[: room * COLUMNS_MAX]
     digits = len(str(shown[-1].partition))
     for status in shown:
-        log = leader_of(status)
+        log = leader_or_longest_replica(status)
         leader, isr = "none" if status.is_offline else status.leader, ",".join(map(str, status.isr))
         text = f"{status.partition:>{digits}}: leader {leader}  ISR {isr}"
         if log is not None:

@@ -142,12 +142,12 @@ def partition_picture(
     return [*upper, EMPTY, *lower] if len(upper) + len(lower) < height else [*upper, *lower]
 
 
-def unsettled_record_count(
+def pending_record_count(
     partition: PartitionStatus, width: int, symbols: Symbols, history: LogHistory = NOTHING
 ) -> int:
     """The number of records at the end of the log that not all replicas have, or not all consumers
     can read yet. Differences that the picture of the whole log shows do not count."""
-    return _LogDrawing(partition, width, symbols, history, {}, 0).unsettled_record_count()
+    return _LogDrawing(partition, width, symbols, history, {}, 0).pending_record_count()
 
 
 class _LogDrawing:
@@ -181,10 +181,10 @@ class _LogDrawing:
         """Collects what was drawn, for the legend."""
         self._width = max(BAR_MIN, width - LABEL - NUMBER - SHORT_NUMBER - 3)
         self._whole = whole_axis(self._start, self._end, self._width, DELETED_SHARE)
-        records = max(newest, self.unsettled_record_count())
+        records = max(newest, self.pending_record_count())
         self._newest = newest_axis(self._end, self._width, records)
 
-    def unsettled_record_count(self) -> int:
+    def pending_record_count(self) -> int:
         visible = max(self._width, (self._end - self._start) // VISIBLE_SHARE)
         offsets = [r.log_end for r in self._replicas if r.log_end is not None]
         gaps = [self._end - offset for offset in (*offsets, self._high_watermark, self._stable)]

@@ -50,7 +50,7 @@ def segment_table(directory: Path, log_end: int | None, compacted_end: int = 0) 
         row.add(right(figures.size(stat.st_size), 8))
         for suffix in (".index", ".timeindex"):
             row.add(right(figures.size(_file_size(log.with_suffix(suffix))), 8))
-        row.add(right(figures.format_age(int((time.time() - stat.st_mtime) * 1000)), 6))
+        row.add(right(figures.short_duration(int((time.time() - stat.st_mtime) * 1000)), 6))
         yield row.add("  active" if log == logs[-1] else "", "active").line()
 
 

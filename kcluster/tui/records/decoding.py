@@ -7,7 +7,7 @@ from kcluster.registry.values import SearchDecoder, Undecodable, ValueDecoder
 from kcluster.tui.records.reading import RecordRow
 
 
-class SchemaDecoding:
+class RecordRowDecoder:
     """Decodes records with the schemas of the registry. It may wait for the registry, so only
     background threads call it. Each page has its own, because an id may mean another schema after a
     snapshot was restored."""
@@ -18,15 +18,15 @@ class SchemaDecoding:
     def for_search(self) -> SearchDecoder:
         return SearchDecoder(self._values)
 
-    def __call__(self, seen: RecordRow) -> None:
-        """Store the decoded key and value in `seen`, which must hold the complete record."""
-        record = seen.record
+    def __call__(self, row: RecordRow) -> None:
+        """Store the decoded key and value in `row`, which must hold the complete record."""
+        record = row.record
         for part, content in (("key", record.key), ("value", record.value)):
             try:
                 decoded = self._values.decode(content, record.headers, is_key=part == "key")
             except Undecodable as problem:
-                seen.problem = f"the {part} is shown as it is stored: {problem}"
+                row.problem = f"the {part} is shown as it is stored: {problem}"
                 continue
             if decoded is not None:
-                seen.decoded[part] = decoded.json()
-                seen.schemas += (f"{part}: {decoded.schema.type}, id {decoded.id}",)
+                row.decoded[part] = decoded.json()
+                row.schemas += (f"{part}: {decoded.schema.type}, id {decoded.id}",)

@@ -164,16 +164,16 @@ class RecordList(ListPage[RecordRow]):
         finally:
             self._is_reading = False
 
-    def apply_fetched(self, found: tuple[PlannedRead, list[FetchedRange]] | None) -> None:
-        if found is None:
+    def apply_fetched(self, fetched: tuple[PlannedRead, list[FetchedRange]] | None) -> None:
+        if fetched is None:
             return
-        old = [part.range.partition for part in found[1] if part.error is OLD_FORMAT]
+        old = [part.range.partition for part in fetched[1] if part.error is OLD_FORMAT]
         if old and not self._old_format:
             self._old_format = f"partition {old[0]} has {OLD_FORMAT_TEXT}"
             self.view.show_note(self._old_format, "warn")
         line = self._cursor_index(self.rows()) - self._first
-        if self._apply_read(*found):
-            rows = [row for part in found[1] for row in part.rows]
+        if self._apply_read(*fetched):
+            rows = [row for part in fetched[1] for row in part.rows]
             self._widen_columns(rows)
             self._has_decoded |= any("value" in row.decoded for row in rows)
             if not self._has_noted and (odd := next((row for row in rows if row.problem), None)):
@@ -192,7 +192,7 @@ class RecordList(ListPage[RecordRow]):
                 wide = max(len("HEADERS"), self._headers_width, width_of(headers))
                 self._headers_width = min(HEADERS_MAX, wide)
 
-    def end_fetch(self) -> None:
+    def close_connections(self) -> None:
         self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------

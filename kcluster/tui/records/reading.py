@@ -13,7 +13,12 @@ from typing import Final, NamedTuple
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.batch_reader import Fetched, FetchPosition, PartitionFetch, fetch
+from kcluster.client_core.batch_reader import (
+    FetchPosition,
+    PartitionFetch,
+    PartitionFetchResult,
+    fetch,
+)
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import BatchHeader, Record, read_sized_parts
 from kcluster.wire.records.markers import decode_marker
@@ -153,7 +158,7 @@ def _next_fetch(topic: str, part: FetchedRange) -> PartitionFetch:
 
 def _add_records(
     part: FetchedRange,
-    fetched: Fetched,
+    fetched: PartitionFetchResult,
     search: RecordSearch | None,
     decode: Decode | None,
     *,
@@ -230,10 +235,10 @@ def _truncate(content: bytes | None) -> bytes | None:
     return None if content is None else content[:KEPT_BYTES]
 
 
-def marker_text(seen: RecordRow) -> str:
+def marker_text(row: RecordRow) -> str:
     """Describe a transaction marker: which producer committed or aborted its transaction."""
-    marker = decode_marker(seen.record)
+    marker = decode_marker(row.record)
     if marker is None:
         return "control record"
     verb = "committed" if marker.is_commit else "aborted"
-    return f"producer {seen.producer_id} {verb} its transaction"
+    return f"producer {row.producer_id} {verb} its transaction"

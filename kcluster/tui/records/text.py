@@ -29,11 +29,11 @@ HEX_BYTES: Final = 16
 """The number of bytes in a row."""
 
 
-def key_and_value(seen: RecordRow, form: str) -> tuple[bytes | None, bytes | None]:
+def key_and_value(row: RecordRow, form: str) -> tuple[bytes | None, bytes | None]:
     """Return the key and the value to show for a record. The formats TEXT and BYTES show the stored
     bytes, even if there is a schema."""
-    decoded = seen.decoded if form in (AUTO, JSON) else {}
-    return decoded.get("key", seen.record.key), decoded.get("value", seen.record.value)
+    decoded = row.decoded if form in (AUTO, JSON) else {}
+    return decoded.get("key", row.record.key), decoded.get("value", row.record.value)
 
 
 def decode_if_text(content: bytes, *, is_cut: bool = False) -> str | None:
@@ -94,10 +94,10 @@ def format_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
         yield from chop_cells(clean(line), width) or [""]
 
 
-def headers_in_one_line(seen: RecordRow, form: str, width: int) -> str:
+def headers_in_one_line(row: RecordRow, form: str, width: int) -> str:
     pairs = []
-    for name, value in seen.record.headers:
-        shown = format_one_line(value, form, width, is_cut=seen.is_cut)
+    for name, value in row.record.headers:
+        shown = format_one_line(value, form, width, is_cut=row.is_cut)
         pairs.append(f"{clean(name[:width])}={shown}")
         if sum(map(len, pairs)) > width:
             break

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, FetchedRange, FetchRange, RecordRow
-from kcluster.tui.topics.figures import leader_of
+from kcluster.tui.topics.figures import leader_or_longest_replica
 from kcluster.wire.records.markers import decode_marker
 
 ROWS_MAX: Final = 1_000
@@ -54,7 +54,11 @@ def log_extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, LogExtent]:
     """The extent of each partition whose leader is known and responds."""
     logs = {}
     for status in snapshot.partitions:
-        log = leader_of(status) if status.topic == topic and not status.is_offline else None
+        log = (
+            leader_or_longest_replica(status)
+            if status.topic == topic and not status.is_offline
+            else None
+        )
         if log is None or log.broker != status.leader or log.log_end is None:
             continue
         start, end = log.log_start or 0, log.high_watermark or 0

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, NoReturn, Self
 
 from kcluster.basics.signals import ENDING_SIGNALS
-from kcluster.tui.terminal.outbox import OutputWriter
+from kcluster.tui.terminal.output_writer import OutputWriter
 
 GRACE_S: Final = 1.4
 RESTORE_S: Final = 0.2
@@ -61,7 +61,7 @@ class ShutdownGuard:
         self._arrived, self._wakeup = os.pipe()
         os.set_blocking(self._wakeup, False)
         self._handlers = {number: signal.getsignal(number) for number in self._signals}
-        self.listen(self._on_end)
+        self.set_exit_callback(self._on_end)
         self._thread.start()
         return self
 
@@ -77,7 +77,7 @@ class ShutdownGuard:
         self._thread.join()
         os.close(self._arrived)
 
-    def listen(self, on_end: Callable[[], object]) -> None:
+    def set_exit_callback(self, on_end: Callable[[], object]) -> None:
         """Have `on_end` called, from any thread and maybe twice, when the process has to exit. This
         also takes the signals back from Textual's `WebDriver`."""
         # Python writes the number of a signal to this pipe at once. A handler would have to wait

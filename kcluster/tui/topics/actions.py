@@ -19,7 +19,7 @@ from kcluster.client import trimming
 from kcluster.client.admin import Admin
 from kcluster.client.positions import parse_position
 from kcluster.client.producer import Producer
-from kcluster.client_core.consumer_types import Place
+from kcluster.client_core.consumer_types import OffsetSpecType
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, UsageError
@@ -29,7 +29,7 @@ from kcluster.supervisor_client.find import connect
 from kcluster.tui.actions import TIMEOUT_MS, Action
 from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
 from kcluster.tui.page import PageHost
-from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of
+from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_or_longest_replica
 from kcluster.tui.widgets.dialog import Form, FormField
 from kcluster.wire.records.batches import Header
 
@@ -61,8 +61,8 @@ def _repeat_option(option: str, values: Sequence[str]) -> list[str]:
 # --- topics -------------------------------------------------------------------------------
 
 
-def ask_to_create(host: PageHost, created: Callable[[str], object]) -> None:
-    """Ask for a new topic, and create it. `created` is called with its name."""
+def ask_to_create(host: PageHost, on_created: Callable[[str], object]) -> None:
+    """Ask for a new topic, and create it. `on_created` is called with its name."""
 
     def on_submit(texts: list[str]) -> None:
         name, partitions, replicas, settings = (text.strip() for text in texts)
@@ -81,7 +81,7 @@ def ask_to_create(host: PageHost, created: Callable[[str], object]) -> None:
             host.view, "topic create", arguments, f"creating {name}", f"{name} was created",
             lambda admin: admin.create_topic(name, count, copies, configs),
         ))  # fmt: skip
-        created(name)
+        on_created(name)
 
     host.show_dialog(Form("create a topic", [
         FormField("name"),
@@ -184,11 +184,11 @@ def ask_to_trim(host: PageHost, topic: TopicFigures) -> None:
         before, index = (text.strip() for text in texts)
         kept = parse_position(before, "1200 or @-5m")
         known = [p.partition for p in topic.partitions]
-        if kept.place not in (Place.END, Place.OFFSET, Place.TIME):
+        if kept.place not in (OffsetSpecType.END, OffsetSpecType.OFFSET, OffsetSpecType.TIME):
             raise ValueError("it must be an offset, end, or a time such as @-5m")
         if index and (not index.isdecimal() or int(index) not in known):
             raise ValueError(f"{topic.name} has the partitions {known[0]} to {known[-1]}")
-        if not index and len(known) > 1 and kept.place is Place.OFFSET:
+        if not index and len(known) > 1 and kept.place is OffsetSpecType.OFFSET:
             raise ValueError("an offset needs a partition: each has its own offsets")
         wanted = [p.tp for p in topic.partitions if not index or p.partition == int(index)]
 
@@ -216,7 +216,7 @@ def _confirm_trim(
 
     count = 0
     for status in topic.partitions:
-        log, end = leader_of(status), kept.get(status.tp, 0)
+        log, end = leader_or_longest_replica(status), kept.get(status.tp, 0)
         count += max(0, end - (log.log_start or 0)) if log is not None else 0
     if not count:
         host.view.show_note(f"{name} has no records before {before}")

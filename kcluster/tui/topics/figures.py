@@ -37,7 +37,7 @@ class TopicFigures:
         return max((len(p.replicas) for p in self.partitions), default=0)
 
 
-def leader_of(partition: PartitionStatus) -> ReplicaStatus | None:
+def leader_or_longest_replica(partition: PartitionStatus) -> ReplicaStatus | None:
     """The replica that leads. Without a leader, the one whose log is the longest; None when no
     state of any replica is known."""
     for replica in partition.replicas:
@@ -68,7 +68,7 @@ def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) ->
             elif rates := measured.get(name):
                 topic.records_per_s = sum(rates.values())
         topic.partitions.append(partition)
-        now = leader_of(partition)
+        now = leader_or_longest_replica(partition)
         if now is None:
             continue
         held = max(0, (now.high_watermark or 0) - (now.log_start or 0))
@@ -78,16 +78,16 @@ def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) ->
         if topic.records_per_s is None or topic.bytes_per_s is None:
             continue
         old = then.get((partition.topic, partition.partition))
-        was = leader_of(old) if old is not None and old is not partition else None
+        was = leader_or_longest_replica(old) if old is not None and old is not partition else None
         if was is not None and (records := (now.log_end or 0) - (was.log_end or 0)) > 0:
             topic.records_per_s += records / passed_s
             topic.bytes_per_s += appended_bytes(was, now) / passed_s
     return [topics[name] for name in sorted(topics)]
 
 
-def appended_bytes(was: ReplicaStatus, now: ReplicaStatus) -> int:
+def appended_bytes(earlier: ReplicaStatus, now: ReplicaStatus) -> int:
     """How many bytes were appended to a log. Deleted and compacted segments do not count."""
-    if not was.segments:
+    if not earlier.segments:
         return sum(size for _, size in now.segments)
-    active, before = was.segments[-1]
+    active, before = earlier.segments[-1]
     return max(0, sum(size for base, size in now.segments if base >= active) - before)

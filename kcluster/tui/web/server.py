@@ -77,12 +77,13 @@ class TuiWebServer:
         and the next one waits for that."""
 
     async def serve(
-        self, listener: socket.socket, ending: ShutdownGuard, on_ready: Callable[[], object]
+        self, listener: socket.socket, shutdown_guard: ShutdownGuard, on_ready: Callable[[], object]
     ) -> None:
-        """Serve until `ending` has a signal, and then close all tabs. If that takes too long, this
-        process is forced to exit, and the processes of the tabs notice the end of their input."""
+        """Serve until `shutdown_guard` has a signal, and then close all tabs. If that takes too
+        long, this process is forced to exit, and the processes of the tabs notice the end of their
+        input."""
         loop, is_asked = asyncio.get_running_loop(), asyncio.Event()
-        ending.listen(lambda: loop.call_soon_threadsafe(is_asked.set))
+        shutdown_guard.set_exit_callback(lambda: loop.call_soon_threadsafe(is_asked.set))
         async with self.serving(listener):
             on_ready()
             await is_asked.wait()

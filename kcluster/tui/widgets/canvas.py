@@ -25,16 +25,16 @@ class Canvas(Widget):
 
     def __init__(
         self,
-        resized: Callable[[], object],
-        clicked: Callable[[int, int], object] = lambda x, y: None,
-        scrolled: Callable[[int], object] = lambda by: None,
+        on_resize: Callable[[], object],
+        on_click: Callable[[int, int], object] = lambda x, y: None,
+        on_scroll: Callable[[int], object] = lambda by: None,
         palette: Palette = EITHER,
     ) -> None:
-        """`clicked` receives the column and the line, and `scrolled` -1 for up and 1 for down."""
+        """`on_click` receives the column and the line, and `on_scroll` -1 for up and 1 for down."""
         super().__init__()
-        self._resized = resized
-        self._clicked = clicked
-        self._scrolled = scrolled
+        self._resized = on_resize
+        self._clicked = on_click
+        self._scrolled = on_scroll
         self._style_of = functools.cache(lambda name: Style.parse(palette.rich_style(name)))
         self._lines: list[Line] = []
 

@@ -106,10 +106,12 @@ class Menu(Dialog):
         return draw_box(title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
 
 
-def confirm_menu(question: str, facts: Sequence[str], yes: str, do: Callable[[], object]) -> Menu:
+def confirm_menu(
+    question: str, facts: Sequence[str], yes: str, on_confirm: Callable[[], object]
+) -> Menu:
     """Return a yes/no menu for an action that loses data. The first choice is to go back, so Enter
     alone changes nothing."""
-    choices = [MenuChoice("n", "no, go back", lambda: None), MenuChoice("y", yes, do)]
+    choices = [MenuChoice("n", "no, go back", lambda: None), MenuChoice("y", yes, on_confirm)]
     return Menu(question, choices, facts=list(facts))
 
 
@@ -129,15 +131,15 @@ class Form(Dialog):
     the last one."""
 
     def __init__(
-        self, title: str, fields: Sequence[FormField], done: Callable[[list[str]], object]
+        self, title: str, fields: Sequence[FormField], on_submit: Callable[[list[str]], object]
     ) -> None:
-        """`done` is called with the text of each field when the form is submitted. When it raises
-        ValueError or an error of kcluster, the form shows that and stays open."""
+        """`on_submit` is called with the text of each field when the form is submitted. When it
+        raises ValueError or an error of kcluster, the form shows that and stays open."""
         self.title = title
         self.problem = ""
         self._fields = fields
         self._edited = [TextField(field.text) for field in fields]
-        self._done = done
+        self._done = on_submit
         self._at = 0
 
     def press(self, key: str, character: str) -> bool:
@@ -202,16 +204,16 @@ class Prompt(Dialog):
         hint: str,
         *,
         text: str = "",
-        changed: Callable[[str], object] | None = None,
-        done: Callable[[str], object] | None = None,
+        on_change: Callable[[str], object] | None = None,
+        on_submit: Callable[[str], object] | None = None,
     ) -> None:
-        """`changed` is called at each change of the text; leaving with Escape clears it. `done` is
-        called when Enter is pressed."""
+        """`on_change` is called at each change of the text; leaving with Escape clears it.
+        `on_submit` is called when Enter is pressed."""
         self.name = name
         self.hint = hint
         self._edited = TextField(text)
-        self._changed = changed
-        self._done = done
+        self._changed = on_change
+        self._done = on_submit
 
     @property
     def text(self) -> str:
@@ -247,4 +249,4 @@ class Prompt(Dialog):
 def filter_prompt(text: str, changed: Callable[[str], object]) -> Prompt:
     """Return the prompt for the filter of a list. The rows are filtered while the user types."""
     hint = "part of the name; enter keeps it, esc clears it"
-    return Prompt("filter", hint, text=text, changed=changed)
+    return Prompt("filter", hint, text=text, on_change=changed)

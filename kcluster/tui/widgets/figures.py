@@ -52,7 +52,7 @@ def short_rate(bytes_per_s: float | None) -> str:
     return byte_rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
 
 
-def format_age(ms: int, *, is_exact: bool = False) -> str:
+def short_duration(ms: int, *, is_exact: bool = False) -> str:
     """Format a duration in its largest unit, rounded down, such as "8s", "3m" or "4d". With
     `is_exact`, use the largest unit that gives a whole number, as in "36h"."""
     for unit, unit_ms in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)):

@@ -91,7 +91,7 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
         return names.get(about) or f"broker {about}"
 
 
-def first_after_loss(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
+def first_event_after_gap(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
     """If a journal has dropped its oldest events, return the event from which on it has no gaps.
     Otherwise return None. `events` are those of the journal, in its order."""
     first, expected = None, 1

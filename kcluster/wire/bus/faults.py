@@ -65,17 +65,17 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
     def _describe_share(self, noun: str) -> str:
         return f"all {noun}" if self.share == 1 else f"{100 * self.share:.6g}% of the {noun}"
 
-    def _validation_error(self, *, has_other: bool) -> str:
-        """Return why the fault is invalid, or "" if it is valid. `has_other` says whether a
+    def _validation_error(self, *, has_other_effect: bool) -> str:
+        """Return why the fault is invalid, or "" if it is valid. `has_other_effect` says whether a
         subclass adds an effect of its own."""
-        has_other = bool(has_other or self.delay_ms or self.bytes_per_s)
-        if self.drop and has_other:
+        has_other_effect = bool(has_other_effect or self.delay_ms or self.bytes_per_s)
+        if self.drop and has_other_effect:
             return "dropped messages cannot also be delayed or repeated"
         if not 0 < self.share <= 1:
             return "the share must be above 0% and at most 100%"
         if min(self.delay_ms, self.bytes_per_s) < 0:
             return "a delay or a rate cannot be negative"
-        return "" if self.drop or has_other else "it would have no effect"
+        return "" if self.drop or has_other_effect else "it would have no effect"
 
 
 class LinkFault(MessageFault, frozen=True, tag="link"):
@@ -105,7 +105,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
             not self.is_one_way and self._is_right(source) and self._is_left(target)
         )
 
-    def is_for(self, id: int) -> bool:
+    def is_applied_by(self, id: int) -> bool:
         """Whether the process with this id carries out the fault."""
         return self._is_left(id) or (not self.is_one_way and self._is_right(id))
 
@@ -120,11 +120,11 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         """The ids of the processes on both sides of the link."""
         return [*self.left, *self.right]
 
-    def of_processes(self, known: Container[int]) -> LinkFault:
+    def with_bus_addresses(self, broker_ids: Container[int]) -> LinkFault:
         """Return a copy of the fault in which the process ids that the user gave are replaced by
         their addresses on the bus."""
-        left = [bus_address_of_id(id, known) for id in self.left]
-        right = [bus_address_of_id(id, known) for id in self.right]
+        left = [bus_address_of_id(id, broker_ids) for id in self.left]
+        right = [bus_address_of_id(id, broker_ids) for id in self.right]
         return msgspec.structs.replace(self, left=left, right=right)
 
     @property
@@ -146,7 +146,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
 
     def check(self) -> None:
         """Raise UsageError if the fault has no effect, or effects that exclude each other."""
-        problem = self._validation_error(has_other=self.repeat)
+        problem = self._validation_error(has_other_effect=self.repeat)
         if self.reorder and not self.delay_ms:
             problem = "messages overtake each other only when they are delayed"
         if problem:
@@ -165,11 +165,11 @@ class ClientFault(BrokerFaultMixin, MessageFault, frozen=True, tag="clients"):
     close: bool = False
 
     @property
-    def has_requests(self) -> bool:
+    def affects_requests(self) -> bool:
         return self.only != RESPONSES and not self.close
 
     @property
-    def has_responses(self) -> bool:
+    def affects_responses(self) -> bool:
         return self.only != REQUESTS
 
     @property
@@ -190,7 +190,7 @@ class ClientFault(BrokerFaultMixin, MessageFault, frozen=True, tag="clients"):
         return ", ".join(effects)
 
     def check(self) -> None:
-        problem = self._validation_error(has_other=self.close)
+        problem = self._validation_error(has_other_effect=self.close)
         if self.close and (self.delay_ms or self.bytes_per_s):
             problem = "one fault cannot both close connections and slow them down; use two faults"
         if self.close and self.only == REQUESTS:
@@ -221,8 +221,8 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
         directory = path.partition("/")[0]
         return self.topic in ("", directory, directory.rpartition("-")[0])
 
-    def of_processes(self, known: Container[int]) -> DiskFault:
-        ids = [bus_address_of_id(id, known) for id in self.brokers]
+    def with_bus_addresses(self, broker_ids: Container[int]) -> DiskFault:
+        ids = [bus_address_of_id(id, broker_ids) for id in self.brokers]
         return msgspec.structs.replace(self, brokers=ids)
 
     @property

@@ -21,14 +21,14 @@ class BrokerFaultMixin:
 
     brokers: list[int]
 
-    def is_for(self, id: int) -> bool:
+    def is_applied_by(self, id: int) -> bool:
         return id in self.brokers if self.brokers else id != COORDINATOR
 
     @property
     def ids(self) -> list[int]:
         return self.brokers
 
-    def of_processes(self, known: Container[int]) -> Self:
+    def with_bus_addresses(self, broker_ids: Container[int]) -> Self:
         return self
 
 

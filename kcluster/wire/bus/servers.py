@@ -544,15 +544,17 @@ def split_frame(frame: bytes) -> tuple[bytes, bytes]:
 
 
 def accepts_envelope(
-    envelope: Envelope, id: int, incarnation: int, known: Mapping[int, int]
+    envelope: Envelope, id: int, incarnation: int, latest_incarnations: Mapping[int, int]
 ) -> bool:
     """Whether the process `id` in this `incarnation` may use a message that has arrived in its
     inbox.
 
-    `known` has the newest known incarnation of each other process. Messages are refused when they
-    were sent to an earlier incarnation of this process, which ZeroMQ may deliver to this one, or by
-    an incarnation that has been replaced.
+    `latest_incarnations` has the newest known incarnation of each other process. Messages are
+    refused when they were sent to an earlier incarnation of this process, which ZeroMQ may deliver
+    to this one, or by an incarnation that has been replaced.
     """
     if envelope.target != id or envelope.target_epoch not in (0, incarnation):
         return False
-    return envelope.source_epoch == 0 or envelope.source_epoch >= known.get(envelope.source, 0)
+    return envelope.source_epoch == 0 or envelope.source_epoch >= latest_incarnations.get(
+        envelope.source, 0
+    )

@@ -53,11 +53,11 @@ def raise_bad_length(what: str, count: int) -> NoReturn:
     raise RemoteProtocolError(f"{what}: a length of {count} does not fit")
 
 
-def raise_over_budget(what: str, budget: int) -> NoReturn:
+def raise_too_many_elements(what: str, budget: int) -> NoReturn:
     raise TooManyElementsError(what, -budget)
 
 
-def skip_tagged(buffer: memoryview, position: int, end: int, budget: int) -> tuple[int, int]:
+def skip_tagged_fields(buffer: memoryview, position: int, end: int, budget: int) -> tuple[int, int]:
     """Skip a section of tagged fields, and return the position after it and the remaining budget.
 
     Tagged fields count against the budget because of the time that they take: 100 MiB of empty ones
@@ -66,7 +66,7 @@ def skip_tagged(buffer: memoryview, position: int, end: int, budget: int) -> tup
     count, position = varint.read_unsigned(buffer, position)
     budget -= count
     if budget < 0:
-        raise_over_budget("tagged fields", budget)
+        raise_too_many_elements("tagged fields", budget)
     for _ in range(count):
         _, position = varint.read_unsigned(buffer, position)
         size, position = varint.read_unsigned(buffer, position)
@@ -93,9 +93,9 @@ class _DecoderGenerator:
         self.source = FunctionSource()
         self.source.names.update(
             read_unsigned=varint.read_unsigned,
-            skip_tagged=skip_tagged,
+            skip_tagged=skip_tagged_fields,
             refuse=raise_bad_length,
-            refuse_budget=raise_over_budget,
+            refuse_budget=raise_too_many_elements,
             unpack_from=struct.unpack_from,
         )
         self._run: list[tuple[str, str]] = []

@@ -7,8 +7,8 @@
     decode(ProduceRequest, buffer, 9)     encode(message, 9)
 
 Bytes after the body are ignored, as in Kafka's brokers and clients. A newer peer may append fields,
-and a client that works with Kafka must work here. `decode_from` returns the position after the body
-for callers that need it.
+and a client that works with Kafka must work here. `decode_with_end` returns the position after the
+body for callers that need it.
 
 Source: "Kafka protocol guide".
 """
@@ -29,12 +29,12 @@ __all__ = [
     "Message",
     "Struct",
     "decode",
-    "decode_from",
+    "decode_with_end",
     "encode",
     "encode_parts",
+    "precompile_codec",
     "size_of",
     "valid_versions",
-    "warm",
 ]
 
 M = TypeVar("M", bound=Message)
@@ -59,29 +59,29 @@ def decode(
     version: int,
     position: int = 0,
     *,
-    objects: int = LIMITS.decode_objects,
+    max_objects: int = LIMITS.decode_objects,
 ) -> M:
     """Decode the message at `position`. `records` in it are views of `buffer`.
 
     Raises RemoteProtocolError if the bytes are not a `cls` of this version. That is a
-    TooManyElementsError if there are more than `objects` array elements and tagged fields.
+    TooManyElementsError if there are more than `max_objects` array elements and tagged fields.
     """
-    return decode_from(cls, buffer, version, position, objects=objects)[0]
+    return decode_with_end(cls, buffer, version, position, max_objects=max_objects)[0]
 
 
-def decode_from(
+def decode_with_end(
     cls: type[M],
     buffer: bytes | bytearray | memoryview,
     version: int,
     position: int = 0,
     *,
-    objects: int = LIMITS.decode_objects,
+    max_objects: int = LIMITS.decode_objects,
 ) -> tuple[M, int]:
     """Decode the message at `position` like `decode`, and return it with the position after it."""
     function = _decoder(cls, version)
     view = memoryview(buffer)
     try:
-        message, end, _ = function(view, position, len(view), objects)
+        message, end, _ = function(view, position, len(view), max_objects)
     except (struct.error, IndexError):
         raise RemoteProtocolError(f"{cls.__name__} v{version} is cut short") from None
     return message, end
@@ -104,7 +104,7 @@ def encode(message: Message, version: int) -> bytes:
     return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
-def warm(cls: type[Message], version: int) -> None:
+def precompile_codec(cls: type[Message], version: int) -> None:
     """Generate the encoder and the decoder of a message class now, so that the first message of
     this version is not delayed."""
     _decoder(cls, version)

@@ -4,7 +4,7 @@ Batches
     batches             builds, checks and reads them: begin here
     batch_header        names the fields of their headers
     skim, walk          read only what is needed: offsets and timestamps; keys for compaction
-    compression         Kafka's codecs; `piecewise` uses them on large batches, with little memory
+    compression         Kafka's codecs; `streaming_compression` saves memory on large batches
     markers             the markers that end transactions
     search              finds the records that contain a text
     schema_ids          tells whether encoded records name a schema

@@ -37,7 +37,7 @@ from kcluster.config import LONG_MAX
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec import varint
 from kcluster.wire.records.compression import Compression, compress
-from kcluster.wire.records.piecewise import record_parts
+from kcluster.wire.records.streaming_compression import decompress_in_parts
 
 Buffer = bytes | bytearray | memoryview
 
@@ -391,8 +391,8 @@ def read_sized_parts(
 ) -> Iterator[tuple[list[Record], int]]:
     """Decode the records of a batch in parts, and yield each part with its size in bytes after
     decompression."""
-    header, packed = packed_records(batch, position)
-    for body, count in record_parts(packed, header.compression, header.record_count, limit):
+    header, packed = split_header_and_records(batch, position)
+    for body, count in decompress_in_parts(packed, header.compression, header.record_count, limit):
         yield read_part(header, body, count, name_errors), len(body)
 
 
@@ -493,7 +493,7 @@ def _decode_records(
     return records, at
 
 
-def packed_records(batch: Buffer, position: int) -> tuple[BatchHeader, memoryview]:
+def split_header_and_records(batch: Buffer, position: int) -> tuple[BatchHeader, memoryview]:
     """The header of a batch, and the bytes of its records, still compressed."""
     header = read_header(batch, position)
     if header.magic != MAGIC:

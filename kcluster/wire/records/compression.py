@@ -81,7 +81,7 @@ def compress(data: Buffer, compression: Compression) -> bytes:
 
 def decompress(data: Buffer, compression: Compression, limit: int) -> memoryview:
     """Decompress `data` at once. Raises DecompressionError if it is damaged, and TooLargeError if
-    the result has more than `limit` bytes; use `piecewise.decompress_pieces` then."""
+    the result has more than `limit` bytes; use `streaming_compression.decompress_pieces` then."""
     view = memoryview(data)
     if compression == Compression.NONE:
         if len(view) > limit:

@@ -19,9 +19,9 @@ from typing import Final
 
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec import varint
-from kcluster.wire.records.batches import Buffer, Record, packed_records, read_part
-from kcluster.wire.records.piecewise import record_parts
+from kcluster.wire.records.batches import Buffer, Record, read_part, split_header_and_records
 from kcluster.wire.records.schema_ids import may_name_schema
+from kcluster.wire.records.streaming_compression import decompress_in_parts
 
 Finder = Callable[[bytes, int], int]
 """Returns the first position of a text in these bytes from this position on, or -1."""
@@ -70,8 +70,8 @@ class RecordSearch:
     ) -> Iterator[tuple[list[Record], int]]:
         """Yield the matching records of a batch in parts, each with a size in bytes, like
         `batches.read_sized_parts`. Parts without a match are left out."""
-        header, packed = packed_records(batch, position)
-        for body, count in record_parts(packed, header.compression, header.record_count):
+        header, packed = split_header_and_records(batch, position)
+        for body, count in decompress_in_parts(packed, header.compression, header.record_count):
             if self._decode is not None and may_name_schema(body, count):
                 self.decoded_count += count
                 encoded, records = body, read_part(header, body, count)

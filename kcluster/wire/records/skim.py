@@ -35,7 +35,7 @@ from kcluster.wire.records.batches import (
     Buffer,
 )
 from kcluster.wire.records.compression import Compression, TooLargeError, decompress
-from kcluster.wire.records.piecewise import WHOLE_BYTES, decompress_pieces
+from kcluster.wire.records.streaming_compression import WHOLE_BYTES, decompress_pieces
 
 HEAD_BYTES: Final = 32
 """More than the size of the fields before a record's key, which are varints and the attributes."""
@@ -159,10 +159,10 @@ def _check_fields(body: bytes, at: int, end: int, headers_max: int) -> int:
     return count
 
 
-def _skip_field(body: bytes, at: int, least: int) -> int:
-    """The position after a field. `least` is its lowest valid size: -1 if it may be null."""
+def _skip_field(body: bytes, at: int, min_size: int) -> int:
+    """The position after a field. `min_size` is its lowest valid size: -1 if it may be null."""
     size, at = varint.read_signed(body, at)
-    if size < least:
+    if size < min_size:
         raise RemoteProtocolError(f"a field of {size} bytes")
     return at + size if size > 0 else at
 
@@ -182,13 +182,13 @@ def _record_pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
 
 
 def _refill_buffer(
-    body: bytes, start: int, pieces: Iterator[Buffer], least: int = HEAD_BYTES
+    body: bytes, start: int, pieces: Iterator[Buffer], min_bytes: int = HEAD_BYTES
 ) -> bytes:
     """Return the decompressed bytes from `start` on, a position that may be beyond the end of
     `body`.
 
-    Returns at least `least` bytes, or all that are left. Raises IndexError if `start` is beyond the
-    end of the batch."""
+    Returns at least `min_bytes` bytes, or all that are left. Raises IndexError if `start` is beyond
+    the end of the batch."""
     skipped = max(start - len(body), 0)
     rest: list[Buffer] = [body[start:]]
     size = len(rest[0])
@@ -199,7 +199,7 @@ def _refill_buffer(
         rest.append(piece[skipped:] if skipped else piece)
         size += len(piece) - skipped
         skipped = 0
-        if size >= least:
+        if size >= min_bytes:
             break
     if skipped:
         raise IndexError

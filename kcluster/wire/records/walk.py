@@ -38,7 +38,7 @@ from kcluster.wire.records.batches import (
     crc_of,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.piecewise import compress_parts, record_parts
+from kcluster.wire.records.streaming_compression import compress_parts, decompress_in_parts
 
 Walked = tuple[int, int, int, int, bytes | None, bool]
 """One record: (start, end, timestamp delta, offset delta, key, whether it has a value). `start` and
@@ -77,7 +77,7 @@ class RecordWalker:
         packed = memoryview(self._batch)[HEADER_BYTES:]
         codec = header[Field.ATTRIBUTES] & COMPRESSION_MASK
         before = -1
-        for body, count in record_parts(packed, codec, header[Field.RECORD_COUNT]):
+        for body, count in decompress_in_parts(packed, codec, header[Field.RECORD_COUNT]):
             walked = list(_locate_records(header, body, count, before))
             if count == header[Field.RECORD_COUNT]:
                 self._whole = body, walked
@@ -86,9 +86,12 @@ class RecordWalker:
             yield body, walked
 
 
-def _locate_records(header: Header, body: bytes, count: int, before: int) -> Iterator[Walked]:
+def _locate_records(
+    header: Header, body: bytes, count: int, previous_delta: int
+) -> Iterator[Walked]:
     """Yield the position and the key of the `count` records in `body`. Their offset deltas must
-    rise, from above `before` to at most that of the batch. Values and record headers are skipped.
+    rise, from above `previous_delta` to at most that of the batch. Values and record headers are
+    skipped.
 
     Varints of one and two bytes are read without function calls, which takes 0.9 us for a small
     record in place of 1.4."""
@@ -134,11 +137,11 @@ def _locate_records(header: Header, body: bytes, count: int, before: int) -> Ite
                 at += 2
             else:
                 delta, at = read_signed(body, at)
-            if not before < delta <= last_delta:
+            if not previous_delta < delta <= last_delta:
                 raise RemoteProtocolError(
-                    f"offset delta {delta} after {before}, in a batch up to {last_delta}"
+                    f"offset delta {delta} after {previous_delta}, in a batch up to {last_delta}"
                 )
-            before = delta
+            previous_delta = delta
             length = body[at]
             key: bytes | None = None
             if length == NULL_LENGTH:

@@ -7,6 +7,6 @@ socket_stream           the bytes of a socket
 tls_stream, handshakes  the bytes of a connection with TLS, and how it begins
 faulty_stream           a stream on which requests and responses are lost or late
 arenas                  the memory that sockets receive into
-rounds, muting          which connection is read when
+large_reads, muting     which connection is read when
 meter                   measures how long requests take
 """

@@ -50,19 +50,19 @@ class Acceptor:
         self,
         binds: Sequence[Bind],
         loop: Loop,
-        take: Callable[[socket.socket, RequestOrigin], None],
-        refused: Callable[[], None],
+        on_accepted: Callable[[socket.socket, RequestOrigin], None],
+        on_refused: Callable[[], None],
     ) -> None:
         """Bind all addresses. Connections are accepted from `start` on.
 
         Raises OSError when a port is in use. An address that this machine does not have is skipped
         and added to `absent`, unless it is the only one: a broker must be able to restart after a
-        network has disappeared. `take` gets each connection. `refused` is called for each that was
-        closed for lack of a descriptor."""
+        network has disappeared. `on_accepted` gets each connection. `on_refused` is called for each
+        that was closed for lack of a descriptor."""
         self._binds = binds
         self._loop = loop
-        self._take = take
-        self._refused = refused
+        self._take = on_accepted
+        self._refused = on_refused
         self._sockets: list[tuple[socket.socket, Listener]] = []
         self._pause: Cancellable | None = None
         self._has_started = False

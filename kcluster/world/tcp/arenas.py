@@ -59,10 +59,10 @@ class BufferPool:
                 return data
         return None
 
-    def acquire_buffer(self, size: int, have: int) -> bytearray | mmap.mmap:
-        """A buffer for a frame of `size` bytes, of which `have` bytes have arrived. A new buffer
-        may be smaller than the frame: memory is allocated for bytes that have arrived, not for
-        those that a client has announced."""
+    def acquire_buffer(self, size: int, received: int) -> bytearray | mmap.mmap:
+        """A buffer for a frame of `size` bytes, of which `received` bytes have arrived. A new
+        buffer may be smaller than the frame: memory is allocated for bytes that have arrived, not
+        for those that a client has announced."""
         if size > self._size_max:
             reserved = platform.reserve_address_space(size)
             if reserved is not None:
@@ -70,7 +70,7 @@ class BufferPool:
         data = self.take_pooled(size) if size >= SMALLEST_POOLED else None
         if data is not None:
             return data
-        return bytearray(min(_round_up_size(size), max(2 * have, SMALLEST_BUFFER)))
+        return bytearray(min(_round_up_size(size), max(2 * received, SMALLEST_BUFFER)))
 
     def release_buffer(self, data: bytearray | mmap.mmap) -> None:
         """Return a buffer that is no longer written to. Views of it may still exist."""

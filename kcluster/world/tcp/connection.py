@@ -24,8 +24,8 @@ from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import FileSpan, Part, Request, RequestOrigin
+from kcluster.world.tcp.large_reads import ITERATION_BYTES
 from kcluster.world.tcp.muting import MuteState
-from kcluster.world.tcp.rounds import ITERATION_BYTES
 from kcluster.world.tcp.socket_stream import ByteStream, FileRange, Parts
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class TcpConnection:
         self.read_if_allowed()
 
     @property
-    def is_incomplete(self) -> bool:
+    def has_partial_frame(self) -> bool:
         """Whether the connection waits for the rest of an incomplete frame."""
         return self._buffer is not None and not self._is_at_request_limit
 
@@ -173,7 +173,7 @@ class TcpConnection:
 
     def is_slow(self, now: float) -> bool:
         """Whether the incomplete frame arrives more slowly than `slow_frame_bytes_per_s`."""
-        if not self.is_incomplete:
+        if not self.has_partial_frame:
             return False
         had_s = (self.paused_at if self.is_paused else now) - self._since
         return (
@@ -428,7 +428,7 @@ class TcpConnection:
         except OSError:
             self.close()
             return
-        if budget != stream.turn_bytes and (self._buffer is None or not self.is_incomplete):
+        if budget != stream.turn_bytes and (self._buffer is None or not self.has_partial_frame):
             self.deadline = self._server.loop.time() + self._server.idle_s
         if out:
             if self.out_bytes > LIMITS.reply_queue_bytes:
@@ -454,7 +454,7 @@ class TcpConnection:
             self.close()
 
     def close(self) -> None:
-        """Close the connection at once, and post `Disconnected`."""
+        """Close the connection at once, and post `ConnectionClosed`."""
         if self.is_closed:
             return
         self.is_closed = self.is_closing = True
@@ -473,7 +473,7 @@ class TcpConnection:
         broker."""
         if self.is_paused and not self._out:
             return
-        if self.in_flight and not self.is_incomplete and not self._out:
+        if self.in_flight and not self.has_partial_frame and not self._out:
             self.deadline = now + self._server.idle_s
         else:
             self.close()

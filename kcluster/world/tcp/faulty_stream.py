@@ -109,8 +109,8 @@ class FaultyStream:
 
     def set_faults(self, faults: Sequence[ClientFault]) -> None:
         """Replace the faults. Bytes that a remaining fault holds back keep waiting."""
-        self._in.set_faults([fault for fault in faults if fault.has_requests])
-        self._out.set_faults([fault for fault in faults if fault.has_responses])
+        self._in.set_faults([fault for fault in faults if fault.affects_requests])
+        self._out.set_faults([fault for fault in faults if fault.affects_responses])
         if self.is_reading:
             self.start_reading(self._readable)
         if self.is_writing:

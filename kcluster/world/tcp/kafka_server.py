@@ -35,15 +35,15 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.turn import ConnectionFailed, Disconnected, Event, Reply, RequestOrigin
+from kcluster.core.turn import ConnectionClosed, ConnectionFailed, Event, Reply, RequestOrigin
 from kcluster.wire.bus.faults import ClientFault
 from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import Cancellable, Loop
 from kcluster.world.tcp.acceptor import Acceptor, Bind
 from kcluster.world.tcp.arenas import BufferPool, ReceiveArena
 from kcluster.world.tcp.connection import TcpConnection
+from kcluster.world.tcp.large_reads import PAUSE_S, LargeReadQueue
 from kcluster.world.tcp.meter import RequestMeter
-from kcluster.world.tcp.rounds import PAUSE_S, LargeReadQueue
 from kcluster.world.tcp.socket_stream import ByteStream, SocketStream
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class KafkaServer:
         idle_ms: int = 600_000,
         has_authentication: bool = False,
         authentication_bytes_max: int = 524_288,
-        say: Callable[[str], None] | None = None,
+        write_log: Callable[[str], None] | None = None,
     ) -> None:
         """Bind all addresses (see `Acceptor`). Connections are accepted from `start` on.
 
@@ -94,7 +94,7 @@ class KafkaServer:
         `descriptors_max` is the number of connections that the process has descriptors for. The
         limits that are functions may change, and are called for each new connection. With
         `has_authentication`, a request may have only `authentication_bytes_max` until a reply has
-        `is_authenticated`. `say` gets lines for the log file."""
+        `is_authenticated`. `write_log` gets lines for the log file."""
         self.loop = loop
         self.disk = disk
         self.request_bytes_max = request_bytes_max
@@ -134,7 +134,7 @@ class KafkaServer:
         """None when the bytes of connections are not encrypted."""
         self._faults: Sequence[ClientFault] = ()
         self._told = (0, 0, 0)
-        self._say = say
+        self._say = write_log
         self.unhandled: dict[int, TcpConnection] = {}
         """The connections with requests in this turn."""
         self._relief_handle: Cancellable | None = None
@@ -206,7 +206,7 @@ class KafkaServer:
 
     def is_over_memory_limit(self, connection: TcpConnection) -> bool:
         budget = self.queued_bytes_max
-        if connection.is_incomplete and connection.needs > self.large_bytes:
+        if connection.has_partial_frame and connection.needs > self.large_bytes:
             budget -= budget // FRESH_PART
         if self.queued_bytes < budget:
             return False
@@ -228,7 +228,7 @@ class KafkaServer:
         self.silent.pop(connection.id, None)
         self._paused.pop(connection.id, None)
         self.unhandled.pop(connection.id, None)
-        self.post(Disconnected(connection.id))
+        self.post(ConnectionClosed(connection.id))
         if self._paused:
             self._schedule_unpause()
 

@@ -20,11 +20,11 @@ class MuteState:
 
     __slots__ = ("_is_on", "_loop", "_over", "_until")
 
-    def __init__(self, loop: Loop, over: Callable[[], None]) -> None:
-        """Create the state of a connection that is not muted. `over` is called each time that a
-        mute ends."""
+    def __init__(self, loop: Loop, on_unmute: Callable[[], None]) -> None:
+        """Create the state of a connection that is not muted. `on_unmute` is called each time that
+        a mute ends."""
         self._loop = loop
-        self._over = over
+        self._over = on_unmute
         self._is_on = False
         self._until = 0.0
         """When the mute ends, by the loop's clock."""

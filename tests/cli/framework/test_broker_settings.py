@@ -6,8 +6,8 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.cli.framework import output
-from kcluster.cli.framework.broker_settings import note_ineffective_configs
-from kcluster.cluster.description import ClusterSpec
+from kcluster.cli.framework.ineffective_configs import note_ineffective_configs
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import UsageError
 
 
@@ -40,7 +40,7 @@ def test_topic_settings_without_effect_are_named_for_a_cluster_of_kcluster(
     is_local_cluster: bool, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        "kcluster.cli.framework.broker_settings.is_local_cluster", lambda: is_local_cluster
+        "kcluster.cli.framework.ineffective_configs.is_local_cluster", lambda: is_local_cluster
     )
     note_ineffective_configs({"retention.ms": "1", "remote.copy.lag.ms": "1"})
     note = "configs without effect: remote.copy.lag.ms. kcluster has no tiered storage.\n"

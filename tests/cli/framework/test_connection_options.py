@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.cli.framework import loader
-from kcluster.cli.records import options
+from kcluster.cli.records import transport_and_errors
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.processes.datadir.workdir import Workdir
 from tests.support.client.authorities import Authority
@@ -147,6 +147,8 @@ def test_options_that_do_not_go_together_are_refused(
 
 def test_a_missing_right_is_named_with_the_command_that_shows_the_rights() -> None:
     code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-    error = options.error_for_code(code, f"topic a cannot be written to: {code.name}", "a", " -c x")
+    error = transport_and_errors.error_for_code(
+        code, f"topic a cannot be written to: {code.name}", "a", " -c x"
+    )
     assert error.what == "topic a cannot be written to: access is denied"
     assert error.hint == "kcluster acl ls -c x"

@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.cli.commands import topic
-from kcluster.cli.framework import kafka
+from kcluster.cli.framework import admin_access
 from kcluster.client_core import operations
 from kcluster.errors import EXIT_UNKNOWN, ErrorCode, UsageError
 from kcluster.wire.messages import delete_topics as dt
@@ -61,5 +61,5 @@ def test_unknown_topics_do_not_keep_others_from_being_deleted(
 
 def test_the_partitions_of_many_names_are_found_with_one_request(cluster: Deleting) -> None:
     admin = Mock(topics=Mock(return_value=run(cluster, operations.topics(NAMES))))
-    assert kafka.find_partitions(admin, [*NAMES, "topic-1-0"]) == sorted(cluster.logs)
+    assert admin_access.find_partitions(admin, [*NAMES, "topic-1-0"]) == sorted(cluster.logs)
     assert admin.topics.call_count == 1

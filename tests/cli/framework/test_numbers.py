@@ -10,7 +10,7 @@ from kcluster.basics import quantities
 from kcluster.cli import main
 from kcluster.cli.framework import loader, numbers, parameters
 from kcluster.client import positions
-from kcluster.client_core.consumer_types import From, Place
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 
 
@@ -62,12 +62,13 @@ def test_other_text_is_not_a_duration(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "place"),
     [
-        ("10k", From(Place.OFFSET, 10_000)), ("-1k", From(Place.LAST, 1000)),
-        ("-5", From(Place.LAST, 5)), ("0", From(Place.OFFSET, 0)),
-        ("@5000", From(Place.TIME, 5000)),
+        ("10k", OffsetSpec(OffsetSpecType.OFFSET, 10_000)),
+        ("-1k", OffsetSpec(OffsetSpecType.LAST, 1000)),
+        ("-5", OffsetSpec(OffsetSpecType.LAST, 5)), ("0", OffsetSpec(OffsetSpecType.OFFSET, 0)),
+        ("@5000", OffsetSpec(OffsetSpecType.TIME, 5000)),
     ],
 )  # fmt: skip
-def test_positions_accept_numbers_with_units(text: str, place: From) -> None:
+def test_positions_accept_numbers_with_units(text: str, place: OffsetSpec) -> None:
     assert positions.parse_position(text) == place
 
 

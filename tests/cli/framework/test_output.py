@@ -24,8 +24,8 @@ def test_a_name_cannot_control_the_terminal_or_begin_a_line(
     monkeypatch.setenv("NO_COLOR", "1")
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, readline=str))
     for show in (
-        output.data,
-        output.line,
+        output.print_line,
+        output.print_buffered_line,
         output.note,
         output.success,
         output.show_progress,
@@ -68,7 +68,10 @@ def test_a_result_is_printed_as_json_as_a_table_or_as_a_note(
 
 @pytest.mark.extended
 def test_no_command_prints_past_output_or_gives_it_several_lines_as_one() -> None:
-    one_line = {f"output.{name}" for name in ("data", "line", "note", "success", "show_progress")}
+    one_line = {
+        f"output.{name}"
+        for name in ("print_line", "print_buffered_line", "note", "success", "show_progress")
+    }
     printing = set()
     for path in Path(output.__file__).parents[1].rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):

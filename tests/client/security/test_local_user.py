@@ -32,7 +32,7 @@ def cluster(
         found = ClusterFile("dev", brokers=[BrokerEntry(1, port)])
         found.security = Security(has_tls=True, mechanisms=("SCRAM-SHA-512", "PLAIN"))
         monkeypatch.setattr(local_user, "running_cluster", lambda name: found)
-        monkeypatch.setattr(local_user, "locate", lambda name: Path(directory))
+        monkeypatch.setattr(local_user, "cluster_directory", lambda name: Path(directory))
         yield found
 
 
@@ -45,7 +45,7 @@ def test_a_certificate_of_the_user_is_shown(cluster: ClusterFile) -> None:
     cluster.security = Security(has_tls=True)
     with pytest.raises(UsageError, match="neither a password nor a certificate"):
         local_user.local_security("dev", "a/b")
-    certificate = local_user.locate("dev") / "security" / "clients" / "a%2Fb.pem"
+    certificate = local_user.cluster_directory("dev") / "security" / "clients" / "a%2Fb.pem"
     certificate.parent.mkdir()
     certificate.touch()
     _, security = local_user.local_security("dev", "a/b")

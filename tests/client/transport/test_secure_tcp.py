@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 
 from kcluster.client import Admin, AsyncAdmin, AuthenticationFailed, ClientSecurity
-from kcluster.client.runners.driver import Arrived, Lost
-from kcluster.client.security.access import open_socket
+from kcluster.client.runners.driver import ConnectionLost, ResponseReceived
+from kcluster.client.security.connection_security import open_socket
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.client.transport.secure_tcp import SecureTcpTransport
 from kcluster.errors import UsageError
@@ -136,7 +136,7 @@ def test_requests_wait_until_the_client_has_signed_in(
     broker.context, broker.mechanisms = showing(authority.issue()), ("SCRAM-SHA-256",)
     security = ClientSecurity(ca=authority.pem, user="alice", password="wonder, land=1")
     transport = SecureTcpTransport(parse_bootstrap(broker.address), security)
-    answers, sent = list[Arrived | Lost](), 0
+    answers, sent = list[ResponseReceived | ConnectionLost](), 0
     while len(answers) < 10:
         if sent < 10:
             sent += 1
@@ -145,7 +145,7 @@ def test_requests_wait_until_the_client_has_signed_in(
         answers += transport.wait(5_000 if sent == 10 else 1)
     transport.close()
     correlations = [
-        int.from_bytes(each.frame[:4], "big") for each in answers if type(each) is Arrived
+        int.from_bytes(each.frame[:4], "big") for each in answers if type(each) is ResponseReceived
     ]
     assert correlations == list(range(1, 11))
 

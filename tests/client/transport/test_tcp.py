@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from kcluster.client import Admin, ApiError, Producer
-from kcluster.client.runners.driver import Lost
+from kcluster.client.runners.driver import ConnectionLost
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.client.transport.tcp import TcpTransport
-from kcluster.client_core import explanation
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core import wait_explainer
+from kcluster.client_core.exchange import Timeouts
 from kcluster.errors import UsageError
 from kcluster.pytest_plugin.existing import ExistingKafka
 from kcluster.wire.codec.frame import response_frame
@@ -78,7 +78,7 @@ def silent_at_first() -> Iterator[tuple[str, list[list[int]]]]:
 
 def test_a_request_without_a_response_is_repeated_on_a_new_connection() -> None:
     with silent_at_first() as (address, asked):
-        with Admin(address, patience=Patience(request_ms=200)) as admin:
+        with Admin(address, patience=Timeouts(request_ms=200)) as admin:
             [broker] = admin.cluster().brokers
         assert broker.id == 7
         assert asked == [[API_VERSIONS, METADATA], [API_VERSIONS, METADATA]]
@@ -169,7 +169,7 @@ def test_a_slow_name_lookup_does_not_delay_other_brokers(
         lost = transport.wait(5000)
         while not lost:
             lost = transport.wait(5000)
-        assert lost == [Lost(-1)]
+        assert lost == [ConnectionLost(-1)]
         assert transport.why_lost(-1).endswith("refused the connection")
         transport.close()
 
@@ -200,7 +200,7 @@ def test_a_client_logs_why_it_waits(
 ) -> None:  # fmt: skip
     """The broker advertises a name that cannot be resolved here, as brokers in containers often
     do."""
-    monkeypatch.setattr(explanation, "TOLD_AFTER_MS", 100)
+    monkeypatch.setattr(wait_explainer, "TOLD_AFTER_MS", 100)
     with (
         advertising("kafka", 9092) as address,
         Producer(address, delivery_ms=1500) as producer,

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import zmq
 
-from kcluster.client.runners.driver import Lost
+from kcluster.client.runners.driver import ConnectionLost
 from kcluster.client.transport import zmq as over_bus
 from kcluster.client.transport.zmq import BusTransport
 from kcluster.supervisor_client.control import SupervisorStopped
@@ -58,6 +58,6 @@ def test_a_response_without_a_frame_ends_the_connection(tmp_path: Path) -> None:
             assert transport.send(1, b"size and a request")
             identity, *_ = broker.recv_multipart()
             broker.send_multipart([identity, encode(Envelope(1, 7, 0, 0, KafkaResponse()))])
-            assert transport.wait(10_000) == [Lost(1)]
+            assert transport.wait(10_000) == [ConnectionLost(1)]
         finally:
             transport.close()

@@ -10,11 +10,11 @@ from kcluster.basics.model import TopicPartition
 from kcluster.cluster.operations.reassignment_plan import (
     Move,
     TooFewBrokers,
+    assign_to_brokers,
     balance,
     diff_assignments,
-    from_json,
+    parse_reassignment_file,
     throttled_replicas,
-    to_brokers,
 )
 from kcluster.errors import UsageError
 
@@ -27,32 +27,32 @@ def orders(*replicas: list[int]) -> dict[TopicPartition, list[int]]:
 
 def test_replicas_on_the_right_brokers_are_not_moved() -> None:
     there = orders([1, 2, 3], [2, 3, 1])
-    assert diff_assignments(there, to_brokers(there, there, [1, 2, 3])) == []
+    assert diff_assignments(there, assign_to_brokers(there, there, [1, 2, 3])) == []
 
 
 def test_a_new_replica_takes_the_position_of_the_one_that_is_removed() -> None:
     there = orders([1, 2, 3], [2, 1, 3])
-    assert to_brokers(there, there, [2, 3, 4]) == orders([4, 2, 3], [2, 4, 3])
+    assert assign_to_brokers(there, there, [2, 3, 4]) == orders([4, 2, 3], [2, 4, 3])
 
 
 def test_new_replicas_go_to_the_brokers_with_the_fewest() -> None:
     there = orders([1, 2], [1, 2], [1, 3], [1, 3])
-    wanted = to_brokers(there, there, [2, 3, 4, 5])
+    wanted = assign_to_brokers(there, there, [2, 3, 4, 5])
     load = Counter(id for ids in wanted.values() for id in ids)
     assert load == {2: 2, 3: 2, 4: 2, 5: 2}
 
 
 def test_the_replication_factor_grows_and_shrinks() -> None:
     there = orders([1, 2])
-    assert to_brokers(there, there, [1, 2, 3], 3) == orders([1, 2, 3])
-    assert to_brokers(there, there, [1, 2, 3], 1) == orders([1])
-    assert to_brokers(there, there, [2, 3], 1) == orders([2])
+    assert assign_to_brokers(there, there, [1, 2, 3], 3) == orders([1, 2, 3])
+    assert assign_to_brokers(there, there, [1, 2, 3], 1) == orders([1])
+    assert assign_to_brokers(there, there, [2, 3], 1) == orders([2])
 
 
 def test_a_broker_holds_at_most_one_replica_of_a_partition() -> None:
     there = orders([1, 2, 3])
     with pytest.raises(TooFewBrokers, match="orders-0 cannot have 3 replicas on 2 brokers"):
-        to_brokers(there, there, [1, 2])
+        assign_to_brokers(there, there, [1, 2])
 
 
 def test_balance_moves_as_few_replicas_as_possible() -> None:
@@ -109,7 +109,7 @@ def test_balance_looks_at_each_partition_only_a_few_times(topics: int) -> None:
 def test_the_format_of_kafka_reassign_partitions_is_read() -> None:
     text = b'{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[3,1],'
     text += b'"log_dirs":["any","any"]}]}'
-    assert from_json(text, "plan.json") == orders([3, 1])
+    assert parse_reassignment_file(text, "plan.json") == orders([3, 1])
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_the_format_of_kafka_reassign_partitions_is_read() -> None:
 )
 def test_an_invalid_file_is_refused(text: bytes) -> None:
     with pytest.raises(UsageError) as refused:
-        from_json(text, "plan.json")
+        parse_reassignment_file(text, "plan.json")
     assert "plan.json" in refused.value.what
 
 

@@ -17,7 +17,7 @@ import pytest
 from confluent_kafka import Producer
 
 from kcluster.client import Admin
-from kcluster.supervisor_client import pasted_settings
+from kcluster.supervisor_client import settings_snippets
 from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import read_cluster
 from kcluster.wire.messages.describe_share_group_offsets import (
@@ -281,7 +281,7 @@ def test_a_member_needs_the_rights_to_read_its_group_and_its_topic(
     found = read_cluster(guarded.directory)
     assert found is not None
     file = tmp_path / "user.properties"
-    file.write_text(pasted_settings.java(client_settings(guarded.directory, found, name)))
+    file.write_text(settings_snippets.java(client_settings(guarded.directory, found, name)))
     out = tools.refusal(
         "consumer.ConsoleShareConsumer",
         *("--bootstrap-server", guarded.bootstrap, "--command-config", str(file)),

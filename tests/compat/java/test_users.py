@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.supervisor_client import pasted_settings
+from kcluster.supervisor_client import settings_snippets
 from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import read_cluster
 from tests.compat.java import tools
@@ -33,7 +33,7 @@ def as_admin(guarded: LiveCluster, tmp_path: Path) -> list[str]:
     found = read_cluster(guarded.directory)
     assert found is not None
     file = tmp_path / "admin.properties"
-    file.write_text(pasted_settings.java(client_settings(guarded.directory, found)))
+    file.write_text(settings_snippets.java(client_settings(guarded.directory, found)))
     return ["--bootstrap-server", guarded.bootstrap, "--command-config", str(file)]
 
 

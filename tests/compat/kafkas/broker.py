@@ -120,7 +120,7 @@ def running(release: str, directory: Path, settings: Mapping[str, str]) -> Itera
             assert broker.poll() is None, kafka.output
             try:
                 with Admin(kafka.bootstrap, timeout_ms=2_000) as admin:
-                    return admin.ids() == [BROKER_ID]
+                    return admin.broker_ids() == [BROKER_ID]
             except KclusterError:
                 return False
 

@@ -68,7 +68,10 @@ def created(bootstrap: str, partitions: int, settings: dict[str, str]) -> str:
     name = f"orders{next(_numbers)}"
     with Admin(bootstrap) as admin:
         admin.create_topic(name, partitions, 1, settings)
-        wait_until(lambda: len(admin.led(each(name, partitions))) == partitions, "the leaders")
+        wait_until(
+            lambda: len(admin.partitions_with_leader(each(name, partitions))) == partitions,
+            "the leaders",
+        )
     return name
 
 

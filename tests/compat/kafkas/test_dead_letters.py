@@ -89,7 +89,9 @@ def outcome(bootstrap: str, case: Case) -> tuple[list[object], object]:
         if case.configs is not None:
             admin.create_topic(topic, 2, configs=case.configs)
         admin.create_topic(name, PARTITION + 1)
-        wait_until(lambda: admin.led([TopicPartition(name, PARTITION)]), "the leader")
+        wait_until(
+            lambda: admin.partitions_with_leader([TopicPartition(name, PARTITION)]), "the leader"
+        )
         with Producer(bootstrap, compression=case.compression, linger_ms=10_000) as producer:
             for key, value in case.records:
                 headers = [("own", b"header")]

@@ -104,7 +104,7 @@ def pair(
     ):
         real.create_topic(TOPIC)
         like.create_topic(TOPIC)
-        wait_until(lambda: real.led([TopicPartition(TOPIC, 0)]), "the leader")
+        wait_until(lambda: real.partitions_with_leader([TopicPartition(TOPIC, 0)]), "the leader")
         yield Pair(kafka, real, like, cluster.bootstrap)
 
 
@@ -273,7 +273,9 @@ def test_a_broker_has_the_defaults_of_the_release(pair: Pair) -> None:
 def test_only_kafka_3_6_refuses_acks_all_with_too_few_replicas(pair: Pair) -> None:
     def error(admin: Admin) -> int:
         admin.create_topic("strict", 1, 1, {MIN_ISR: "2"})
-        wait_until(lambda: admin.led([TopicPartition("strict", 0)]), "the leader")
+        wait_until(
+            lambda: admin.partitions_with_leader([TopicPartition("strict", 0)]), "the leader"
+        )
         request = produce(b"a")
         request.topic_data[0].name = "strict"
         return int(admin.ask(request, version=9).responses[0].partition_responses[0].error_code)

@@ -7,7 +7,7 @@ import weakref
 
 import pytest
 
-from kcluster.core.turn import Received, Request
+from kcluster.core.turn import MessageReceived, Request
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
@@ -93,7 +93,7 @@ def test_a_control_connection_that_was_answered_leaves_nothing_behind(stage: Sta
     member = stage[1]
     frame = b"".join(request_frame(fetch(0), 12, 7, "test"))[4:]
     for connection in range(FIRST_CONTROL_ID, FIRST_CONTROL_ID - 99, -1):
-        member.run(Received(connection, 0, bus.KafkaRequest(), [frame]))
+        member.run(MessageReceived(connection, 0, bus.KafkaRequest(), [frame]))
     assert len(member.heard(bus.KafkaResponse)) == 99
     assert min(member.core.connections.by_number) > 0
     # The state of a TCP connection is removed when it ends.

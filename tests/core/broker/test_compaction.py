@@ -11,7 +11,7 @@ from kcluster.core import traces
 from kcluster.core.log.compaction.cleaning import run_compactor
 from kcluster.core.log.compaction.job import JOB_FILE
 from kcluster.core.metadata import records as r
-from kcluster.core.turn import Received, Request, Synced
+from kcluster.core.turn import MessageReceived, Request, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
@@ -170,7 +170,7 @@ def test_a_segment_that_is_not_durable_yet_delays_its_log_by_less_than_a_backoff
     assert made[1].heard(bus.StartCompaction) == []
     made[1].holds_syncs = False
     syncs, made[1].syncs = made[1].syncs, []
-    made[1].run(*(Synced(sync.path, sync.token) for sync in syncs))
+    made[1].run(*(SyncCompleted(sync.path, sync.token) for sync in syncs))
     made.wait(100)
     assert len(made[1].heard(bus.StartCompaction)) == 1
 
@@ -236,8 +236,8 @@ def test_a_topic_deleted_in_the_turn_of_its_swap_leaves_its_successor_alone() ->
     made.records += records
     made.offset += 1
     member.run(
-        *(Synced(sync.path, sync.token) for sync in syncs),
-        Received(COORDINATOR, 1, delta, (r.encode_all(records),)),
+        *(SyncCompleted(sync.path, sync.token) for sync in syncs),
+        MessageReceived(COORDINATOR, 1, delta, (r.encode_all(records),)),
     )
     assert "errno" not in str(member.traced(traces.Warned))
     made.create([1], cleanup_policy="compact")
@@ -263,7 +263,7 @@ def test_a_fetch_and_a_swap_in_one_turn_do_not_mix() -> None:
     assert syncs
     for sync in syncs:
         member.disk.perform(sync)
-    events = (Synced(sync.path, sync.token) for sync in syncs)
+    events = (SyncCompleted(sync.path, sync.token) for sync in syncs)
     member.run(Request(1, frame), *events, Request(1, frame))
     first, second = member.answers()
     assert len(offsets(fetched(first))) == len(offsets(fetched(second))) == 20

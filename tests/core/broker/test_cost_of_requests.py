@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.broker.periodic_tasks import PROBE_INTERVAL_MS
-from kcluster.core.turn import Received, Request, run_turn
+from kcluster.core.turn import MessageReceived, Request, run_turn
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
 from tests.support.core.broker.stage import Member, Stage, fetch, produce
@@ -72,7 +72,16 @@ class Counted:
             self.mail += [(member.id, send) for send in sends]
 
         member.send = uncounted(send)  # type: ignore[method-assign]
-        for name in ("clock", "read", "size", "perform", "reply", "schedule", "trace", "release"):
+        for name in (
+            "clock",
+            "read",
+            "size",
+            "perform",
+            "reply",
+            "schedule",
+            "trace",
+            "release_buffers",
+        ):
             setattr(member, name, uncounted(getattr(member, name)))
 
     def run(self, member: Member, *events: Any) -> None:
@@ -93,7 +102,9 @@ class Counted:
                 message = bus.decode(
                     bus.encode(bus.Envelope(source, 1, send.target, 1, send.message))
                 )
-                self.run(self.stage[send.target], Received(source, 1, message.message, payload))
+                self.run(
+                    self.stage[send.target], MessageReceived(source, 1, message.message, payload)
+                )
 
     def let_pass(self, ms: int) -> None:
         """Let time pass on all brokers, with the timers that are due."""

@@ -8,8 +8,8 @@ import pytest
 
 from kcluster.basics.limits import Limits
 from kcluster.basics.model import COORDINATOR
-from kcluster.core.broker import forwards
-from kcluster.core.broker.forwards import OVERDUE_MS
+from kcluster.core.broker import forwarding
+from kcluster.core.broker.forwarding import OVERDUE_MS
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message, encode
@@ -84,7 +84,7 @@ def respond_to_heartbeat(member: Member, *, epoch: int) -> None:
 def test_requests_that_are_too_large_to_keep_are_not_forwarded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(forwards, "LIMITS", Limits(held_request_bytes=10))
+    monkeypatch.setattr(forwarding, "LIMITS", Limits(held_request_bytes=10))
     stage = Stage(1)
     member = stage[1]
     for connection in (1, 2):

@@ -157,7 +157,7 @@ def test_the_retention_time_of_a_commit_applies(version: int) -> None:
     groups.ask(request, version)
     core = groups.stage[1].core
     groups.stage.wait(2000)
-    core.groups.expire(groups.stage[1].turn)
+    core.groups.expire_offsets(groups.stage[1].turn)
     groups.stage[1].run()
     groups.settle()
     assert groups.offset() == (-1 if version <= 4 else 5)

@@ -6,7 +6,7 @@ from __future__ import annotations
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.core.broker.roles import PARTITIONS_PER_TURN
 from kcluster.core.metadata import records as r
-from kcluster.core.turn import Received, Synced
+from kcluster.core.turn import MessageReceived, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.produce import (
@@ -59,7 +59,7 @@ def test_several_changes_in_one_turn_are_applied_over_many_turns_too() -> None:
     records = topic(WIDE)
     stage[1].run(
         *(
-            Received(
+            MessageReceived(
                 COORDINATOR,
                 1,
                 bus.MetadataDelta(first + index, first + index + 1),
@@ -131,7 +131,7 @@ def test_a_power_cut_leaves_no_records_without_the_id_of_their_topic() -> None:
 
 def test_a_directory_that_cannot_be_deleted_causes_a_warning() -> None:
     stage = Stage(1)
-    stage[1].run(Synced("wide-0.0123-delete", 0, 5))
+    stage[1].run(SyncCompleted("wide-0.0123-delete", 0, 5))
     assert "EIO on wide-0.0123-delete" in str(stage[1].traces[-1])
 
 

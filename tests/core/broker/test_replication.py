@@ -9,7 +9,7 @@ from kcluster.core import traces
 from kcluster.core.broker.periodic_tasks import RetentionDue, TaskDue
 from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import FollowerPhase
-from kcluster.core.turn import Received, Request, Sync, Synced
+from kcluster.core.turn import MessageReceived, Request, Sync, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
@@ -575,7 +575,7 @@ def test_a_sync_of_a_deleted_topic_makes_nothing_of_its_namesake_durable() -> No
     )
     member.asks(produce(b"new"), 9)
     assert member.log.log_end_offset == 1
-    member.run(Synced(old.path, old.token, 0))
+    member.run(SyncCompleted(old.path, old.token, 0))
     assert (member.log.flushed_end, member.answers()) == (0, [])
     member.end_syncs()
     assert produced(member.answer()).error_code == 0
@@ -593,7 +593,9 @@ def test_a_replica_deleted_and_created_in_one_turn_does_not_affect_the_new_one()
     stage.change(to=[], replicas=[2, 1], adding=[1])
     frame = bytearray(b"".join(request_frame(produce(b"old"), 9, 7, "test"))[4:])
     went, came = (
-        Received(COORDINATOR, 1, bus.MetadataDelta(offset, offset + 1), [r.encode_all([record])])
+        MessageReceived(
+            COORDINATOR, 1, bus.MetadataDelta(offset, offset + 1), [r.encode_all([record])]
+        )
         for offset, record in enumerate(stage.records[first:], first)
     )
     member.run(Request(1, memoryview(frame)), went, came)
@@ -767,8 +769,8 @@ def test_a_sync_that_failed_and_a_push_in_one_turn_stop_the_log_and_not_the_brok
     [sync] = [operation for operation in follower.turn.disk if isinstance(operation, Sync)]
     write(stage, 1, b"c")
     [wire] = [wire for wire in stage.wires if wire[1] == 2]
-    push = Received(1, 1, bus.decode(wire[2]).message, wire[3])
-    follower.run(Synced(sync.path, sync.token, 5), push)
+    push = MessageReceived(1, 1, bus.decode(wire[2]).message, wire[3])
+    follower.run(SyncCompleted(sync.path, sync.token, 5), push)
     assert follower.replica.offline
     assert "orders-0/partition.damage" in follower.disk.files
     assert follower.log.log_end_offset == 2

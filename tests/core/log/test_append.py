@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import PartitionLog, Restart
-from kcluster.core.turn import Append, Synced, Turn
+from kcluster.core.turn import Append, SyncCompleted, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import Record, build_batch, patch_header
@@ -260,7 +260,7 @@ def test_a_failed_sync_of_a_deleted_log_of_the_same_name_is_ignored() -> None:
     bench = Bench()
     bench.log = PartitionLog(TP, DIRECTORY, SimDisk(), LogConfig(), sync_tokens=tokens)
     bench.log.open(bench.turn, Restart.CLEAN)
-    bench.log.syncs.on_synced(Synced(bench.log.chain.active.path, token, errnos.ENOENT))
+    bench.log.syncs.on_synced(SyncCompleted(bench.log.chain.active.path, token, errnos.ENOENT))
     bench.produce()
     assert not bench.log.failure
 

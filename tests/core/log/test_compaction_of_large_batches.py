@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.piecewise import WHOLE_BYTES
+from kcluster.wire.records.streaming_compression import WHOLE_BYTES
 from tests.support.core.log.bench import WALL_MS, Bench
 from tests.support.core.log.compacting import compact, compacted_config, records_in
 

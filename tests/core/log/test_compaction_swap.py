@@ -11,7 +11,7 @@ import pytest
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage
 from kcluster.core.log.partition_log import Restart
-from kcluster.core.log.retention import DeletionDue, delete_files
+from kcluster.core.log.retention import FileDeletionDue, delete_files
 from kcluster.core.turn import FileSpan
 from kcluster.errors import CorruptLogError
 from tests.support.core.log.bench import DIRECTORY, Bench
@@ -233,7 +233,7 @@ def test_old_files_are_renamed_and_deleted_after_the_delay() -> None:
     assert all(bench.disk.perform(operation) == 0 for operation in operations)
     swap.replace_segments(bench.turn)
     [(_, timer)] = bench.turn.timers
-    assert isinstance(timer, DeletionDue)
+    assert isinstance(timer, FileDeletionDue)
     bench.commit()
     deleted = [n for n in bench.disk.list(DIRECTORY) if n.endswith(".deleted")]
     assert len(deleted) == len(timer.paths)

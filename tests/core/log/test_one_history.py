@@ -12,7 +12,7 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
-from kcluster.core.turn import Append, Sync, Synced
+from kcluster.core.turn import Append, Sync, SyncCompleted
 from kcluster.sim.disk import PendingSync
 from kcluster.wire.records.batches import iter_batches
 from tests.support.core.log.bench import Bench, batch
@@ -46,7 +46,7 @@ class Life(Bench):
                 continue
             assert not self.disk.perform(operation)
             if type(operation) is Append:
-                operation.owner.written(self.turn, operation)
+                operation.owner.on_written(self.turn, operation)
         assert not self.turn.disk
         self.turn.clear()
 
@@ -66,7 +66,7 @@ class Life(Bench):
             if syncing is None or self.random.random() < chance:
                 if syncing is not None:
                     self.disk.end_sync(syncing)
-                    self.log.syncs.on_synced(Synced(sync.path, sync.token))
+                    self.log.syncs.on_synced(SyncCompleted(sync.path, sync.token))
             else:
                 self.on_their_way.append((sync, syncing))
         self.commit()

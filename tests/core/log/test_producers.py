@@ -162,7 +162,7 @@ def test_after_a_restore_each_idempotent_producer_may_skip_sequences_once() -> N
     put(state, 7, producer=2, offset=104)
     marker = Marker(is_commit=True, coordinator_epoch=1)
     state.end_transaction(header(2, 0, 0, 1), marker, high_watermark=104)
-    state.accept_gaps()
+    state.allow_sequence_gaps()
     assert refusal(state, 20, producer=2) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     assert not state.knows_sequence(1)  # as for an unknown one, its batches must stay in order
     assert check(state, 20) is None

@@ -12,7 +12,7 @@ from kcluster.core import traces
 from kcluster.core.log.damage import MAGIC_POSITION
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.log.retention import DeletionDue, delete_files
+from kcluster.core.log.retention import FileDeletionDue, delete_files
 from kcluster.core.log.segment import Segment
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
@@ -90,7 +90,7 @@ def test_files_are_renamed_and_deleted_after_the_delay() -> None:
     delete_files(bench.log, bench.turn)
     [(due_ms, timer)] = bench.turn.timers
     assert due_ms == 750
-    assert isinstance(timer, DeletionDue)
+    assert isinstance(timer, FileDeletionDue)
     assert traces.SegmentDeleted("orders", 0, 0, SIZE * 2, "retention.ms") in bench.turn.traces
     bench.commit()
     deleted = [name for name in bench.disk.list(DIRECTORY) if name.endswith(".deleted")]

@@ -10,7 +10,7 @@ import pytest
 from kcluster.config import LogConfig
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords, RemoteProtocolError
 from kcluster.wire.codec.varint import encode_signed
-from kcluster.wire.records import piecewise, skim
+from kcluster.wire.records import skim, streaming_compression
 from kcluster.wire.records.batches import (
     HEADER_BYTES,
     LENGTH_OVERHEAD,
@@ -131,7 +131,7 @@ def test_records_are_checked_across_the_pieces_of_a_large_batch(
     codec: Compression, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(skim, "WHOLE_BYTES", 1000)
-    monkeypatch.setattr(piecewise, "PIECE_BYTES", 1000)
+    monkeypatch.setattr(streaming_compression, "PIECE_BYTES", 1000)
     first = record(70_000, bytes(70_000), 1, 1, b"a", -1)
     for headers, expected in ((0, 0), (1, INVALID)):
         body = first + record(70_000, bytes(70_000), headers, delta=1) + record(delta=2)

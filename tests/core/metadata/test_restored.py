@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.metadata_log import DIRECTORY
-from kcluster.core.metadata.restored import restored_files
+from kcluster.core.metadata.restore import restored_files
 from kcluster.core.turn import Replace
 from kcluster.sim.disk import SimDisk
 from tests.support.core.metadata.rig import Rig

@@ -131,13 +131,13 @@ def test_a_proposed_member_counts_at_once_and_a_removed_one_until_the_controller
 def test_no_follower_joins_the_isr_below_the_high_watermark_or_the_start_of_the_epoch() -> None:
     state = leader([1, 2], end=10, high_watermark=6)
     follower = opened(state, 3, 5)
-    assert not state.may_join(follower)
+    assert not state.may_join_isr(follower)
     follower.on_ack(8, 10, 0)
-    assert not state.may_join(follower)
+    assert not state.may_join_isr(follower)
     follower.on_ack(10, 10, 0)
-    assert state.may_join(follower)
+    assert state.may_join_isr(follower)
     follower.stream = None
-    assert not state.may_join(follower)
+    assert not state.may_join_isr(follower)
 
 
 def test_a_new_incarnation_does_not_join_the_isr_by_the_position_of_the_old_one() -> None:
@@ -187,9 +187,12 @@ def test_a_follower_that_falls_further_and_further_behind_is_lagging() -> None:
 
 def test_small_batches_of_a_turn_are_joined() -> None:
     state = leader([1])
-    state.add_to_tail(0, 1, b"a" * 1000)
-    state.add_to_tail(1, 2, b"b" * 1000)
-    state.add_to_tail(2, 3, b"c" * 600_000)
-    assert state.written_tail() == []
+    state.cache_batch(0, 1, b"a" * 1000)
+    state.cache_batch(1, 2, b"b" * 1000)
+    state.cache_batch(2, 3, b"c" * 600_000)
+    assert state.written_cached_batches() == []
     wrote(state, 3, 0)
-    assert [(end, len(buffer)) for end, buffer in state.written_tail()] == [(2, 2000), (3, 600_000)]
+    assert [(end, len(buffer)) for end, buffer in state.written_cached_batches()] == [
+        (2, 2000),
+        (3, 600_000),
+    ]

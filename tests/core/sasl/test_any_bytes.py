@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.sasl.exchange import Accepted, Rejected
+from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess
 from kcluster.core.sasl.keys import read_keys
 from kcluster.core.sasl.oauth import OauthExchange
 from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
@@ -42,8 +42,8 @@ def test_no_message_is_too_strange(messages: list[bytes]) -> None:
     for exchange in exchanges:
         for message in messages:
             response = exchange.evaluate(message)
-            assert not isinstance(response, Accepted)
-            if isinstance(response, Rejected | PasswordCheck):
+            assert not isinstance(response, AuthSuccess)
+            if isinstance(response, AuthFailure | PasswordCheck):
                 break
 
 
@@ -55,7 +55,7 @@ def test_no_message_is_too_strange(messages: list[bytes]) -> None:
 def test_no_token_is_too_strange(header: dict[str, Any], claims: dict[str, Any]) -> None:
     token = f"{token_maker.unsigned(claims, **header)}.AAAA"
     message = f"n,,\x01auth=Bearer {token}\x01\x01".encode()
-    assert not isinstance(OauthExchange(RULES, 0).evaluate(message), Accepted)
+    assert not isinstance(OauthExchange(RULES, 0).evaluate(message), AuthSuccess)
     rules = TokenRules(accepts_unsigned=True, issuer="me", audience=["kafka"])
     token = f"{token_maker.unsigned(claims, alg='none')}."
     OauthExchange(rules, 0).evaluate(f"n,,\x01auth=Bearer {token}\x01\x01".encode())

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected, StepResult
+from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge, StepResult
 from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
 from kcluster.core.sasl.scram import ScramExchange, derive_credential, salted_password
 from tests.support.core.sasl import first_messages
@@ -48,7 +48,7 @@ def test_the_example_of_rfc_7677() -> None:
     assert broker.evaluate(
         b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,"
         b"p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
-    ) == Accepted("user", b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=")
+    ) == AuthSuccess("user", b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=")
 
 
 @pytest.mark.parametrize("mechanism", ScramMechanism)
@@ -57,14 +57,18 @@ def test_a_client_with_the_password_authenticates_and_can_trust_the_broker(
 ) -> None:
     client = ScramClient("user", "pencil", mechanism.title)
     response = authenticated(client, mechanism)
-    assert isinstance(response, Accepted)
+    assert isinstance(response, AuthSuccess)
     assert response.user == "user"
     assert client.trusts(response.token)
 
 
 def test_a_wrong_password_and_an_unknown_user_look_the_same_until_the_end() -> None:
-    assert authenticated(ScramClient("user", "eraser")) == Rejected("the password is wrong", "user")
-    assert authenticated(ScramClient("nobody", "")) == Rejected("there is no such user", "nobody")
+    assert authenticated(ScramClient("user", "eraser")) == AuthFailure(
+        "the password is wrong", "user"
+    )
+    assert authenticated(ScramClient("nobody", "")) == AuthFailure(
+        "there is no such user", "nobody"
+    )
     challenges = [
         exchange().evaluate(ScramClient(user, "").first()) for user in ("nobody", "nobody", "user")
     ]
@@ -79,7 +83,7 @@ def test_the_final_nonce_must_be_that_of_the_exchange() -> None:
     assert isinstance(challenge, Challenge)
     nonce = challenge.token.decode().split(",")[0].removeprefix("r=")
     last = client.last(challenge.token, nonce=f"x{nonce}")
-    assert isinstance(broker.evaluate(last), Rejected)
+    assert isinstance(broker.evaluate(last), AuthFailure)
 
 
 def test_secrets_are_compared_in_constant_time(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -91,10 +95,10 @@ def test_secrets_are_compared_in_constant_time(monkeypatch: pytest.MonkeyPatch) 
         return given == known
 
     monkeypatch.setattr(hmac, "compare_digest", compare)
-    assert isinstance(authenticated(ScramClient("user", "pencil")), Accepted)
+    assert isinstance(authenticated(ScramClient("user", "pencil")), AuthSuccess)
     check = PlainExchange(USERS, "").evaluate(b"\0user\0pencil")
     assert isinstance(check, PasswordCheck)
-    assert check.run() == Accepted("user")
+    assert check.run() == AuthSuccess("user")
     assert compared == [USERS["user"][SHA_256].stored_key] * 2
 
 
@@ -102,7 +106,7 @@ def test_an_authorization_id_may_only_name_the_user_itself() -> None:
     """CVE-2017-12610."""
     client = ScramClient("user", "pencil")
     assert isinstance(exchange().evaluate(client.first("n,a=user,")), Challenge)
-    assert isinstance(exchange().evaluate(client.first("n,a=admin,")), Rejected)
+    assert isinstance(exchange().evaluate(client.first("n,a=admin,")), AuthFailure)
 
 
 def test_names_may_have_the_characters_that_part_the_fields() -> None:
@@ -112,7 +116,7 @@ def test_names_may_have_the_characters_that_part_the_fields() -> None:
     challenge = broker.evaluate(client.first())
     assert isinstance(challenge, Challenge)
     response = broker.evaluate(client.last(challenge.token))
-    assert isinstance(response, Accepted)
+    assert isinstance(response, AuthSuccess)
     assert response.user == name
 
 
@@ -125,7 +129,7 @@ def test_names_may_have_the_characters_that_part_the_fields() -> None:
     ],
 )  # fmt: skip
 def test_other_first_messages_are_refused(token: bytes) -> None:
-    assert isinstance(exchange().evaluate(token), Rejected)
+    assert isinstance(exchange().evaluate(token), AuthFailure)
 
 
 @pytest.mark.parametrize("proof", ["", "AAAA", "####", "A" * 60_000])
@@ -134,7 +138,7 @@ def test_other_last_messages_are_refused(proof: str) -> None:
     challenge = broker.evaluate(ScramClient("user", "pencil").first())
     assert isinstance(challenge, Challenge)
     nonce = challenge.token.decode().split(",")[0]
-    assert isinstance(broker.evaluate(f"c=biws,{nonce},p={proof}".encode()), Rejected)
+    assert isinstance(broker.evaluate(f"c=biws,{nonce},p={proof}".encode()), AuthFailure)
 
 
 def test_the_keys_of_a_user_are_not_printed() -> None:
@@ -159,7 +163,7 @@ def test_plain_accepts_passwords_around_the_size_of_a_block(length: int) -> None
     users = {"user": {SHA_256: credential(password)}}
     check = PlainExchange(users, "").evaluate(f"\0user\0{password}".encode())
     assert isinstance(check, PasswordCheck)
-    assert check.run() == Accepted("user")
+    assert check.run() == AuthSuccess("user")
 
 
 def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:
@@ -167,4 +171,4 @@ def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:
     responses = {text: exchange().evaluate(text.encode()) for text in cases}
     assert {text: isinstance(response, Challenge) for text, response in responses.items()} == cases
     why = "Kafka's SCRAM accepts only user names in ASCII"
-    assert responses["n,,n=jörg,r=x"] == Rejected(why, "jörg")
+    assert responses["n,,n=jörg,r=x"] == AuthFailure(why, "jörg")

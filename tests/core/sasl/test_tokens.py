@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected
+from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge
 from kcluster.core.sasl.keys import InvalidToken, read_keys
 from kcluster.core.sasl.oauth import INVALID, OauthExchange
 from kcluster.core.sasl.tokens import TokenRules, read_token
@@ -99,23 +99,23 @@ def exchange() -> OauthExchange:
 
 def test_a_client_authenticates_with_a_token() -> None:
     token = maker.signed(CLAIMS)
-    accepted = Accepted("alice", ends_ms=NOW_MS + 60_000)
+    accepted = AuthSuccess("alice", ends_ms=NOW_MS + 60_000)
     assert exchange().evaluate(first(token)) == accepted
     assert exchange().evaluate(first(token, "n,a=alice,")) == accepted
-    assert isinstance(exchange().evaluate(first(token, "n,a=bob,")), Rejected)
+    assert isinstance(exchange().evaluate(first(token, "n,a=bob,")), AuthFailure)
 
 
 def test_a_client_learns_of_a_bad_token_before_the_error() -> None:
     broker = exchange()
     assert broker.evaluate(first(UNSIGNED)) == Challenge(INVALID)
     response = broker.evaluate(b"\x01")
-    assert isinstance(response, Rejected)
+    assert isinstance(response, AuthFailure)
     assert response.why.startswith("it is not signed")
 
 
 @pytest.mark.parametrize("message", [b"", b"\x01", b"n,,", b"n,,\x01auth=Basic x\x01\x01", b"\xff"])
 def test_other_messages_are_refused(message: bytes) -> None:
-    assert isinstance(exchange().evaluate(message), Rejected)
+    assert isinstance(exchange().evaluate(message), AuthFailure)
 
 
 def test_the_first_message_needs_the_form_that_kafka_accepts() -> None:

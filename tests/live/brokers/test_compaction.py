@@ -14,7 +14,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client.consumer import Consumer
 from kcluster.client.transport.connect import connect_over_tcp
-from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.consumer import OffsetSpec, OffsetSpecType
 from kcluster.wire.records.batches import Record
 from kcluster.world import platform
 from tests.support.live import stock_clients
@@ -94,7 +94,7 @@ class Writing:
 
 def read_all(cluster: LiveCluster, topic: str, offset: int = 0) -> list[Record]:
     with Consumer(connect_over_tcp(cluster.bootstrap)) as consumer:
-        consumer.assign(topic, [0], From(Place.OFFSET, offset))
+        consumer.assign(topic, [0], OffsetSpec(OffsetSpecType.OFFSET, offset))
         return [consumed.record for consumed in consumer.read_to_end()]
 
 
@@ -169,7 +169,7 @@ def test_a_consumer_that_reads_on_is_not_held_up_by_compaction(cluster: LiveClus
     writing = Writing(cluster, topic)
     seen: Content = {}
     with Consumer(connect_over_tcp(cluster.bootstrap)) as consumer:
-        consumer.assign(topic, [0], From(Place.OFFSET, 0))
+        consumer.assign(topic, [0], OffsetSpec(OffsetSpecType.OFFSET, 0))
         position = 0
         while position < 12_000:
             if position == writing.count:

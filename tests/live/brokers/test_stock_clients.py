@@ -16,7 +16,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import connect_over_tcp, parse_bootstrap
-from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.consumer import OffsetSpec, OffsetSpecType
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
 from kcluster.wire.messages.metadata import (
@@ -173,11 +173,11 @@ def test_our_own_client_writes_and_reads_from_any_place(bootstrap: str, topic: s
         consumer.assign(topic)
         assert [c.record.offset for c in consumer.read_to_end()] == list(range(200))
         for place, first in (
-            (From(Place.LAST, 10), 190),
-            (From(Place.START), 0),
-            (From(Place.TIME, 1_700_000_000_150), 150),
-            (From(Place.OFFSET, 42), 42),
-            (From(Place.END), 200),
+            (OffsetSpec(OffsetSpecType.LAST, 10), 190),
+            (OffsetSpec(OffsetSpecType.START), 0),
+            (OffsetSpec(OffsetSpecType.TIME, 1_700_000_000_150), 150),
+            (OffsetSpec(OffsetSpecType.OFFSET, 42), 42),
+            (OffsetSpec(OffsetSpecType.END), 200),
         ):
             consumer.seek(TopicPartition(topic, 0), place)
             offsets = [c.record.offset for c in consumer.read_to_end()]

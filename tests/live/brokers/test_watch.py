@@ -15,7 +15,7 @@ from confluent_kafka import Producer
 from kcluster.errors import UsageError
 from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
-from kcluster.observe.watch import ClusterWatch, Update, watch
+from kcluster.observe.watch import ClusterUpdate, ClusterWatch, watch
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 
@@ -25,9 +25,11 @@ LOOKS = 240
 """At 50 ms each."""
 
 
-def next_update(watching: ClusterWatch, is_true: Callable[[Update], bool], what: str) -> Update:
+def next_update(
+    watching: ClusterWatch, is_true: Callable[[ClusterUpdate], bool], what: str
+) -> ClusterUpdate:
     for _ in range(LOOKS):
-        update = watching.look()
+        update = watching.next_update()
         if is_true(update):
             return update
     raise AssertionError(f"not seen: {what}")
@@ -60,7 +62,7 @@ def test_what_is_pushed_is_what_is_answered(cluster: LiveCluster, topic: str) ->
             lambda update: figures(update.snapshot) == figures(cluster.status()),
             "the figures of a status",
         )
-        told = partition(watching.look().snapshot, topic)
+        told = partition(watching.next_update().snapshot, topic)
         assert told is not None
         assert [replica.log_end for replica in told.replicas] == [3, 3, 3]
 
@@ -71,7 +73,7 @@ def test_a_dead_broker_keeps_its_last_figures_and_falls_behind(
     with watch(cluster.name, interval_ms=50) as watching:
         produce(cluster, topic, 2)
 
-        def is_everywhere(update: Update) -> bool:
+        def is_everywhere(update: ClusterUpdate) -> bool:
             told = partition(update.snapshot, topic)
             return told is not None and all(replica.log_end == 2 for replica in told.replicas)
 
@@ -80,7 +82,7 @@ def test_a_dead_broker_keeps_its_last_figures_and_falls_behind(
         cluster.kill(victim)
         produce(cluster, topic, 1)
 
-        def is_behind(update: Update) -> bool:
+        def is_behind(update: ClusterUpdate) -> bool:
             told = partition(update.snapshot, topic)
             assert told is not None
             replica = next(each for each in told.replicas if each.broker == victim)
@@ -91,8 +93,8 @@ def test_a_dead_broker_keeps_its_last_figures_and_falls_behind(
         next_update(watching, is_everywhere_of(topic, 3), "three records everywhere")
 
 
-def is_everywhere_of(topic: str, end: int) -> Callable[[Update], bool]:
-    def is_everywhere(update: Update) -> bool:
+def is_everywhere_of(topic: str, end: int) -> Callable[[ClusterUpdate], bool]:
+    def is_everywhere(update: ClusterUpdate) -> bool:
         told = partition(update.snapshot, topic)
         return told is not None and all(
             (replica.role != "down", replica.log_end) == (True, end) for replica in told.replicas

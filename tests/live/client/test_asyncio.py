@@ -13,14 +13,14 @@ from kcluster.client import (
     AsyncAdmin,
     AsyncConsumer,
     AsyncProducer,
-    Consumed,
+    ConsumerRecord,
     ErrorCode,
-    From,
     MembershipSettings,
-    Place,
+    OffsetSpec,
+    OffsetSpecType,
     TopicPartition,
 )
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core.exchange import Timeouts
 from tests.support.live.client_transports import PATIENCE_S, Way
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -74,7 +74,7 @@ def test_members_share_and_heartbeat_while_their_program_awaits_something_else(w
         # Apache Kafka allows no session below 6 s.
         session_s = 6 if way.name == "kafka" else 3
         settings = MembershipSettings(session_ms=session_s * 1000, heartbeat_ms=500)
-        seen: list[Consumed] = []
+        seen: list[ConsumerRecord] = []
         async with AsyncProducer(**way.where) as producer:
             for number in range(100):
                 await producer.send(topic, b"%d" % number, partition=number % 2)
@@ -118,10 +118,10 @@ def test_refusals_and_seeks_are_the_same_as_without_an_event_loop(way: Way) -> N
                 await producer.send(topic, b"%d" % number)
         async with AsyncConsumer(topics=topic, **way.where) as consumer:
             assert len(await consumer.poll(10_000, limit=3)) == 3
-            consumer.seek(TopicPartition(topic, 0), From(Place.LAST, 2))
+            consumer.seek(TopicPartition(topic, 0), OffsetSpec(OffsetSpecType.LAST, 2))
             assert [each.offset async for each in consumer.read_to_end()] == [8, 9]
         with pytest.raises(ApiError) as missing:
-            soon = Patience(topic_ms=500)
+            soon = Timeouts(topic_ms=500)
             async with AsyncConsumer(topics="no-such", patience=soon, **way.where) as consumer:
                 await consumer.poll(30_000)
         assert missing.value.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

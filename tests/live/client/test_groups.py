@@ -9,17 +9,17 @@ import pytest
 
 from kcluster.client import (
     ApiError,
-    Consumed,
     Consumer,
+    ConsumerRecord,
     ErrorCode,
-    From,
     MembershipSettings,
-    Place,
+    OffsetSpec,
+    OffsetSpecType,
     Producer,
     TopicPartition,
 )
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core.exchange import Timeouts
 from tests.support.live.client_transports import Way
 from tests.support.waiting import wait_until
 
@@ -33,8 +33,8 @@ def fill(way: Way, topic: str, count: int) -> None:
             producer.send(topic, b"%d" % number, partition=number % partitions)
 
 
-def read(consumer: Consumer, count: int) -> list[Consumed]:
-    found: list[Consumed] = []
+def read(consumer: Consumer, count: int) -> list[ConsumerRecord]:
+    found: list[ConsumerRecord] = []
 
     def has_all() -> bool:
         found.extend(consumer.poll(100, limit=count - len(found)))
@@ -77,7 +77,7 @@ def test_without_auto_commit_only_what_is_done_counts(way: Way) -> None:
         assert consumer.committed([tp]) == {tp: 3}
         consumer.commit()
         assert consumer.committed([tp]) == {tp: 15}
-        consumer.seek(tp, From(Place.OFFSET, 1))
+        consumer.seek(tp, OffsetSpec(OffsetSpecType.OFFSET, 1))
         assert [each.offset for each in read(consumer, 3)] == [1, 2, 3]
         consumer.commit()
         assert consumer.committed([tp]) == {tp: 4}
@@ -222,7 +222,7 @@ def test_a_pattern_finds_a_topic_that_is_created_later(way: Way, protocol: str |
     first = way.topic()
     fill(way, first, 1)
     group = {} if protocol is None else {"group": f"pattern-{first}", "group_protocol": protocol}
-    pattern, patience = re.compile(f"{first}(-later)?"), Patience(pattern_ms=100)
+    pattern, patience = re.compile(f"{first}(-later)?"), Timeouts(pattern_ms=100)
     with Consumer(topics=pattern, patience=patience, **group, **way.where) as consumer:
         assert [each.topic for each in read(consumer, 1)] == [first]
         way.admin.create_topic(f"{first}-later")

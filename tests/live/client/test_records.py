@@ -8,16 +8,16 @@ import pytest
 
 from kcluster.client import (
     ApiError,
-    Consumed,
     Consumer,
+    ConsumerRecord,
     Delivery,
     ErrorCode,
-    From,
-    Place,
+    OffsetSpec,
+    OffsetSpecType,
     Producer,
     TopicPartition,
 )
-from kcluster.client_core.exchange import Patience
+from kcluster.client_core.exchange import Timeouts
 from kcluster.client_core.partitioner import partition_of_key
 from kcluster.errors import EXIT_NOT_RUNNING, UsageError
 from tests.support.live.client_transports import Way
@@ -41,12 +41,12 @@ def write(way: Way, topic: str, records: list[Sent], **settings: object) -> None
             )  # fmt: skip
 
 
-def read(way: Way, topic: str) -> list[Consumed]:
+def read(way: Way, topic: str) -> list[ConsumerRecord]:
     with Consumer(topics=topic, **way.where) as consumer:
         return list(consumer.read_to_end())
 
 
-def as_sent(consumed: Consumed) -> Sent:
+def as_sent(consumed: ConsumerRecord) -> Sent:
     return Sent(consumed.key, consumed.value, tuple(consumed.headers), consumed.timestamp)
 
 
@@ -82,7 +82,7 @@ def test_records_arrive_in_order_whoever_has_to_have_them(
     ) as producer:
         for number in range(3, 3_000):
             producer.send(topic, b"%d" % number, partition=number % 3)
-    found: list[Consumed] = []
+    found: list[ConsumerRecord] = []
     with Consumer(topics=topic, **way.where) as consumer:
 
         def has_all() -> bool:  # with acks=0 the end may come after its reading began
@@ -118,7 +118,7 @@ def test_a_failure_that_nobody_looks_at_is_raised_at_the_end(way: Way) -> None:
     def look(delivery: Delivery) -> None:
         assert delivery.error is not None
 
-    soon = Patience(topic_ms=500)
+    soon = Timeouts(topic_ms=500)
     with Producer(patience=soon, **way.where) as producer:  # and not when somebody has looked
         producer.send(topic, b"x" * 10_000, on_delivery=look)
         producer.flush()
@@ -170,15 +170,15 @@ def test_a_consumer_seeks_forwards_and_backwards(way: Way) -> None:
         assert consumer.offsets_for_time(NOW_MS + 150) == {tp: 150}
         assert consumer.offsets_for_time(NOW_MS + 1_000_000) == {tp: -1}
         for place, first in (
-            (From(Place.LAST, 10), 190),
-            (From(Place.START), 0),
-            (From(Place.TIME, NOW_MS + 150), 150),
-            (From(Place.OFFSET, 42), 42),
-            (From(Place.END), 200),
+            (OffsetSpec(OffsetSpecType.LAST, 10), 190),
+            (OffsetSpec(OffsetSpecType.START), 0),
+            (OffsetSpec(OffsetSpecType.TIME, NOW_MS + 150), 150),
+            (OffsetSpec(OffsetSpecType.OFFSET, 42), 42),
+            (OffsetSpec(OffsetSpecType.END), 200),
         ):
             consumer.seek(tp, place)
             assert [each.offset for each in consumer.read_to_end()] == list(range(first, 200))
-        consumer.seek(tp, From(Place.OFFSET, 1_000))
+        consumer.seek(tp, OffsetSpec(OffsetSpecType.OFFSET, 1_000))
         with pytest.raises(ApiError, match="its records have the offsets 0 to 199"):
             list(consumer.read_to_end())
 
@@ -194,7 +194,7 @@ def test_nothing_comes_of_a_paused_partition_until_it_is_resumed(way: Way) -> No
         for number in range(20):
             producer.send(topic, b"%d" % number, partition=number % 2)
         producer.flush()
-        found: list[Consumed] = []
+        found: list[ConsumerRecord] = []
 
         def has(count: int) -> bool:
             found.extend(consumer.poll(100, limit=3))
@@ -228,7 +228,7 @@ def test_a_consumer_without_membership_commits_for_a_group(way: Way) -> None:
 
 
 def test_wrong_use_is_told(way: Way) -> None:
-    soon = Patience(topic_ms=500)
+    soon = Timeouts(topic_ms=500)
     with (
         pytest.raises(ApiError) as missing,
         Consumer(topics="no-such", patience=soon, **way.where) as consumer,
@@ -248,7 +248,7 @@ def test_wrong_use_is_told(way: Way) -> None:
         with pytest.raises(UsageError, match="belongs to no group"):
             consumer.commit()
         with pytest.raises(UsageError, match="is not read by this consumer"):
-            consumer.seek(TopicPartition("orders", 0), From())
+            consumer.seek(TopicPartition("orders", 0), OffsetSpec())
 
 
 @pytest.mark.parametrize("is_member", [False, True])

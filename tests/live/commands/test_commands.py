@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.supervisor_client.find import locate, lock_holder_pid
+from kcluster.supervisor_client.find import cluster_directory, lock_holder_pid
 from tests.support.commands import COMMAND_S, kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -244,7 +244,7 @@ def test_ctrl_c_once_ends_the_cluster_cleanly(
     assert "press Ctrl-C again to kill it" in errors
     assert "cluster once is down" in errors
     assert not any(map(is_alive, pids))
-    assert (locate("once") / "broker-1" / ".kafka_cleanshutdown").exists()
+    assert (cluster_directory("once") / "broker-1" / ".kafka_cleanshutdown").exists()
 
 
 def test_ctrl_c_twice_kills(foreground: Callable[..., subprocess.Popen[str]]) -> None:
@@ -268,7 +268,7 @@ def test_nothing_is_left_when_a_foreground_up_is_killed(
     pids = pids_of("orphan")
     process.kill()
     wait_until(lambda: not any(map(is_alive, pids)), "supervisor and servers are gone")
-    assert lock_holder_pid(locate("orphan")) is None
+    assert lock_holder_pid(cluster_directory("orphan")) is None
 
 
 def test_a_port_in_use_names_its_holder_and_the_way_out(named: Callable[[str], str]) -> None:
@@ -287,7 +287,7 @@ def test_a_port_in_use_names_its_holder_and_the_way_out(named: Callable[[str], s
 def test_purge_wants_to_be_confirmed(named: Callable[[str], str]) -> None:
     name = named("doomed")
     ok("up", "-n", "1", "-d", "-c", name)
-    directory = locate(name)
+    directory = cluster_directory(name)
     assert kcluster("purge", "-c", name).returncode == 1
     assert kcluster("purge", "-c", name, "--confirm", "other").returncode == 2
     ok("purge", "-c", name, "--confirm", name)

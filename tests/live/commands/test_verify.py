@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import connect_over_tcp
-from kcluster.supervisor_client.find import locate
+from kcluster.supervisor_client.find import cluster_directory
 from kcluster.wire.records.batches import HEADER_BYTES
 from tests.support import commands
 from tests.support.live import damage
@@ -81,7 +81,7 @@ def test_a_stopped_cluster_is_whole_until_one_file_is_not(stopped: str) -> None:
     assert code == 0, report
     assert report["batches"] > 0 and report["replicas"] == 6 and report["damage"] == []
     for name, spoil, said in CASES:
-        path = locate(stopped) / name
+        path = cluster_directory(stopped) / name
         if path.is_dir():
             path = next(path.glob("*.log"))
         whole = path.read_bytes()

@@ -60,8 +60,11 @@ def test_a_topic_that_is_created_again_stops_the_copy_before_records_mix(
             admin.delete_topics(topic)
             admin.create_topic(topic, 1)
         write(cluster, topic, b"new", b"newer")
-        copy_until(copy, lambda: copy.stopped)
-        assert copy.stopped[0].text == f"the topic was deleted in the {side}, and created again"
+        copy_until(copy, lambda: copy.stopped_partitions)
+        assert (
+            copy.stopped_partitions[0].text
+            == f"the topic was deleted in the {side}, and created again"
+        )
     with copy_of(topic, cluster, target, follows=False) as copy:
         assert len(copy.find_foreign_records()) == (side == "source")
         copy_until(copy, lambda: copy.is_caught_up)
@@ -79,7 +82,7 @@ def test_the_copy_ends_before_an_open_transaction_and_says_so(
         producer.flush()
         with copy_of(topic, cluster, target, follows=False) as copy:
             copy_until(copy, lambda: copy.is_caught_up)
-            assert (list(copy.open_transactions.values()), copy.held_back) == ([1], {})
+            assert (list(copy.open_transactions.values()), copy.blocked_partitions) == ([1], {})
     assert values(target, topic) == [b"before"]
 
 
@@ -99,7 +102,7 @@ def test_requests_shrink_for_a_target_that_closes_the_connection_above_a_size(
     with copy_of(wide, cluster, target, follows=False) as copy:
         copy_until(copy, lambda: copy.is_caught_up)
         copy.finish()
-        assert (copy.stopped, copy.compare()) == ([], [])
+        assert (copy.stopped_partitions, copy.compare()) == ([], [])
     assert sorted(values(target, wide)) == sorted(wanted)
 
 
@@ -118,7 +121,7 @@ def test_two_copies_at_once_go_on_when_brokers_are_killed(
         kills = [(cluster, 1), (target, 1), (cluster, 2), (target, 1), (cluster, 3)]
         for number, (victim, broker) in enumerate(kills, 1):
             while max(one.step(0).offsets_done, other.step(0).offsets_done) < 400 * number:
-                assert not one.stopped and not other.stopped
+                assert not one.stopped_partitions and not other.stopped_partitions
             victim.control.run_command(control.Kill([broker]))
             one.step(20)
             victim.control.run_command(control.Start([broker]))
@@ -126,7 +129,7 @@ def test_two_copies_at_once_go_on_when_brokers_are_killed(
             while not copy.is_caught_up:
                 copy.step(20)
             copy.finish()
-            assert (copy.stopped, copy.compare()) == ([], [])
+            assert (copy.stopped_partitions, copy.compare()) == ([], [])
     assert values(target, topic) == wanted
 
 
@@ -143,5 +146,5 @@ def test_a_target_that_refuses_records_for_a_while_is_named_and_the_copy_goes_on
         copy_until(copy, lambda: "still waiting for the target" in caplog.text)
         cluster.control.run_command(control.Start([3]))
         copy_until(copy, lambda: copy.is_caught_up)
-        assert not copy.stopped
+        assert not copy.stopped_partitions
     assert values(cluster, topic) == [b"one"]

@@ -14,7 +14,11 @@ from kcluster import Cluster
 from kcluster.client import ApiError, TopicPartition
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import InvalidInput
-from kcluster.tools.chaos.checkers.hazards import SINGLE_USES, ClientWatch, find_hazards
+from kcluster.tools.chaos.checkers.client_hazards import (
+    SINGLE_USES,
+    ProducerConnectionWatcher,
+    find_hazards,
+)
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 
@@ -39,11 +43,11 @@ def test_a_fault_counts_a_request_when_its_delay_begins(
             fault.wait(timeout=0)
         producer.send(topic, "held", partition=1)
         assert fault.wait() == ["kcluster"]
-        assert (fault.struck, fault.is_active) == (1, True)
+        assert (fault.hit_count, fault.is_active) == (1, True)
         listed = json.loads(ok("clients", "-c", "live", "-o", "json"))["connections"]
         assert any(each["writes_to"] == [topic] and each["acks"] == -1 for each in listed)
         fault.heal()
-    assert (fault.struck, fault.is_active) == (1, False)
+    assert (fault.hit_count, fault.is_active) == (1, False)
     with pytest.raises(ClusterTimeout, match=r"at its end, .* triggered by 1 of 2 requests"):
         fault.wait(2, timeout=600)
     [shown] = json.loads(ok("fault", "wait", str(fault.number), "-c", "live", "-o", "json"))[
@@ -103,7 +107,7 @@ def test_only_the_mistakes_during_a_watch_are_hazards(
 
     write(right, 0, 1, acks="1")
     attached.own_admin.commit(right, {TopicPartition(right, 0): 99})
-    with ClientWatch(attached) as watch:
+    with ProducerConnectionWatcher(attached) as watch:
         write(right, 0, 0)
         write(grown, 0, 1)
         attached.own_admin.add_partitions(grown, 3)

@@ -18,7 +18,7 @@ from kcluster.client.producer import Producer
 from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client.transport.connect import connect_over_bus, connect_over_tcp
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
-from kcluster.client_core.membership import MembershipSettings
+from kcluster.client_core.classic_membership import MembershipSettings
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok

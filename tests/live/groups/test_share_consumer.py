@@ -8,7 +8,7 @@ import json
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client import Acknowledged, Admin, AsyncShareConsumer, Producer, ShareConsumer
+from kcluster.client import AcknowledgeResult, Admin, AsyncShareConsumer, Producer, ShareConsumer
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 
@@ -36,7 +36,7 @@ def test_only_finished_records_are_accepted(cluster: LiveCluster, jobs: str) -> 
 
     with pytest.raises(LookupError):
         fail_at_the_second()
-    results: list[Acknowledged] = []
+    results: list[AcknowledgeResult] = []
     with ShareConsumer(
         cluster="live", topics=jobs, group=jobs, max_records=1, on_acknowledged=results.append
     ) as consumer:

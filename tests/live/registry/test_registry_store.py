@@ -16,7 +16,7 @@ from kcluster.client import Admin, Producer
 from kcluster.client.transport.connect import Target
 from kcluster.client_core import operations
 from kcluster.errors import ErrorCode
-from kcluster.registry import parsed
+from kcluster.registry import parsed_schemas
 from kcluster.registry.records import SchemaVersion, encode_record
 from kcluster.registry.store import STORE_MS, SchemaStore
 from kcluster.registry.topic import PARTITION, TOPIC, SchemasTopic, TopicPosition
@@ -82,7 +82,7 @@ def test_other_requests_do_not_wait_for_a_comparison(
         return []
 
     register(one, "A")
-    monkeypatch.setattr(parsed, "compatibility_violations", slow)
+    monkeypatch.setattr(parsed_schemas, "compatibility_violations", slow)
     with ThreadPoolExecutor(1) as pool:
         second = pool.submit(one, "POST /subjects/A/versions", record("b", name="A"))
         assert has_begun.wait(10)

@@ -22,7 +22,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcluster.supervisor_client.find import locate, lock_holder_pid
+from kcluster.supervisor_client.find import cluster_directory, lock_holder_pid
 from kcluster.tools.learn import commands, files
 from kcluster.tui.web import tab
 from tests.support.commands import kcluster
@@ -279,7 +279,7 @@ def test_sigterm_stops_a_cluster_in_the_foreground_without_a_terminal(
     ok("produce", "kept", "hello", "-c", name)
     lose(up)
     assert up.end(signal.SIGTERM) == 0
-    assert lock_holder_pid(locate(name)) is None
+    assert lock_holder_pid(cluster_directory(name)) is None
     ok("up", "-d", "-c", name, "--any-port")
     assert "hello" in ok("consume", "kept", "--from", "start", "-e", "-c", name)
 
@@ -300,7 +300,7 @@ def test_ctrl_c_stops_a_cluster_that_starts_in_the_background(name: str, start: 
     up.process.send_signal(signal.SIGINT)
     up.until_seen(b"stopping the cluster")
     assert up.process.wait(SEEN_S) == 130
-    assert lock_holder_pid(locate(name)) is None
+    assert lock_holder_pid(cluster_directory(name)) is None
 
 
 # --- commands that print until they are ended ---------------------------------------------

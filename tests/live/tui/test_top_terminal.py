@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.supervisor_client.find import locate, lock_holder_pid
+from kcluster.supervisor_client.find import cluster_directory, lock_holder_pid
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -94,7 +94,7 @@ def test_up_opens_the_screen_and_leaving_it_stops_the_cluster(
         screen.until_seen("keep the cluster running")
         screen.press("s")
         screen.until_seen("cluster shown is down", "left with 0")
-        assert lock_holder_pid(locate("shown")) is None
+        assert lock_holder_pid(cluster_directory("shown")) is None
         # Its port may be another cluster's by now: one that a test beside this one has started.
         screen = terminal("up", "-c", "shown", "--no-tui", "--any-port", TERM="xterm-256color")
         screen.until_seen("Ctrl-C stops the cluster")

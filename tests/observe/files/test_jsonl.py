@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.consumer_types import Consumed
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import UsageError
 from kcluster.observe.files import record_template
 from kcluster.observe.files.jsonl import InputRecord, parse_record
@@ -30,7 +30,7 @@ def test_produce_reads_the_same_record_that_consume_wrote(
     value: bytes | None, key: bytes | None, headers: list[Header]
 ) -> None:
     record = Record(value, key, headers, 1_700_000_000_000, 7)
-    line = format_json_line(Consumed(TopicPartition("orders", 2), record))
+    line = format_json_line(ConsumerRecord(TopicPartition("orders", 2), record))
     assert parse_record(line, 1) == InputRecord(1, value, key, headers, 2, 1_700_000_000_000)
 
 
@@ -106,7 +106,7 @@ def test_escapes_are_those_of_a_shell(typed: str, unescaped: bytes) -> None:
 
 
 def test_a_format_is_checked_before_anything_is_read() -> None:
-    consumed = Consumed(TopicPartition("t", 1), Record(None, b"k", [("h", b"x")], 9, 5))
+    consumed = ConsumerRecord(TopicPartition("t", 1), Record(None, b"k", [("h", b"x")], 9, 5))
     parts = record_template.parse_template("%t-%p@%o\\t%k=%s %S %T %h 100%%\\x1f")
     assert record_template.format_record(parts, consumed) == b"t-1@5\tk= -1 9 h=x 100%\x1f"
     with pytest.raises(UsageError, match="unknown field %q"):

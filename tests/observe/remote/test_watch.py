@@ -10,7 +10,7 @@ from kcluster.errors import UsageError
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.remote import groups, offsets, topology
 from kcluster.observe.snapshot import ClusterSnapshot, ExternalStatus
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from tests.support.remote.fake_watched_cluster import FakeWatchedCluster, Group
 
 
@@ -19,7 +19,7 @@ def external(snapshot: ClusterSnapshot) -> ExternalStatus:
     return snapshot.external
 
 
-def told(update: Update) -> list[str]:
+def told(update: ClusterUpdate) -> list[str]:
     return [f"{each.event} {each.subject}: {each.text}" for each in update.events]
 
 
@@ -230,7 +230,7 @@ def test_the_failure_of_the_bootstrap_broker_holds_up_nothing(fault: str) -> Non
     kafka.create("new", 1)
     for _ in range(20):
         began_ms = kafka.now_ms
-        found = watch.look().snapshot
+        found = watch.next_update().snapshot
         assert kafka.now_ms - began_ms <= 1_010
     found = kafka.run(watch, 10).snapshot
     assert found.health == "degraded" and found.partition("new", 0) is not None
@@ -254,7 +254,7 @@ def test_it_outlasts_the_failure_of_all_brokers() -> None:
     assert found.health == "unavailable" and not found.brokers
     assert found.problems == ["no broker of made-up responds: it refused the connection"]
     with pytest.raises(UsageError, match="no broker of made-up responds"):
-        watch.look()
+        watch.next_update()
     kafka.dead = {1, 2}
     back = external([next(snapshots) for _ in range(3)][-1])
     assert (back.silent.keys(), back.unknown, back.controller) == ({1, 2}, {}, 100)

@@ -17,9 +17,9 @@ from kcluster.processes.servers import shutdown_marker
 from kcluster.supervisor_client import find
 from kcluster.supervisor_client.find import (
     ClusterFile,
+    cluster_directory,
     list_clusters,
     list_recorded_clusters,
-    locate,
     read_cluster,
 )
 from kcluster.supervisor_client.listeners import OtherListener
@@ -192,7 +192,7 @@ def test_a_directory_that_is_reached_through_a_link_is_the_same(home: Path, tmp_
     (tmp_path / "link").symlink_to(home)
     started = start("dev", tmp_path / "link" / "dev")
     assert started.original is None
-    assert locate("dev") == home / "dev"
+    assert cluster_directory("dev") == home / "dev"
     assert not (home / "dev").is_symlink()
 
 
@@ -291,11 +291,11 @@ def test_a_refused_start_of_a_new_cluster_leaves_nothing(home: Path, tmp_path: P
     home.mkdir()
     (tmp_path / "mine").mkdir()
     for directory in (None, tmp_path / "some" / "where", tmp_path / "mine"):
-        Workdir.claim("dev", directory).abandon()
+        Workdir.claim("dev", directory).abort_start()
         late = start("dev", directory)
         late.data_dir(1).mkdir()
         late.roll_back_start()
-        assert locate("dev") == home / "dev"
+        assert cluster_directory("dev") == home / "dev"
     assert sorted(tmp_path.iterdir()) == [home, tmp_path / "mine"]
     assert list(home.iterdir()) == list((tmp_path / "mine").iterdir()) == []
 

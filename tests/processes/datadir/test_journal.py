@@ -9,7 +9,7 @@ from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.datadir.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
 from kcluster.wire.bus.events import (
     ClusterEvent,
-    first_after_loss,
+    first_event_after_gap,
     from_journal_line,
     to_journal_line,
 )
@@ -105,12 +105,12 @@ def test_events_of_processes_outlast_a_flood_of_others(tmp_path: Path) -> None:
     journal = Journal(tmp_path, 1, file_bytes=1000)
     journal.append([event(1), of_partition(2), event(3)])
     assert seqs(tmp_path) == [1, 2, 3]
-    assert first_after_loss(read_events(tmp_path)) is None
+    assert first_event_after_gap(read_events(tmp_path)) is None
     for seq in range(4, 100):
         journal.append([of_partition(seq)])
     journal.append([event(100)])
     journal.close()
-    complete = first_after_loss(read_events(tmp_path))
+    complete = first_event_after_gap(read_events(tmp_path))
     assert complete is not None and complete.seq > 80
     assert seqs(tmp_path) == [1, 3, *range(complete.seq, 101)]
 
@@ -120,7 +120,7 @@ def test_a_journal_without_the_files_of_process_events_is_read(tmp_path: Path) -
         to_journal_line(event(7), 1) + to_journal_line(of_partition(8), 1)
     )
     assert seqs(tmp_path) == [7, 8]
-    assert first_after_loss(read_events(tmp_path)) == event(7)
+    assert first_event_after_gap(read_events(tmp_path)) == event(7)
     journal = Journal(tmp_path, 1)
     journal.append([event(journal.next_seq)])
     journal.close()

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcluster.processes.datadir import temporary
+from kcluster.processes.datadir import ephemeral
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.supervisor_client import find
 from kcluster.world.disk import delete_tree
@@ -20,10 +20,10 @@ from kcluster.world.disk import delete_tree
 def base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Stands for the memory and for the temporary directory."""
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr(temporary, "MEMORY", str(tmp_path))
-    monkeypatch.setattr(temporary, "SESSIONS", str(tmp_path / "seats"))
-    monkeypatch.setattr(find, "ephemeral_bases", lambda: [str(tmp_path)])
-    monkeypatch.setattr(temporary, "ephemeral_bases", lambda: [str(tmp_path)])
+    monkeypatch.setattr(ephemeral, "MEMORY", str(tmp_path))
+    monkeypatch.setattr(ephemeral, "SESSIONS", str(tmp_path / "seats"))
+    monkeypatch.setattr(find, "ephemeral_parent_dirs", lambda: [str(tmp_path)])
+    monkeypatch.setattr(ephemeral, "ephemeral_parent_dirs", lambda: [str(tmp_path)])
     return tmp_path
 
 
@@ -38,9 +38,9 @@ def test_data_lies_in_memory_only_where_there_is_room(
 ) -> None:
     free = SimpleNamespace(f_bavail=1 << 20, f_frsize=4096)
     monkeypatch.setattr(os, "statvfs", lambda _: free)
-    in_memory = temporary.make_ephemeral_directory("a", in_memory=True)
+    in_memory = ephemeral.make_ephemeral_directory("a", in_memory=True)
     free.f_bavail = 1 << 14
-    elsewhere = temporary.make_ephemeral_directory("a", in_memory=True)
+    elsewhere = ephemeral.make_ephemeral_directory("a", in_memory=True)
     elsewhere.rmdir()
     assert in_memory.parent == base
     assert elsewhere.parent != base
@@ -53,7 +53,7 @@ def test_data_is_not_in_memory_that_is_cleared_when_its_user_logs_out(
 
     def is_in_memory(user: int) -> bool:
         monkeypatch.setattr(os, "getuid", lambda: user)
-        directory = temporary.make_ephemeral_directory("a", in_memory=True)
+        directory = ephemeral.make_ephemeral_directory("a", in_memory=True)
         directory.rmdir()
         return directory.parent == base
 
@@ -66,7 +66,7 @@ def test_data_is_not_in_memory_that_is_cleared_when_its_user_logs_out(
 def test_the_data_of_a_killed_supervisor_is_removed_by_the_next_start() -> None:
     left, running = start("left"), start("running")
     left._unlock()  # as when the supervisor is killed: no lock is held, and all files stay
-    temporary.remove_left_over_data()
+    ephemeral.remove_left_over_data()
     assert not left.directory.exists()
     assert running.directory.exists()
 
@@ -83,11 +83,11 @@ def test_a_removal_that_was_interrupted_is_finished_by_the_next_start(
         delete_tree(path)
 
     with monkeypatch.context() as patch:
-        patch.setattr(temporary, "PAUSES_S", (0, 0))
-        patch.setattr(temporary, "delete_tree", delete_all_but_logs)
-        temporary.remove_left_over_data()
+        patch.setattr(ephemeral, "PAUSES_S", (0, 0))
+        patch.setattr(ephemeral, "delete_tree", delete_all_but_logs)
+        ephemeral.remove_left_over_data()
         assert left.directory.exists()
-    temporary.remove_left_over_data()
+    ephemeral.remove_left_over_data()
     assert not left.directory.exists()
 
 
@@ -95,7 +95,7 @@ def test_a_directory_that_is_just_being_locked_is_kept(base: Path) -> None:
     new = base / "kcluster-a-abcdefgh"
     new.mkdir()
     (new / "lock").touch()
-    temporary.remove_left_over_data()
+    ephemeral.remove_left_over_data()
     assert new.exists()
 
 
@@ -104,7 +104,7 @@ def test_a_copy_that_the_user_has_made_is_kept(base: Path) -> None:
     copy = base / "kcluster-copy-abcdefgh"
     shutil.copytree(original.directory, copy)
     original.release()
-    temporary.remove_left_over_data()
+    ephemeral.remove_left_over_data()
     assert copy.exists()
 
 
@@ -113,6 +113,6 @@ def test_an_empty_directory_is_removed_when_it_is_old(base: Path) -> None:
     new.mkdir()
     old.mkdir()
     os.utime(old, (0, 0))
-    temporary.remove_left_over_data()
+    ephemeral.remove_left_over_data()
     assert new.exists()
     assert not old.exists()

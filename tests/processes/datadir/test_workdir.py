@@ -49,7 +49,7 @@ def test_a_directory_is_held_by_one_supervisor_at_a_time(home: Path) -> None:
 
 def test_a_cluster_in_another_directory_is_found_by_its_name(tmp_path: Path) -> None:
     claimed(directory=tmp_path / "elsewhere").release()
-    assert w.locate("dev") == tmp_path / "elsewhere"
+    assert w.cluster_directory("dev") == tmp_path / "elsewhere"
     assert find.list_clusters() == [("dev", tmp_path / "elsewhere")]
     Workdir.claim("dev").release()  # and needs no --dir the next time
 
@@ -69,7 +69,7 @@ def test_a_link_may_be_deleted_while_it_is_read(
     claimed(directory=tmp_path / "elsewhere").release()
     (home / "dev").unlink()
     monkeypatch.setattr(Path, "is_symlink", lambda self: True)
-    assert w.locate("dev") == home / "dev"
+    assert w.cluster_directory("dev") == home / "dev"
 
 
 def test_a_cluster_cannot_have_a_second_directory(tmp_path: Path) -> None:
@@ -90,7 +90,7 @@ def test_a_start_that_was_killed_while_it_made_certificates_can_be_repeated(home
     with pytest.raises(UsageError, match="not empty"):
         Workdir.claim("dev")
     (home / "dev" / "lock").touch()
-    Workdir.claim("dev").abandon()
+    Workdir.claim("dev").abort_start()
 
 
 def test_incarnations_rise_over_restarts(home: Path) -> None:
@@ -193,7 +193,7 @@ def test_ports_that_another_cluster_has_reserved_are_not_used(
         again = Workdir.claim("dev")
         with pytest.raises(UsageError, match=f"port {block[1]} belongs to another cluster"):
             again.set_up_brokers(3, None)
-        again.abandon()
+        again.abort_start()
         assert block[1] not in tried, "a broker of that cluster could not listen meanwhile"
     again = Workdir.claim("dev")
     again.set_up_brokers(3, None)
@@ -288,7 +288,7 @@ def test_fresh_deletes_the_cluster_but_keeps_its_directory_and_certificates(tmp_
     (made.security_dir / "ca.pem").touch()
     made.release()
     refused = Workdir.claim("dev", is_fresh=True)
-    refused.abandon()
+    refused.abort_start()
     assert (tmp_path / "data" / "broker-1").exists()
     again = claimed(is_fresh=True)
     assert again.cluster.brokers == []
@@ -373,7 +373,7 @@ def test_brokers_are_spread_over_racks_and_keep_them(home: Path) -> None:
     assert workdir.add_broker("d").rack == "d"
     workdir.set_up_brokers(8, None, racks=[])
     assert {broker.rack for broker in workdir.cluster.brokers} == {""}
-    workdir.abandon()
+    workdir.abort_start()
 
 
 def test_broker_ids_begin_at_the_first_id_of_the_cluster(home: Path) -> None:
@@ -422,12 +422,12 @@ def unwritable_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_a_cluster_in_another_directory_needs_no_data_home(unwritable_home: Path) -> None:
     directory = unwritable_home / "elsewhere"
     claimed(directory=directory).release()
-    assert w.locate("dev") == directory
+    assert w.cluster_directory("dev") == directory
     assert find.list_clusters() == [("dev", directory)]
     Workdir.claim("dev").purge()
     assert find.list_clusters() == []
     ephemeral = claimed(is_ephemeral=True)
-    assert w.locate("dev") == ephemeral.directory
+    assert w.cluster_directory("dev") == ephemeral.directory
     ephemeral.release()
     assert not ephemeral.directory.exists()
 

@@ -174,7 +174,7 @@ def workdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     made = Workdir.claim("dev")
     yield made
-    made.abandon()
+    made.abort_start()
 
 
 def free_port(count: int) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kcluster.processes.servers.recovering import REPORT_S, RecoveryProgress
+from kcluster.processes.servers.recovery_progress import REPORT_S, RecoveryProgress
 
 
 def test_progress_counts_the_bytes_before_the_position_of_the_read(tmp_path: Path) -> None:

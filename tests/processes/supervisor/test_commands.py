@@ -18,7 +18,7 @@ def test_the_event_of_a_stop_is_recorded_before_the_broker_can_react() -> None:
         phase="up", processes={1: Mock(id=1, incarnation=4, ended_ns=0, silent_end_ms=0)}
     )
     supervisor.waiting.wait_for_all = AsyncMock(return_value=[])
-    assert isinstance(asyncio.run(CommandHandler(supervisor).carry_out(c.Stop([1]))), c.Done)
+    assert isinstance(asyncio.run(CommandHandler(supervisor).execute(c.Stop([1]))), c.Done)
     called = [name for name, _, _ in supervisor.mock_calls]
     assert called.index("record_event") < called.index("stop")
 
@@ -26,7 +26,7 @@ def test_the_event_of_a_stop_is_recorded_before_the_broker_can_react() -> None:
 def test_the_hint_for_a_paused_coordinator_is_a_command_that_resumes_it() -> None:
     supervisor = Mock(phase="up", processes={COORDINATOR: Mock(id=COORDINATOR, state="paused")})
     supervisor.workdir.cluster.name = "dev"
-    response = asyncio.run(CommandHandler(supervisor).carry_out(c.Start([COORDINATOR])))
+    response = asyncio.run(CommandHandler(supervisor).execute(c.Start([COORDINATOR])))
     assert isinstance(response, c.Refused)
     assert response.hint == "kcluster resume-broker --coordinator -c dev"
 
@@ -37,7 +37,7 @@ def test_the_hint_for_a_paused_coordinator_is_a_command_that_resumes_it() -> Non
 def test_faults_of_disks_are_refused_where_the_setting_is_off(command: c.Command) -> None:
     supervisor = Mock(phase="up", processes={1: Mock(id=1)})
     supervisor.workdir.cluster.options = {"fault.injection.enable": "false"}
-    response = asyncio.run(CommandHandler(supervisor).carry_out(command))
+    response = asyncio.run(CommandHandler(supervisor).execute(command))
     assert isinstance(response, c.Refused)
     assert "-X fault.injection.enable=true" in response.hint
     supervisor.signal.assert_not_called()

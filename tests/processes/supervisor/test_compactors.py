@@ -37,7 +37,7 @@ class Line:
         await self.compactors.fork(id, None)  # type: ignore[arg-type]
         self.compactors.kill(id)
         async with asyncio.timeout(TIMEOUT_S):
-            await self.compactors.wait_ended([id])
+            await self.compactors.wait_for_exit([id])
 
 
 def test_compactors_start_in_the_order_of_the_requests() -> None:

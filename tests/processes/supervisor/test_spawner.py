@@ -113,7 +113,7 @@ def test_a_guard_that_cannot_be_forked_is_a_new_interpreter(
     monkeypatch.setattr(platform, "may_fork", lambda: False)
 
     async def run() -> int:
-        spawner = Spawner.fork(["tests.support.processes.toy"], is_portable=True)
+        spawner = Spawner.with_zygote(["tests.support.processes.toy"], is_portable=True)
         await spawner.start(workdir.log_path(SUPERVISOR))
         supervisor = Supervisor(workdir, spawner, asyncio.get_running_loop())
         await supervisor.up(20_000)
@@ -154,12 +154,12 @@ def test_concurrent_commands_start_each_process_once(workdir: Workdir) -> None:
     async def run() -> None:
         supervisor = Supervisor(workdir, Recording(), asyncio.get_running_loop())
         supervisor.signal = Mock()  # type: ignore[method-assign]
-        carry_out = CommandHandler(supervisor).carry_out
+        carry_out = CommandHandler(supervisor).execute
         start = c.Start([1, COORDINATOR], waits_until_ready=False)
         await asyncio.gather(carry_out(start), carry_out(start))
         assert len(exits[1]) == 1
         stop = asyncio.create_task(carry_out(c.Stop([1, COORDINATOR])))
-        asyncio.get_running_loop().call_soon(lambda: supervisor.spawn(end(1)))
+        asyncio.get_running_loop().call_soon(lambda: supervisor.start_task(end(1)))
         await asyncio.create_task(carry_out(c.Start([1], waits_until_ready=False)))
         assert len(exits[1]) == 2, "a start waits for the stop that came before it"
         await end(COORDINATOR)

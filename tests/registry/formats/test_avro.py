@@ -91,10 +91,10 @@ def test_a_referenced_type_that_is_written_out_is_the_same_schema() -> None:
     inner = record(field(ENUM), field(["null", "x.A"], "next"), name="x.A", doc="d")
     referring = schema(record(field("x.A"), field("x.A", "b")), a=schema(inner))
     whole = schema(record(field(inner), field("x.A", "b")))
-    assert referring.identity() == whole.identity()
-    assert referring.resolved() == whole.text != referring.text
+    assert referring.equivalence_key() == whole.equivalence_key()
+    assert referring.resolved_text() == whole.text != referring.text
     other = schema(json.loads(referring.text), a=schema(inner | {"doc": "other"}))
-    assert other.identity() != whole.identity()
+    assert other.equivalence_key() != whole.equivalence_key()
 
 
 @pytest.mark.parametrize(
@@ -123,16 +123,16 @@ def test_a_referenced_type_that_is_written_out_is_the_same_schema() -> None:
     ],
 )
 def test_schemas_are_the_same_as_for_confluent(one: object, other: object, is_same: bool) -> None:
-    assert (schema(one).identity() == schema(other).identity()) == is_same
+    assert (schema(one).equivalence_key() == schema(other).equivalence_key()) == is_same
 
 
 def test_a_chain_of_references_that_is_too_deep_to_write_out_has_an_identity() -> None:
     last = schema(record(name="T0"))
     for n in range(99):
         last = schema(record(field(array(f"T{n}")), name=f"T{n + 1}"), last=last)
-    assert '"T0"' in last.identity()
+    assert '"T0"' in last.equivalence_key()
     with pytest.raises(InvalidSchema, match="100 levels"):
-        last.resolved()
+        last.resolved_text()
 
 
 def test_each_name_in_a_list_of_types_can_be_referred_to() -> None:
@@ -140,7 +140,7 @@ def test_each_name_in_a_list_of_types_can_be_referred_to() -> None:
     assert types.type_names() == ["A", "E", "F"]
     outer = schema(record(field("A"), field("E", "b"), field("F", "c")), A=types, E=types, F=types)
     stored = schema(json.loads(outer.text), A=types, E=types, F=types)
-    assert (stored.text, stored.identity()) == (outer.text, outer.identity())
+    assert (stored.text, stored.equivalence_key()) == (outer.text, outer.equivalence_key())
     assert stored.decode(b"\0\0\2xy") == {"a": {"a": "A", "b": None}, "b": "B", "c": "xy"}
     assert (outer.type_names(), schema(array(ENUM)).type_names()) == (["R"], [])
 

@@ -299,9 +299,9 @@ def test_only_encoding_imports_the_library() -> None:
 def test_the_order_of_keys_makes_another_schema_as_for_confluent() -> None:
     """Its `JsonSchema` inherits `ParsedSchema.equivalent`, which compares the canonical texts."""
     one, other = schema({"title": "T", **TEXT}), schema({**TEXT, "title": "T"})
-    assert one.identity() != other.identity()
+    assert one.equivalence_key() != other.equivalence_key()
     assert one.normalized() == other.normalized()
-    assert one.resolved() == one.text
+    assert one.resolved_text() == one.text
 
 
 def test_the_title_is_the_name_of_the_type() -> None:

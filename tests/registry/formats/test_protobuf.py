@@ -349,7 +349,7 @@ def test_the_message_type_comes_from_its_name_or_from_earlier_data() -> None:
     schema = proto(proto(SHOP).serialized())
     data = schema.encode({"count": 1}, message="shop.Item.Part")
     assert data == b"\4\2\0\x08\1"
-    assert schema.encode({"count": 2}, like=data) == b"\4\2\0\x08\2"
+    assert schema.encode({"count": 2}, original=data) == b"\4\2\0\x08\2"
     assert schema.encode({}, message="Order.Line") == b"\4\0\2"  # after the entry of the map
     assert schema.decode(data) == {"count": 1}
 
@@ -394,24 +394,26 @@ def test_a_schema_is_the_same_as_the_texts_that_java_prints_for_it() -> None:
     stored = crate(SEAL, TAGS)
     assert stored.text.index("message Seal") < stored.text.index("map<")
     for printed in crate(TAGS, SEAL), crate(ENTRIES, SEAL, ENTRY):
-        assert printed.identity() == stored.identity()
+        assert printed.equivalence_key() == stored.equivalence_key()
 
 
 @pytest.mark.extended
 def test_java_prints_groups_after_the_other_fields() -> None:
     group = "optional group G = 2 {}"
     first, second = (proto(f"message A {{ {body} }}") for body in (group + ONE, ONE + group))
-    assert first.identity() == second.identity()
+    assert first.equivalence_key() == second.equivalence_key()
 
 
 @pytest.mark.extended
 def test_schemas_in_which_java_finds_a_type_at_other_positions_differ() -> None:
     schemas = crate(SEAL, TAGS), crate(ENTRIES, ENTRY, SEAL), crate("message B {}", SEAL, TAGS)
-    assert len({each.identity() for each in (*schemas, crate(SEAL, "message B {}", TAGS))}) == 4
+    assert (
+        len({each.equivalence_key() for each in (*schemas, crate(SEAL, "message B {}", TAGS))}) == 4
+    )
 
 
 def test_the_outline_tells_versions_apart_but_not_the_forms_of_one() -> None:
-    outline = ProtobufSchema.outline
+    outline = ProtobufSchema.field_names_key
     for text in SHOP, PROTO2, EDITION:
         assert outline(text) == outline(proto(text).normalized()) != outline(text + ONE)
     assert outline(SEAL + TAGS) == outline(f"{ENTRIES} {ENTRY} {SEAL} // int32 old = 2;")

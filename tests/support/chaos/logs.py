@@ -9,8 +9,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.tools.chaos.checkers.records import CheckResult, RecordChecker, ReplicaToCheck
 from kcluster.tools.chaos.checkers.replicas import read_from_files
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import OK, SentRecords
-from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.wire.records.batches import Record, build_batch
 
 TP = TopicPartition("load", 0)
@@ -56,7 +56,7 @@ def write(
 def sent(*counts: int, outcome: int = OK, told_from: int | None = None) -> list[SentRecords]:
     """Streams with these numbers of sent records, all with one outcome. `told_from`: the offset in
     the acknowledgement of the first record of each stream."""
-    streams = [SentRecords() for _ in range(WORKLOAD.streams)]
+    streams = [SentRecords() for _ in range(WORKLOAD.stream_count)]
     for stream, count in zip(streams, counts, strict=False):
         for _ in range(count):
             stream.add_record()

@@ -15,7 +15,7 @@ from typing import Any
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from kcluster.supervisor_client import pasted_settings
+from kcluster.supervisor_client import settings_snippets
 from kcluster.supervisor_client.client_settings import ClientSettings
 from tests.support.client.authorities import Authority
 from tests.support.client.secure_broker import SecureBroker, running, showing
@@ -118,7 +118,7 @@ def _sign_in(address: str) -> dict[str, Case]:
         "a mechanism in small letters": Case(good.replace("=PLAIN", "=plain"), "as PLAIN"),
         # Java would take this file after another case has loaded ScramLoginModule; none does.
         "SCRAM with the module of PLAIN": Case(good.replace("=PLAIN", "=SCRAM-SHA-256"), "Scram"),
-        "an emoji": Case(pasted_settings.java(emoji)),
+        "an emoji": Case(settings_snippets.java(emoji)),
         "half of an emoji": Case(file("a😀", r'"a\ud83d"'), error="line 4"),
         "ISO 8859-1": Case(file("ü", '"ü"').encode("latin-1")),
         "UTF-8": Case(file("ü", '"ü"'), "do not read UTF-8"),

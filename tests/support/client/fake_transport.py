@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcluster.client.runners.driver import Arrived, Lost
+from kcluster.client.runners.driver import ConnectionLost, ResponseReceived
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import parse_request_header, response_frame
@@ -18,7 +18,7 @@ class FakeTransport:
     is_ours = False
 
     def __init__(self) -> None:
-        self._arrived: list[Arrived | Lost] = []
+        self._arrived: list[ResponseReceived | ConnectionLost] = []
 
     def respond(self, broker: int, api: str, version: int, request: Any) -> Any:
         """Return the response to a request, or None to leave it without one."""
@@ -37,10 +37,10 @@ class FakeTransport:
             return api.name, 0
         body = encode_parts(response, version)
         whole = b"".join(response_frame(api.key, version, header.correlation_id, body))
-        self._arrived.append(Arrived(connection, whole[4:]))
+        self._arrived.append(ResponseReceived(connection, whole[4:]))
         return api.name, len(whole)
 
-    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+    def wait(self, timeout_ms: int) -> list[ResponseReceived | ConnectionLost]:
         arrived, self._arrived = self._arrived, []
         return arrived
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.exchange import Exchange, Timeouts
 from kcluster.wire.records.batches import Record
 from tests.support.client_core.fake_cluster import FakeCluster
 
@@ -20,7 +20,7 @@ def filled(partitions: int = 1, batches: int = 10, seed: int = 0) -> FakeCluster
 
 
 def consumer(**settings: int) -> ConsumerCore:
-    return ConsumerCore(Exchange([1, 2, 3], Patience(topic_ms=500)), ConsumerSettings(**settings))
+    return ConsumerCore(Exchange([1, 2, 3], Timeouts(topic_ms=500)), ConsumerSettings(**settings))
 
 
 def read(cluster: FakeCluster, core: ConsumerCore, steps: int = 2000) -> list[int]:

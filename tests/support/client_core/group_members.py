@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kcluster.client_core.assignors import RANGE
-from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.classic_membership import MembershipSettings
+from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, OffsetSpec
+from kcluster.client_core.exchange import Exchange, Timeouts
 from kcluster.client_core.group_consumer import GroupConsumerCore
-from kcluster.client_core.membership import MembershipSettings
 from kcluster.wire.records.batches import Record
 from tests.support.client_core.fake_group_coordinator import FakeGroupCoordinator
 
-START = From()
+START = OffsetSpec()
 
 
 def group(partitions: int = 4, records: int = 20, seed: int = 0) -> FakeGroupCoordinator:
@@ -29,10 +29,10 @@ def write(cluster: FakeGroupCoordinator, records: int) -> None:
 
 
 def member(
-    assignor: str = RANGE, start: From = START, topics: str = "orders", **settings: object
+    assignor: str = RANGE, start: OffsetSpec = START, topics: str = "orders", **settings: object
 ) -> GroupConsumerCore:
     return GroupConsumerCore(
-        Exchange([1, 2, 3], Patience(request_ms=2000, topic_ms=500)),
+        Exchange([1, 2, 3], Timeouts(request_ms=2000, topic_ms=500)),
         "counts",
         topics.split(),
         start,

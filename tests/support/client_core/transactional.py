@@ -5,10 +5,10 @@ from __future__ import annotations
 from random import Random
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.exchange import Exchange, Patience
+from kcluster.client_core.exchange import Exchange, Timeouts
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
-from kcluster.client_core.transaction_offsets import GroupMember
+from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
 from tests.support.client_core.fake_transaction_coordinator import FakeTransactionCoordinator
 
 ORDERS = TopicPartition("orders", 0)
@@ -21,7 +21,7 @@ class Producer:
         settings = {"transactional_id": "billing", **settings}
         self.cluster = cluster
         self.core = ProducerCore(
-            Exchange([1, 2, 3], Patience(topic_ms=500)), ProducerSettings(**settings), Random(1)
+            Exchange([1, 2, 3], Timeouts(topic_ms=500)), ProducerSettings(**settings), Random(1)
         )
         assert self.core.transactions is not None
         self.transactions: ProducerTransactions = self.core.transactions
@@ -45,7 +45,7 @@ class Producer:
 
     def send_offset(self, offset: int) -> None:
         """Commit this offset of orders-0 for the group `counts`."""
-        self.transactions.send_offsets(GroupMember("counts"), {ORDERS: offset})
+        self.transactions.send_offsets(ConsumerGroupMetadata("counts"), {ORDERS: offset})
         self.core.flush(self.cluster.now_ms)
         while not self.transactions.has_sent_offsets:
             self.cluster.step(self.core)

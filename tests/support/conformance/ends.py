@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Protocol
 
-from kcluster.core.turn import DiskOperation, Received, Send, Timer
+from kcluster.core.turn import DiskOperation, MessageReceived, Send, Timer
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage, SimNetwork
 from kcluster.sim.scheduler import MS, Scheduler
@@ -81,7 +81,7 @@ class RealEnds:
 
     def send(self, source: int, sends: Sequence[Send]) -> None:
         self._worlds[source].send(sends)
-        self._worlds[source].release()
+        self._worlds[source].release_buffers()
 
     def send_envelope(self, envelope: Envelope) -> None:
         self._strangers += 1
@@ -156,7 +156,7 @@ class SimEnds:
             self._worlds[id].known = {1: 11, 2: 22}
 
     def _deliver(self, id: int, frames: EncodedMessage) -> bool:
-        event: Received | None = self._worlds[id].receive(frames)
+        event: MessageReceived | None = self._worlds[id].receive(frames)
         if event is not None:
             self.received[id].append(event)
         return True

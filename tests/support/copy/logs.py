@@ -11,8 +11,8 @@ from kcluster.client_core import partition_apis as q
 from kcluster.client_core.admin import AdminCore, Future, Operation, OperationStopped
 from kcluster.client_core.concurrent import Semaphore, run_concurrently
 from kcluster.client_core.exchange import Exchange
-from kcluster.client_core.list_offsets import EARLIEST, LATEST
-from kcluster.client_core.shared_requests import PRODUCE_BYTES, SharedRequests
+from kcluster.client_core.partition_requests import EARLIEST, LATEST
+from kcluster.client_core.request_batcher import PRODUCE_BYTES, PartitionRequestBatcher
 from kcluster.errors import ErrorCode
 from kcluster.tools.copy.checkpoints import LOAD, SAVE
 from kcluster.tools.copy.comparison import PartitionComparison
@@ -152,7 +152,7 @@ Request = tuple[Log, q.PartitionApi, Any, Future[Any]]
 
 class _Cluster:
     now_ms = 0
-    pause = SharedRequests.pause
+    pause = PartitionRequestBatcher.pause
     gives_up = True
     produce_bytes_max = PRODUCE_BYTES
 
@@ -181,8 +181,8 @@ class Process:
     ) -> None:
         self.asked: list[Request] = []
         self._core = AdminCore(Exchange([1]))
-        source = cast(SharedRequests, _Cluster("the source", sources, self.asked))
-        target = cast(SharedRequests, _Cluster("the target", targets, self.asked))
+        source = cast(PartitionRequestBatcher, _Cluster("the source", sources, self.asked))
+        target = cast(PartitionRequestBatcher, _Cluster("the target", targets, self.asked))
         self._source, turns = source, Semaphore(TURNS)
         self.copies = [
             PartitionCopy(turns, source, target, task or TopicCopyTask("t"), index)

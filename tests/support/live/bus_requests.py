@@ -45,11 +45,11 @@ class KafkaConnection:
             version = api.versions.high
         correlation = next(self._correlations)
         frame = b"".join(request_frame(message, version, correlation, self._client_id))[4:]
-        responses = self._servers.ask(
+        responses = self._servers.request_all(
             [self.process], lambda _: bus.KafkaRequest(), timeout_ms, [frame]
         )
         if self.process.id not in responses:
-            self._servers.hang_up(self.process)
+            self._servers.disconnect(self.process)
             raise TimedOut(
                 f"broker {self.process.id} did not answer {api.name} in {timeout_ms} ms",
                 "the broker or the coordinator is busy, paused or not running",

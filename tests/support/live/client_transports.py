@@ -49,7 +49,7 @@ class Way:
 
     def _is_ready(self, name: str) -> bool:
         """As every broker says: those of Apache Kafka hear of a topic one after the other."""
-        for broker in self.admin.ids():
+        for broker in self.admin.broker_ids():
             topics = self.admin.ask(
                 MetadataRequest(
                     topics=[MetadataRequestTopic(name=name)], allow_auto_topic_creation=False

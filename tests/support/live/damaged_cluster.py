@@ -8,7 +8,7 @@ from pathlib import Path
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import connect_over_tcp
-from kcluster.client_core.producer import Failed, ProducerSettings
+from kcluster.client_core.producer import FailedBatch, ProducerSettings
 from kcluster.supervisor_client.control import BusClient
 from kcluster.wire.messages import elect_leaders
 from tests.support.live.bus_requests import any_broker
@@ -50,7 +50,7 @@ class Patient:
             for value in values:
                 producer.send(self.topic, value, partition=0)
             assert producer.flush(IN_TIME_S)
-            assert not [event for event in producer.take() if isinstance(event, Failed)]
+            assert not [event for event in producer.take() if isinstance(event, FailedBatch)]
         self.acknowledged += values
 
     def fill_active(self) -> None:

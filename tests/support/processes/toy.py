@@ -24,7 +24,7 @@ from pathlib import Path
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.traces import LogOffline
-from kcluster.core.turn import DiskOperation, Event, Received, Turn
+from kcluster.core.turn import DiskOperation, Event, MessageReceived, Turn
 from kcluster.errors import UsageError
 from kcluster.processes.servers.server import ServerArguments, ServerRuntime, server_main
 from kcluster.wire.bus import monitoring
@@ -53,7 +53,7 @@ class ToyCore:
             turn.send(SUPERVISOR, bus.Ready(self.arguments.id, self.arguments.incarnation))
 
     def handle(self, event: Event, turn: Turn) -> None:
-        if isinstance(event, Received):
+        if isinstance(event, MessageReceived):
             if isinstance(event.message, bus.Stop):
                 self.has_stopped = self.manner != "deaf"
             elif isinstance(event.message, monitoring.DescribeImage):
@@ -65,7 +65,7 @@ class ToyCore:
     def settle(self, turn: Turn) -> None:
         pass
 
-    def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
+    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         raise AssertionError(errno)
 
 
@@ -84,7 +84,7 @@ def run(arguments: ServerArguments) -> int:
         os._exit(3)
     runtime = ServerRuntime(arguments)
     core = ToyCore(runtime, arguments, manner)
-    return runtime.run(core, begin=core.start, stood_still_ms=0)
+    return runtime.run(core, begin=core.start, stall_limit_ms=0)
 
 
 if __name__ == "__main__":

@@ -70,7 +70,7 @@ def text() -> str:
         items += map(_trace, kinds.get(name, ()))
         parts += [f"### {name}", "\n".join(items)]
     parts += ["## Values of fields", "Some fields have one of a fixed set of texts."]
-    for cls in (traces.Cause, traces.MemberChange, traces.Returned, traces.WarningKind):
+    for cls in (traces.Cause, traces.MemberChange, traces.ReturnCause, traces.WarningKind):
         rows = [
             (f"`{getattr(cls, name)}`", inline(member.doc) or _in_words(name))
             for name, member in source.members(cls).items()

@@ -21,11 +21,11 @@ This page has the signatures and docstrings of the public names. The guides to \
 [pytest](../guides/pytest.md) and to [the Python client](../guides/python-client.md) show them in \
 use."""
 
-CLUSTER = (cluster.Cluster, cluster.Topic, faults.Faults, faults.BegunFault, ClientSettings)
+CLUSTER = (cluster.Cluster, cluster.Topic, faults.Faults, faults.InjectedFault, ClientSettings)
 CLIENTS = (client.Producer, client.Consumer, client.ShareConsumer, client.Admin)
 """The classes whose methods get headings."""
 
-ASYNC = (asynchronous.AsyncFaults, asynchronous.AsyncBegunFault)
+ASYNC = (asynchronous.AsyncFaults, asynchronous.AsyncInjectedFault)
 """Classes for asyncio that are not exported, but that `AsyncCluster` returns."""
 
 INTERNAL = {
@@ -43,7 +43,7 @@ INTERNAL = {
 def text() -> str:
     shown = {*CLUSTER, *CLIENTS}
     exported = {
-        module: {name: getattr(module, name) for name in sorted(module.__all__)}
+        module: {name: getattr(module, name) for name in dir(module)}
         for module in (cluster, client)
     }
     everything = [each for names in exported.values() for each in names.values()]
@@ -240,9 +240,6 @@ def _further(module: Any, name: str, value: Any) -> Iterator[str]:
         yield from (f"`{name} = {ast.unparse(alias.node.value)}`", prose(alias.doc))
         return
     if (own := value.__name__) != name:
-        if getattr(module, own, None) is value:
-            yield f"This is another name of [{own}](#{own.lower()})."
-            return
         yield f"Signatures also call this class `{own}`."
     if issubclass(value, enum.Enum):
         public = _public(value)

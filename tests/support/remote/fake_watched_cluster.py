@@ -11,12 +11,12 @@ from typing import Any
 from unittest import mock
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.runners.driver import Arrived, Driver, Lost
+from kcluster.client.runners.driver import ConnectionLost, Driver, ResponseReceived
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.observe.remote.watch import ExternalWatch
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.wire.apis import APIS
 from kcluster.wire.consumer_protocol import encode_assignment
 from kcluster.wire.messages import (
@@ -127,14 +127,14 @@ class FakeWatchedCluster(FakeTransport):
         with mock.patch("kcluster.observe.remote.watch.Driver", Timed):
             return ExternalWatch(Target(self), "made-up")
 
-    def run(self, watch: ExternalWatch, seconds: float) -> Update:
+    def run(self, watch: ExternalWatch, seconds: float) -> ClusterUpdate:
         """Look for this long. Returns the last snapshot, and all events."""
-        until_ms, updates = self.now_ms + seconds * 1000, [watch.look()]
+        until_ms, updates = self.now_ms + seconds * 1000, [watch.next_update()]
         events = updates[0].events
         while self.now_ms < until_ms:
-            updates = [watch.look()]
+            updates = [watch.next_update()]
             events += updates[0].events
-        return Update(updates[0].snapshot, events)
+        return ClusterUpdate(updates[0].snapshot, events)
 
     # --- the transport
 
@@ -165,7 +165,7 @@ class FakeWatchedCluster(FakeTransport):
     def why_lost(self, broker_id: int) -> str:
         return "it refused the connection"
 
-    def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
+    def wait(self, timeout_ms: int) -> list[ResponseReceived | ConnectionLost]:
         arrived = super().wait(timeout_ms)
         self.now_ms += 1 if arrived else timeout_ms
         return arrived

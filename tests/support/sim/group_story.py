@@ -21,7 +21,14 @@ from typing import Any
 
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.sim_client import (
+    RETRY_BACKOFF_MS,
+    SimClient,
+    SimRequest,
+    Sleep,
+    Step,
+    Task,
+)
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest

@@ -40,15 +40,15 @@ from kcluster.client_core.exchange import metadata_request
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.watch import ClusterObserver, observe_replica, read_log_batches
+from kcluster.sim.checks.cluster_observer import ClusterObserver, observe_replica, read_log_batches
 from kcluster.sim.clients.admin import create_topic, delete_topic, reassign
 from kcluster.sim.clients.consumer import SimConsumer
-from kcluster.sim.clients.raw import SimClient, SimProducer, SimRequest, Task
+from kcluster.sim.clients.sim_client import SimClient, SimProducer, SimRequest, Task
 from kcluster.sim.cluster import NotReached, SimCluster
-from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.network import MessageLoss, NetworkConditions
 from kcluster.sim.process import SimProcess
 from kcluster.sim.scheduler import MS
+from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import offset_for_leader_epoch as fe

@@ -11,7 +11,7 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.view import View
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.monitoring import BrokerCounters, TrafficCounters
@@ -138,7 +138,7 @@ def view_after_a_kill() -> View:
     view = View("dev")
     for second in range(20):
         is_down = second >= 12
-        update = Update(snapshot(is_third_down=is_down, second=second), [])
+        update = ClusterUpdate(snapshot(is_third_down=is_down, second=second), [])
         view.update(update)
     view.recent_events.extend(events())
     return view

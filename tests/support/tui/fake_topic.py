@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from kcluster.client_core.admin import Ask, Operation
+from kcluster.client_core.admin import Operation, SendRequest
 from kcluster.errors import ErrorCode
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.wire.messages.fetch import (
@@ -100,7 +100,7 @@ class Topic:
     def close(self) -> None:
         """Part of an Admin."""
 
-    def _answer(self, ask: Ask) -> FetchResponse:
+    def _answer(self, ask: SendRequest) -> FetchResponse:
         self.asked += 1
         request: Any = ask.request
         found = []

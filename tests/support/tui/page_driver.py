@@ -12,7 +12,7 @@ import pytest
 from textual.pilot import Pilot
 
 from kcluster.client_core.results import Config
-from kcluster.observe.watch import Update
+from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.app import Top
 from kcluster.tui.view import View
 from tests.support.tui import examples
@@ -59,11 +59,11 @@ class Screen:
         monkeypatch.setattr("kcluster.tui.app.start_action", carry_out)
         monkeypatch.setattr(Top, "copy_to_clipboard", lambda _, text: self.copied.append(text))
 
-    def update(self) -> Update:
+    def update(self) -> ClusterUpdate:
         """A snapshot of the next second."""
         self.second += 1
         found = examples.snapshot(is_third_down=False, second=self.second)
-        return Update(msgspec.structs.replace(
+        return ClusterUpdate(msgspec.structs.replace(
             found, topic_settings=self.settings,
             partitions=sorted([*found.partitions, *self.topic.statuses("made")],
                               key=lambda each: (each.topic, each.partition)),
@@ -82,7 +82,7 @@ class Screen:
                         await pilot.press(step)
                     elif callable(step):
                         step()
-                        app.do_soon(lambda: app.update(self.update()))
+                        app.call_in_event_loop(lambda: app.update(self.update()))
                         await pilot.pause()
                     else:
                         await self._until_seen(app, pilot, step)

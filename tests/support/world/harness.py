@@ -42,7 +42,7 @@ class Recorder:
             self._before = len(self.events)
         self.on_settle(turn)
 
-    def disk_failed(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
+    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         raise AssertionError(f"{operation}: {errno}")
 
     def frames(self) -> list[bytes]:

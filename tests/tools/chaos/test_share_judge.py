@@ -8,15 +8,15 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from kcluster.cli.reports.verdict import exit_code
+from kcluster.tools.chaos.checkers.check_result import CheckResult
 from kcluster.tools.chaos.checkers.share_groups import (
     FinalLog,
     check_deliveries,
-    is_always_released,
+    should_always_release,
 )
-from kcluster.tools.chaos.checkers.verdict import CheckResult
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker
+from kcluster.tools.chaos.load.record_generator import EMPTY, OTHER
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
-from kcluster.tools.chaos.load.workload import EMPTY, OTHER
 from kcluster.tools.chaos.reports import html_page, junit, wording
 from kcluster.tools.chaos.reports.report import LoadReport, ShareCounts, make_report
 from tests.support.chaos.reports import small
@@ -134,7 +134,7 @@ def test_a_delivery_count_above_the_limit_is_found() -> None:
 def test_each_lost_response_of_its_partition_excuses_one_missing_delivery(
     offset: int, seen: int, lost: int, code: int, outcome: str | None
 ) -> None:
-    assert is_always_released(POISON - 100)
+    assert should_always_release(POISON - 100)
     history = History(without=offset)
     if seen:
         history.deliver(offset, seen)

@@ -36,7 +36,7 @@ class Cluster:
         self.ignores, self.has_old_format = given.get("ignores"), given.get("has_old_format")
         self.history: list[dict[str, str]] = []
 
-    def ids(self) -> list[int]:
+    def broker_ids(self) -> list[int]:
         return [1]
 
     def offsets(self, partitions: list[Any], at: int = -1) -> dict[Any, Offset]:

@@ -247,7 +247,7 @@ def test_the_course_goes_on_after_skipping_and_going_back(tmp_path: Path) -> Non
     assert lesson is not None
     made.go_forward(2 * MS)
     assert made.update(snapshot([1]), (), 3 * MS) == StepCompleted(2, "1")
-    assert lesson.place == lesson.end
+    assert lesson.place == lesson.last_position
     assert not lesson.is_complete
     made.go_back(4 * MS)
     made.go_back(4 * MS)

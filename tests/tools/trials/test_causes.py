@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.tools.trials import causes, verdict
-from kcluster.tools.trials.results import Difference, FindingKind
+from kcluster.tools.trials.results import FindingKind, ResultDifference
 from kcluster.tools.trials.trials import ROWS
 from kcluster.wire.bus.monitoring import ClientConnection
 
@@ -18,10 +18,10 @@ def writer(client_id: str = "", software: str = "", *, is_idempotent: bool) -> C
     )
 
 
-def cause_of(trial: str, kind: FindingKind, usage: causes.ClientUsage) -> causes.FindingCause:
+def cause_of(trial: str, kind: FindingKind, usage: causes.ClientProfile) -> causes.FindingCause:
     row = next(row for row in ROWS if row.name == trial)
     return verdict.diagnose_difference(
-        row, Difference(kind, "out", 1, []), [usage], True, has_feed=False
+        row, ResultDifference(kind, "out", 1, []), [usage], True, has_feed=False
     )
 
 
@@ -41,7 +41,7 @@ def test_other_names_identify_only_a_library_that_sends_none(
     client_id: str, software: str, names: list[str], library: str
 ) -> None:
     client = writer(client_id, software, is_idempotent=False)
-    assert causes.ClientUsage.from_connection(client, names).library == library
+    assert causes.ClientProfile.from_connection(client, names).library == library
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_other_names_identify_only_a_library_that_sends_none(
 def test_idempotence_is_the_cure_of_a_wrong_order_only_where_the_producer_retries(
     trial: str, is_idempotent: bool, cause: causes.FindingCause
 ) -> None:
-    usage = causes.ClientUsage.from_connection(writer(is_idempotent=is_idempotent))
+    usage = causes.ClientProfile.from_connection(writer(is_idempotent=is_idempotent))
     assert cause_of(trial, FindingKind.REORDERED, usage) is cause
 
 
@@ -70,7 +70,7 @@ def test_idempotence_is_the_cure_of_a_wrong_order_only_where_the_producer_retrie
 def test_a_share_group_is_told_nothing_of_offsets_and_commits(
     trial: str, kind: FindingKind
 ) -> None:
-    usage = causes.ClientUsage.from_connection(writer(software="librdkafka", is_idempotent=True))
+    usage = causes.ClientProfile.from_connection(writer(software="librdkafka", is_idempotent=True))
     text = " ".join(causes.explain_cause(cause_of(trial, kind, usage), [usage], True))
     assert "acknowledg" in text
     assert "offset" not in text

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.tools.trials import causes
-from kcluster.tools.trials.causes import SPRING, ClientUsage, FindingCause
+from kcluster.tools.trials.causes import SPRING, ClientProfile, FindingCause
 from kcluster.wire.bus.monitoring import ClientConnection
 
 JAVA = "apache-kafka-java"
@@ -13,8 +13,8 @@ SPRING_LINE = "INFO [ntainer#0-0-C-1] o.s.k.l.KafkaMessageListenerContainer : pa
 CAUSES = [each for each in vars(causes).values() if isinstance(each, FindingCause)]
 
 
-def usage(library: str, acks: int = -1) -> ClientUsage:
-    return ClientUsage(library, library, acks, False, False, "read_uncommitted")
+def usage(library: str, acks: int = -1) -> ClientProfile:
+    return ClientProfile(library, library, acks, False, False, "read_uncommitted")
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def usage(library: str, acks: int = -1) -> ClientUsage:
 )
 def test_a_library_is_recognised(client_id: str, software: str, name: str, library: str) -> None:
     client = ClientConnection(1, "127.0.0.1", client_id, software)
-    assert ClientUsage.from_connection(client, [name]).library == library
+    assert ClientProfile.from_connection(client, [name]).library == library
 
 
 @pytest.mark.parametrize("cause", [causes.NO_IDEMPOTENCE, causes.REPLAY])

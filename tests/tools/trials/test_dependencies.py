@@ -10,10 +10,10 @@ import pytest
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials import causes, engine
 from kcluster.tools.trials.dependencies import REGISTRY, DependencyAccess, DependencyRelays
-from kcluster.tools.trials.trial_context import NotTriggered
+from kcluster.tools.trials.trial_context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
-MISSED = NotTriggered("no request has gone through the relay")
+MISSED = FaultNotTriggered("no request has gone through the relay")
 
 
 @pytest.fixture(autouse=True)

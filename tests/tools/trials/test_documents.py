@@ -10,8 +10,8 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
-from kcluster.tools.trials.results import Difference, FindingKind, ResultRecord
-from kcluster.tools.trials.trial_context import NotTriggered
+from kcluster.tools.trials.results import FindingKind, ResultDifference, ResultRecord
+from kcluster.tools.trials.trial_context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results
 
 MARKUP = '<script>&"]]>'
@@ -22,8 +22,8 @@ ODD = f"{MARKUP}\x1b[2J\x07\0\r\n\x9b\u202e\uffff"
 def with_each_outcome(app: Scripted) -> None:
     app.leaves("hold-one", results(range(2, COUNT)))
     app.leaves("no-commit", results([0, *range(COUNT)]))
-    app.raises("overtake", NotTriggered("it wrote nothing"))
-    app.raises("leader", NotTriggered("it wrote nothing"))
+    app.raises("overtake", FaultNotTriggered("it wrote nothing"))
+    app.raises("leader", FaultNotTriggered("it wrote nothing"))
 
 
 def with_odd_text(app: Scripted, place: str) -> None:
@@ -34,7 +34,7 @@ def with_odd_text(app: Scripted, place: str) -> None:
         ]
         app.leaves("hold-one", results())
     elif place == "crash":
-        app.leaves("garbage", [], unfinished=Difference(FindingKind.CRASH_LOOP, "", 0, [ODD]))
+        app.leaves("garbage", [], unfinished=ResultDifference(FindingKind.CRASH_LOOP, "", 0, [ODD]))
     else:
         app.references = [Unhealthy("the program does not read", f"it printed:\n{ODD}")] * 2
 

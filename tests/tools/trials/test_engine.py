@@ -10,17 +10,17 @@ import pytest
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.reference import ReferenceRun
-from kcluster.tools.trials.results import Difference, FindingKind, ResultRecord
+from kcluster.tools.trials.reference_runs import ReferenceRun
+from kcluster.tools.trials.results import FindingKind, ResultDifference, ResultRecord
 from kcluster.tools.trials.run import ProgramExited
-from kcluster.tools.trials.trial_context import NotTriggered
+from kcluster.tools.trials.trial_context import FaultNotTriggered
 from kcluster.tools.trials.trials import NAMES
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
 ALL = range(COUNT)
 OPTIONAL = ("deploy", "outage", "evict")
-MISSED = NotTriggered("the program wrote nothing in time")
-STUCK = Difference(FindingKind.STUCK, "", 0, [])
+MISSED = FaultNotTriggered("the program wrote nothing in time")
+STUCK = ResultDifference(FindingKind.STUCK, "", 0, [])
 
 FINDINGS: dict[FindingKind, tuple[str, list[int], dict[str, Any]]] = {
     FindingKind.LOST: ("hold-one", [*ALL[1:]], {}),
@@ -34,7 +34,7 @@ FINDINGS: dict[FindingKind, tuple[str, list[int], dict[str, Any]]] = {
     FindingKind.CRASH_LOOP: (
         "garbage",
         [],
-        {"unfinished": Difference(FindingKind.CRASH_LOOP, "", 0, [])},
+        {"unfinished": ResultDifference(FindingKind.CRASH_LOOP, "", 0, [])},
     ),
 }
 """For each kind: a trial that finds it, the results that it leaves, and other fields of `Tried`."""
@@ -188,7 +188,7 @@ def test_input_that_is_not_json_gets_only_the_tombstone(app: Scripted) -> None:
 def test_only_the_malformed_record_may_keep_a_program_from_finishing(
     app: Scripted, name: str, kind: FindingKind
 ) -> None:
-    app.leaves(name, [], unfinished=Difference(kind, "", 0, []))
+    app.leaves(name, [], unfinished=ResultDifference(kind, "", 0, []))
     code, printed, _ = app.command()
     assert code == (0 if name == "garbage" else 10)
     assert f"in {name}, the program did not finish its work" in printed.splitlines()[-1]

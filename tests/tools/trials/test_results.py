@@ -18,8 +18,8 @@ from kcluster.tools.trials.results import (
     ResultRecord,
     compare_results,
     has_new_values,
-    learn_output,
-    with_history,
+    infer_expected_output,
+    with_row_trends,
 )
 
 COUNT, KEYS = 40, 4
@@ -43,7 +43,7 @@ def totals(steps: Iterable[int], **more: object) -> list[ResultRecord]:
 def learned(
     *runs: list[ResultRecord], by_last_value: bool = False, has_order: bool = True
 ) -> ExpectedOutput:
-    return learn_output("out", runs, by_last_value=by_last_value, may_have_order=has_order)
+    return infer_expected_output("out", runs, by_last_value=by_last_value, may_have_order=has_order)
 
 
 def found(
@@ -172,7 +172,7 @@ def test_a_duplicate_does_not_make_up_for_a_loss() -> None:
 def test_equal_results_are_counted() -> None:
     run = [result(None, "paid")] * COUNT
     output = learned(run, run)
-    assert PLAIN.is_distinct and not output.is_distinct
+    assert PLAIN.has_distinct_results and not output.has_distinct_results
     assert found(output, run[1:]) == {FindingKind.LOST: 1}
     assert found(output, run + run) == {FindingKind.DUPLICATES: COUNT}
 
@@ -317,12 +317,12 @@ def rows(*values: object) -> list[ResultRecord]:
 
 
 def of_rows(*history: list[ResultRecord]) -> ExpectedOutput:
-    return with_history(learned(history[-1], history[-1]), history[:-1])
+    return with_row_trends(learned(history[-1], history[-1]), history[:-1])
 
 
 def test_a_total_that_is_too_low_is_a_loss_unless_the_right_one_came_before_it() -> None:
     run = totals([20, 100])
-    output = with_history(learned(run, run, by_last_value=True), [run])
+    output = with_row_trends(learned(run, run, by_last_value=True), [run])
     assert found(output, totals([20, 90])) == {FindingKind.LOST: KEYS}
     assert found(output, totals([20, 110])) == {FindingKind.WRONG_TOTALS: KEYS}
     assert found(output, totals([100, 20])) == {FindingKind.WRONG_TOTALS: KEYS}

@@ -8,7 +8,7 @@ a response later with `call.respond`, or never, with `call.end_without_response`
 acks=0). `broker` has the parts of the broker that handlers may use (`context.py`). A module is
 imported when the first request for its API arrives, which keeps the start of a broker short.
 
-Begin with `produce.py` and `fetch.py`. What several APIs need is one level up: `forwards.py` has
+Begin with `produce.py` and `fetch.py`. What several APIs need is one level up: `forwarding.py` has
 the controller respond to a request, and `leadership.py` checks that this broker leads a partition.
 """
 
@@ -18,7 +18,7 @@ import importlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from kcluster.core.broker.forwards import forward
+from kcluster.core.broker.forwarding import forward
 from kcluster.wire.apis import APIS
 
 if TYPE_CHECKING:

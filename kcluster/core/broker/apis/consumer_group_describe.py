@@ -63,7 +63,7 @@ def handle(
 
     ids = request.group_ids
     if GROUP_VERSION in broker.state.features:
-        broker.groups.serve_each(turn, ids, describe, _group_error, respond, needs_id=True)
+        broker.groups.serve_each_group(turn, ids, describe, _group_error, respond, needs_id=True)
     else:  # as Kafka 3.8 and 3.9 respond by default
         respond(turn, [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
 
@@ -89,8 +89,8 @@ def _describe_group(group: ConsumerGroup, assignor: str, image: ClusterImage) ->
                 client_host=member.client_host,
                 subscribed_topic_names=list(member.topics),
                 subscribed_topic_regex=member.pattern or "",
-                assignment=named_assignment(member.assigned, image),
-                target_assignment=named_assignment(group.facts.target.get(member.id, ()), image),
+                assignment=describe_assignment(member.assigned, image),
+                target_assignment=describe_assignment(group.facts.target.get(member.id, ()), image),
                 member_type=CONSUMER_MEMBER if member.classic is None else CLASSIC_MEMBER,
             )
             for member in group.members.values()
@@ -98,7 +98,7 @@ def _describe_group(group: ConsumerGroup, assignor: str, image: ClusterImage) ->
     )
 
 
-def named_assignment(parts: Iterable[Part], image: ClusterImage) -> Assignment:
+def describe_assignment(parts: Iterable[Part], image: ClusterImage) -> Assignment:
     """Group the partitions of an assignment by topic and add the topic names. Deleted topics are
     left out."""
     return Assignment(

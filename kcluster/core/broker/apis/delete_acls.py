@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker.apis.describe_acls import NO_ACLS
-from kcluster.core.broker.forwards import forward
+from kcluster.core.broker.forwarding import forward
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.delete_acls import (
     DeleteAclsFilterResult,

@@ -35,7 +35,7 @@ def handle(broker: BrokerContext, call: Call, request: DeleteGroupsRequest, turn
         ]
         call.respond(later, DeleteGroupsResponse(results=results))
 
-    broker.groups.serve_each(turn, names, _delete_group, lambda _, error: error, respond)
+    broker.groups.serve_each_group(turn, names, _delete_group, lambda _, error: error, respond)
 
 
 def _delete_group(turn: Turn, shard: GroupShard, group_id: str, done: Done) -> None:

@@ -50,7 +50,7 @@ def handle(broker: BrokerContext, call: Call, request: DescribeGroupsRequest, tu
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, DescribeGroupsResponse(groups=described))
 
-    broker.groups.serve_each(turn, request.groups, describe, group_error, respond)
+    broker.groups.serve_each_group(turn, request.groups, describe, group_error, respond)
 
 
 def _describe_missing(group_id: str, version: int, is_another_kind: bool) -> DescribedGroup:

@@ -55,7 +55,7 @@ def handle(
         call.respond(later, DescribeShareGroupOffsetsResponse(groups=groups))
 
     describe = partial(_describe_group, broker)
-    broker.groups.serve_each(
+    broker.groups.serve_each_group(
         turn, request.groups, describe, _group_error, respond,
         id_of=lambda asked: asked.group_id, needs_id=True,
     )  # fmt: skip

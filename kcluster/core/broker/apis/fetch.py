@@ -169,23 +169,23 @@ class DelayedFetch(Waiter):
             role.fetches[self] = None
         self.broker.deadlines.add(turn, self.request.max_wait_ms, self)
 
-    def respond(self, turn: Turn, reading: FetchAttempt) -> None:
-        """Send the response that `reading` has built, or postpone it. It is postponed if it has
+    def respond(self, turn: Turn, attempt: FetchAttempt) -> None:
+        """Send the response that `attempt` has built, or postpone it. It is postponed if it has
         records and an earlier request of the connection has no response yet. The fetch then reads
         again after that request, because the segment files may change meanwhile."""
         for role in self.roles:
             role.fetches.pop(self, None)
         self.roles = ()
-        if reading.size and not self.call.is_next:
+        if attempt.size and not self.call.is_next_to_respond:
             self.is_late = True
             self.call.when_next = self.wake
             return
         self.is_done = True
         if self.session is not None and self.session.fetch is self:
             self.session.fetch = None
-        self.call.respond(turn, reading.response)
+        self.call.respond(turn, attempt.response)
         if not self.call.is_withheld:
-            reading.on_sent()
+            attempt.on_sent()
         elif not self.request.is_incremental:
             # The client has not learned the id of its new session.
             self.broker.fetch_sessions.close(self.session)

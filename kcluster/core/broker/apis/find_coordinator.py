@@ -110,14 +110,14 @@ def _coordinator_id(broker: BrokerContext, topic: CoordinatorTopic[Any], key: st
 
 
 def _have_coordinators(
-    broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], doubtful: set[int]
+    broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], unresponsive: set[int]
 ) -> bool:
-    """Return whether every key has a coordinator, and none of them is among the `doubtful` brokers,
-    which may have failed."""
+    """Return whether every key has a coordinator, and none of them is among the `unresponsive`
+    brokers, which may have failed."""
     if not topic.partition_count():
         return False
     leaders = {_coordinator_id(broker, topic, key) for key in keys}
-    return NO_LEADER not in leaders and not leaders & doubtful
+    return NO_LEADER not in leaders and not leaders & unresponsive
 
 
 def _respond_after_probe(

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups import rebalance
-from kcluster.core.coordinators.groups.consumer import classic
+from kcluster.core.coordinators.groups.consumer import classic_members
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 
@@ -30,7 +30,7 @@ def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: T
         group = shard.find_consumer(request.group_id)
         member = request.member_id, request.group_instance_id, request.generation_id
         if group is not None:
-            classic.handle_heartbeat(shard, group, *member, later)
+            classic_members.handle_heartbeat(shard, group, *member, later)
         else:
             rebalance.handle_heartbeat(shard, request.group_id, *member, later)
         call.respond(later, HeartbeatResponse())

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups import rebalance
-from kcluster.core.coordinators.groups.consumer import classic
+from kcluster.core.coordinators.groups.consumer import classic_members
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.leave_group import (
     LeaveGroupRequest,
@@ -55,7 +55,7 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
             else:
                 respond(when, gone)
 
-        classic.handle_leave(shard, group, members, later, on_members_removed)
+        classic_members.handle_leave(shard, group, members, later, on_members_removed)
 
     broker.groups.serve_nonempty_id(turn, request.group_id, leave, refuse)
 

@@ -51,7 +51,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
 
     def delete_offsets(later: Turn, shard: GroupShard) -> None:
         wanted = [partition for partition in partitions if partition not in outcomes]
-        outcomes.update(commits.refused_deletions(shard, request.group_id, wanted))
+        outcomes.update(commits.offset_deletion_errors(shard, request.group_id, wanted))
         wanted = [partition for partition in wanted if partition not in outcomes]
         commits.delete_offsets(shard, request.group_id, wanted, later, respond)
 

@@ -60,7 +60,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
         group_id = wanted.group_id
         commits.check_offset_fetch(shard, group_id, wanted.member_id, wanted.member_epoch)
         if wanted.topics is None:
-            committed = commits.fetch_all_offsets(shard, group_id, is_stable=is_stable)
+            committed = commits.fetch_all_offsets(shard, group_id, requires_stable=is_stable)
             topics = _all_topic_offsets(broker, by_id, committed)
         else:
             named = [
@@ -73,7 +73,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
                 if name is not None
                 for index in topic.partition_indexes
             ]
-            entries = commits.fetch_offsets(shard, group_id, partitions, is_stable=is_stable)
+            entries = commits.fetch_offsets(shard, group_id, partitions, requires_stable=is_stable)
             topics = [_topic_offsets(name, topic, entries) for name, topic in named]
         reply(later, OffsetFetchResponseGroup(group_id=group_id, topics=topics))
 
@@ -87,7 +87,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
             call.respond(later, _single_group_response(request, version, groups[0]))
 
     parts = request.groups if version >= BATCHED_VERSION else [_single_group_request(request)]
-    broker.groups.serve_each(
+    broker.groups.serve_each_group(
         turn, parts, fetch_offsets, group_error, respond, id_of=lambda part: part.group_id
     )
 

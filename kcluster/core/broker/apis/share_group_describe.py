@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.apis.consumer_group_describe import named_assignment
+from kcluster.core.broker.apis.consumer_group_describe import describe_assignment
 from kcluster.core.coordinators.groups.share.assignor import SIMPLE
 from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.errors import ErrorCode
@@ -59,7 +59,7 @@ def handle(
     if broker.state.settings.like_kafka and not broker.state.features.get(SHARE_VERSION):
         respond(turn, [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
     else:
-        broker.groups.serve_each(turn, ids, describe, _group_error, respond, needs_id=True)
+        broker.groups.serve_each_group(turn, ids, describe, _group_error, respond, needs_id=True)
 
 
 def _group_error(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
@@ -81,7 +81,7 @@ def _describe_group(group: ShareGroup, image: ClusterImage) -> DescribedGroup:
                 client_id=member.client_id,
                 client_host=member.client_host,
                 subscribed_topic_names=member.subscribed_topic_names,
-                assignment=named_assignment(group.target.get(id, ()), image),
+                assignment=describe_assignment(group.target.get(id, ()), image),
             )
             for id, member in group.members.items()
         ],

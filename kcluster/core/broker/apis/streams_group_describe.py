@@ -73,7 +73,7 @@ def handle(
 
     ids = request.group_ids
     if broker.state.features.get(STREAMS_VERSION):
-        broker.groups.serve_each(turn, ids, describe, _group_error, respond, needs_id=True)
+        broker.groups.serve_each_group(turn, ids, describe, _group_error, respond, needs_id=True)
     else:
         respond(turn, [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
 

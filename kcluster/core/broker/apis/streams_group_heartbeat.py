@@ -96,7 +96,7 @@ def handle(
         if request.topology is not None:
             _check_topics(broker, call, request.topology.subtopologies, turn)
         if is_before(broker.state.settings.like_kafka, HAS_STATIC_STREAMS_MEMBERS):
-            heartbeat.check_before_4_4(request)
+            heartbeat.refuse_kafka_4_4_fields(request)
         heartbeat.validate_request(request)
     except ApiError as error:
         refuse(turn, error.code, error.message or None)

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups import rebalance
-from kcluster.core.coordinators.groups.consumer import classic
+from kcluster.core.coordinators.groups.consumer import classic_members
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 
@@ -32,7 +32,7 @@ def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: T
     def sync(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
         if group is not None:
-            classic.handle_sync(shard, group, request, later, call.respond)
+            classic_members.handle_sync(shard, group, request, later, call.respond)
         else:
             rebalance.handle_sync(shard, request, later, call.respond)
 

@@ -47,7 +47,7 @@ from kcluster.wire.error_responses import (
     error_response,
     merge_responses,
     name_of,
-    put_error,
+    replace_with_error,
     request_order,
     sort_results,
     split_entries,
@@ -114,7 +114,7 @@ class Authorization:
                 if not client.has_permission(need, name):
                     client.report_denial(self._refusals, need, name, turn)
                     result = error_response(api.key, request, need.error, need.message, version)
-                    _respond(call, request, result, turn)
+                    _send_denial(call, request, result, turn)
                     return None
         rest, refused = request, DeniedParts()
         for need in asked:
@@ -131,7 +131,7 @@ class Authorization:
                     )
         if refused.responses:
             if refused.is_everything and not needs.is_always_handled:
-                _respond(call, request, refused.merge_responses(), turn)
+                _send_denial(call, request, refused.merge_responses(), turn)
                 return None
             call.body = memoryview(encode(rest, version))
         depends_on_acls = _operation_fields(api.response) or api.response is CreateTopicsResponse
@@ -145,7 +145,7 @@ class Authorization:
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return None
         client = self._client_authorization(connection)
-        return functools.partial(client.may, Operation.DESCRIBE, Resource.TOPIC)
+        return functools.partial(client.allows, Operation.DESCRIBE, Resource.TOPIC)
 
     def topic_filter(
         self, call: Call, turn: Turn, need: Need = READS_SHARED
@@ -170,7 +170,7 @@ class Authorization:
         return ClientAuthorization(self._state, self._authorizer, address)
 
     def _visible_topics(self, client: ClientAuthorization) -> list[TopicRequest]:
-        may_describe = functools.partial(client.may, Operation.DESCRIBE, Resource.TOPIC)
+        may_describe = functools.partial(client.allows, Operation.DESCRIBE, Resource.TOPIC)
         return [TopicRequest(name=name) for name in self._state.image.topics if may_describe(name)]
 
 
@@ -250,22 +250,20 @@ class ResponseFilter(msgspec.Struct, eq=False):
         if not any(map(lacks, entries_at(response, need.field))):
             return response
         if need.is_refused:
-            put_error(response.KEY, response, need.error, lacks)
+            replace_with_error(response.KEY, response, need.error, lacks)
             return response
         return split_entries(response, need.field, lacks)[1]
 
-    def _item_or_error(self, need: Need, thing: Any) -> Any:
+    def _item_or_error(self, need: Need, item: Any) -> Any:
         """Return the item, or an error in its place if the client may not see everything in it."""
-        if thing.error_code or not self._client.lacks_nested_permission(need, thing):
-            return thing
-        return type(thing)(
-            group_id=thing.group_id, error_code=need.error, error_message=need.message
-        )
+        if item.error_code or not self._client.lacks_nested_permission(need, item):
+            return item
+        return type(item)(group_id=item.group_id, error_code=need.error, error_message=need.message)
 
     def _hide_configs(self, topic: CreatableTopicResult) -> CreatableTopicResult:
         """Remove the settings of a new topic from its CreateTopics result, unless the client may
         describe them (KIP-525)."""
-        if topic.error_code or self._client.may(
+        if topic.error_code or self._client.allows(
             Operation.DESCRIBE_CONFIGS, Resource.TOPIC, topic.name
         ):
             return topic
@@ -291,9 +289,9 @@ class ResponseFilter(msgspec.Struct, eq=False):
                 for thing in things:
                     self._set_operations_field(thing, name, name_of(thing))
 
-    def _set_operations_field(self, thing: Struct, field: str, name: str) -> None:
-        if getattr(thing, field) != NOT_ASKED:
-            setattr(thing, field, self._client.authorized_operations(_OPERATIONS[field], name))
+    def _set_operations_field(self, item: Struct, field: str, name: str) -> None:
+        if getattr(item, field) != NOT_ASKED:
+            setattr(item, field, self._client.authorized_operations(_OPERATIONS[field], name))
 
 
 def _merge_nested_errors(response: Message, result: Message, name: str, inner: str) -> None:
@@ -310,7 +308,7 @@ def _merge_nested_errors(response: Message, result: Message, name: str, inner: s
     setattr(response, name, things)
 
 
-def _respond(call: Call, request: Message, response: Message, turn: Turn) -> None:
+def _send_denial(call: Call, request: Message, response: Message, turn: Turn) -> None:
     if isinstance(request, ProduceRequest) and not request.acks:
         # The client expects no response. The end of the connection tells it that there is an error.
         call.close(turn)

@@ -28,21 +28,21 @@ class ClientAuthorization:
         self._authorizer = authorizer
         self._client = client
 
-    def may(self, operation: Operation, resource: Resource, name: str) -> bool:
+    def allows(self, operation: Operation, resource: Resource, name: str) -> bool:
         acls = self._state.image.acls
         return self._authorizer.allows(acls, self._client, operation, resource, name)
 
     def has_permission(self, need: Need, name: str) -> bool:
         """Whether the client has the permission `need` for the resource with this name. The name
         does not matter if the permission is for the cluster, or for any resource of its type."""
-        if need.instead is not None and self.may(need.instead, Resource.CLUSTER, CLUSTER_NAME):
+        if need.instead is not None and self.allows(need.instead, Resource.CLUSTER, CLUSTER_NAME):
             return True
         if need.resource == Resource.CLUSTER:
-            return self.may(need.operation, Resource.CLUSTER, CLUSTER_NAME)
+            return self.allows(need.operation, Resource.CLUSTER, CLUSTER_NAME)
         if not need.field:
             acls = self._state.image.acls
             return self._authorizer.allows_any(acls, self._client, need.operation, need.resource)
-        return self.may(need.operation, need.resource, name)
+        return self.allows(need.operation, need.resource, name)
 
     def report_denial(
         self, refusals: AccessFailureReporter, need: Need, name: str, turn: Turn
@@ -61,50 +61,50 @@ class ClientAuthorization:
         cause = "no ACL allows it" if acl is None else f"denied by the ACL {acl}"
         refusals.report_denial(self._client.user, operation.name, resource.name, name, cause, turn)
 
-    def lacks_permission(self, need: Need, request: Message | None, thing: Any) -> bool:
+    def lacks_permission(self, need: Need, request: Message | None, item: Any) -> bool:
         """Whether the client lacks a permission that it needs for one item in a list of the
         request. `request` is None for a list in a response."""
-        kind = getattr(thing, "resource_type", None)
+        kind = getattr(item, "resource_type", None)
         if kind is not None and _CONFIG_TYPES.get(kind, Resource.CLUSTER) != need.resource:
             return False
-        name = self.resource_name(thing)
+        name = self.resource_name(item)
         if need.only_unknown:
             return name is None
         if name is None or (need.only_new and not self._would_create_topic(request, name)):
             return False
         if need.only_missing and (
             name in self._state.image.topics
-            or not self.may(Operation.DESCRIBE, need.resource, name)
+            or not self.allows(Operation.DESCRIBE, need.resource, name)
         ):
             return False
         return not self.has_permission(need, name)
 
-    def lacks_nested_permission(self, need: Need, thing: Struct) -> bool:
+    def lacks_nested_permission(self, need: Need, item: Struct) -> bool:
         """Whether the item names, at any depth, a topic for which the client lacks the
         permission."""
-        return any(not self.has_permission(need, name) for name in _topics_within(thing))
+        return any(not self.has_permission(need, name) for name in _topics_within(item))
 
     def authorized_operations(self, resource: Resource, name: str) -> int:
         """What the client may do with a resource, as a bit field over Kafka's codes (KIP-430)."""
-        if resource == Resource.CLUSTER and not self.may(Operation.DESCRIBE, resource, name):
+        if resource == Resource.CLUSTER and not self.allows(Operation.DESCRIBE, resource, name):
             return 0
-        return sum(1 << op for op in OPERATIONS[resource] if self.may(op, resource, name))
+        return sum(1 << op for op in OPERATIONS[resource] if self.allows(op, resource, name))
 
-    def resource_name(self, thing: Any) -> str | None:
+    def resource_name(self, item: Any) -> str | None:
         """Return the name of the resource that an item refers to. A topic id is resolved to its
         name, or to None if no topic has it."""
-        name = name_of(thing)
+        name = name_of(item)
         if name:
             return name
-        topic_id = getattr(thing, "topic_id", ZERO_TOPIC_ID)
+        topic_id = getattr(item, "topic_id", ZERO_TOPIC_ID)
         return self._state.image.topic_names.get(topic_id) if topic_id != ZERO_TOPIC_ID else name
 
-    def fill_topic_name(self, thing: Any) -> None:
+    def fill_topic_name(self, item: Any) -> None:
         """Fill in the name of a topic that the request gives only by id, if the client may describe
         it."""
-        name = self.resource_name(thing)
-        if getattr(thing, "name", "") is None and name:
-            thing.name = name if self.may(Operation.DESCRIBE, Resource.TOPIC, name) else None
+        name = self.resource_name(item)
+        if getattr(item, "name", "") is None and name:
+            item.name = name if self.allows(Operation.DESCRIBE, Resource.TOPIC, name) else None
 
     def _would_create_topic(self, request: Any, name: str) -> bool:
         """Whether a Metadata request would create this topic."""
@@ -115,9 +115,9 @@ class ClientAuthorization:
         )
 
 
-def _topics_within(thing: Struct) -> Iterator[str]:
-    for field in thing.__struct_fields__:
-        value = getattr(thing, field)
+def _topics_within(item: Struct) -> Iterator[str]:
+    for field in item.__struct_fields__:
+        value = getattr(item, field)
         if field == "topic_name":
             yield value
         elif field in ("source_topics", "repartition_sink_topics"):  # of a subtopology

@@ -103,11 +103,11 @@ class FetchTemplate:
         )
 
     def encode_response(
-        self, correlation_id: int, session_id: int, numbers: tuple[int, int, int],
+        self, correlation_id: int, session_id: int, offsets: tuple[int, int, int],
         spans: list[FileSpan], size: int,
     ) -> list[Part]:  # fmt: skip
         """Encode a Fetch response from this template, and return its parts, beginning with the
-        length prefix. `numbers` are the high watermark, last stable offset and log start offset.
+        length prefix. `offsets` are the high watermark, last stable offset and log start offset.
         `size` is the number of bytes in `spans`, which hold the records."""
         encoded_size = varint.encode_unsigned(size + 1) if self._is_flexible else SIZE.pack(size)
         total = self._fixed_bytes + len(encoded_size) + size
@@ -115,7 +115,7 @@ class FetchTemplate:
         if session_id:
             at = _SESSION_ID_AT + self._is_flexible  # A flexible header has one more byte.
             before = before[:at] + SIZE.pack(session_id) + before[at + SIZE.size :]
-        head = self._layout.pack(total, correlation_id, before, *numbers, self._after)
+        head = self._layout.pack(total, correlation_id, before, *offsets, self._after)
         parts: list[Part] = [head + encoded_size, *spans]
         if self._tail:
             parts.append(self._tail)

@@ -38,7 +38,7 @@ from kcluster.wire.messages.create_topics import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.shares.in_flight import ArchivingRange
     from kcluster.core.broker.shares.partition import PendingDeadLetters, ShareContext

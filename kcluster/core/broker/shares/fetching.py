@@ -87,7 +87,7 @@ class DelayedShareFetch(Waiter):
         ready, is_confirming = self._find_ready_partitions(turn, errors)
         if is_confirming or self._acknowledged is None:
             return
-        if not self._call.is_next:
+        if not self._call.is_next_to_respond:
             # The response refers to files, which may change while it waits.
             self._call.when_next = self.wake
             return
@@ -115,7 +115,7 @@ class DelayedShareFetch(Waiter):
         missing = self._wanted.records
         for part, cached in session.partitions.items():
             if cached is not None and cached.is_idle(turn, wants_records=missing > 0):
-                self._watch(cached)
+                self._wake_on_change(cached)
                 continue
             try:
                 replica = shares.require_leader(part, self._may_read)
@@ -127,7 +127,7 @@ class DelayedShareFetch(Waiter):
             except CorruptLogError as error:
                 errors[part] = self._shares.context.pending_work.fail_corrupt_log(replica, error)
                 continue
-            self._watch(partition)
+            self._wake_on_change(partition)
             if partition.is_confirmed(self._arrived):
                 if free:
                     ready[part] = partition, free
@@ -139,7 +139,7 @@ class DelayedShareFetch(Waiter):
             missing -= sum(run.end - run.first for run in free)
         return ready, is_confirming
 
-    def _watch(self, partition: SharePartition) -> None:
+    def _wake_on_change(self, partition: SharePartition) -> None:
         if partition not in self._watched:
             self._watched.add(partition)
             partition.fetches[self] = partition.leader.fetches[self] = None

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from kcluster.core.purgatory import Waiter
-from kcluster.core.traces import Returned
+from kcluster.core.traces import ReturnCause
 from kcluster.wire.records.share_state_records import DeliveryState, StateBatch
 
 if TYPE_CHECKING:
@@ -45,12 +45,13 @@ class RecordLock(Waiter):
     holder: LockHolder
     until_ms: int
     give_back: Callable[[RecordLock, str, Turn], None]
-    """Ends the lock and releases its records. The string is the cause, one of `traces.Returned`."""
+    """Ends the lock and releases its records. The string is the cause, one of
+    `traces.ReturnCause`."""
     records: int = 0
     """How many records it still locks."""
 
     def expire(self, turn: Turn) -> None:
-        self.give_back(self, Returned.LOCK_EXPIRED, turn)
+        self.give_back(self, ReturnCause.LOCK_EXPIRED, turn)
 
 
 class InFlightRange(msgspec.Struct):

@@ -49,7 +49,7 @@ from kcluster.core.coordinators.shard import CommitTimeout, Done
 from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.log import ages
-from kcluster.core.traces import Returned
+from kcluster.core.traces import ReturnCause
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import Command, Read, ShareCommandResult, ShareKey, Write
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
@@ -269,13 +269,13 @@ class SharePartition:
         self._context.pending_work.wake(self)
 
     def acquire(
-        self, holder: LockHolder, free: Sequence[AvailableRange], wanted: FetchLimits, turn: Turn
+        self, holder: LockHolder, free: Sequence[AvailableRange], limits: FetchLimits, turn: Turn
     ) -> ShareDelivery:
         """Lock some of the `free` records for a member, and return them for delivery. Raises
         CorruptLogError."""
         flight, log = self.flight, self.replica.log
         assert flight is not None
-        selected = select_records(log, free, flight.end, wanted, self.settings)
+        selected = select_records(log, free, flight.end, limits, self.settings)
         spans = [
             span
             for first, end in selected.batches
@@ -326,7 +326,7 @@ class SharePartition:
                     self._unlock(held, ARCHIVED)
                 else:
                     is_rejected = kind == AcknowledgeType.REJECT
-                    cause = Returned.REJECTED if is_rejected else Returned.RELEASED
+                    cause = ReturnCause.REJECTED if is_rejected else ReturnCause.RELEASED
                     self._release_or_archive(held, cause, turn)
         if all(run.kind == AcknowledgeType.RENEW for run in runs):
             flight.merge_ranges()
@@ -342,7 +342,7 @@ class SharePartition:
 
     def _new_lock(self, holder: LockHolder, turn: Turn) -> RecordLock:
         duration_ms = self.settings.lock_duration_ms
-        lock = RecordLock(holder, turn.now_ms + duration_ms, self.give_back)
+        lock = RecordLock(holder, turn.now_ms + duration_ms, self.release_lock)
         holder.locks[lock] = None
         self._context.locks.add(turn, duration_ms, lock)
         return lock
@@ -351,7 +351,7 @@ class SharePartition:
         self._context.locks.remove(lock)
         del lock.holder.locks[lock]
 
-    def give_back(self, lock: RecordLock, cause: str, turn: Turn) -> None:
+    def release_lock(self, lock: RecordLock, cause: str, turn: Turn) -> None:
         """End an acquisition lock whose records the member has not acknowledged. They become
         available again, or are archived if they have reached the delivery limit (SHR-4, SHR-9)."""
         assert self.flight is not None
@@ -365,11 +365,11 @@ class SharePartition:
         reached the delivery limit."""
         assert held.lock is not None
         holder, limit = held.lock.holder, self.settings.delivery_limit
-        is_archived = cause == Returned.REJECTED or held.count >= limit
+        is_archived = cause == ReturnCause.REJECTED or held.count >= limit
         self._unlock(held, ARCHIVED if is_archived else AVAILABLE)
         if is_archived and self._context.has_dead_letters(self.key.group):
             held.state, held.since = ARCHIVING, next(self._context.moments)
-            held.is_rejected = cause == Returned.REJECTED
+            held.is_rejected = cause == ReturnCause.REJECTED
         if self._context.traced[is_archived].allows(turn.now_ms):
             member = traces.shorten_text(member_name(holder.member_id, holder.client_id, None))
             turn.trace(

@@ -50,19 +50,19 @@ class SelectedRecords(msgspec.Struct):
 
 def select_records(
     log: PartitionLog,
-    free: Iterable[AvailableRange],
+    available: Iterable[AvailableRange],
     known_end: int,
-    wanted: FetchLimits,
+    limits: FetchLimits,
     settings: ShareSettings,
 ) -> SelectedRecords:
-    """Choose among the `free` records, the oldest first. Records from `known_end` on have never
-    been in flight. Raises CorruptLogError."""
+    """Choose among the `available` records, the oldest first. Records from `known_end` on have
+    never been in flight. Raises CorruptLogError."""
     selected = SelectedRecords()
-    for first, end, deliveries, whole in free:
+    for first, end, deliveries, whole in available:
         most = limit_redeliveries(deliveries, max(whole, end - first), settings.delivery_limit)
         if most and selected.records:
             break
-        limit = min(wanted.records, most or wanted.records)
+        limit = min(limits.records, most or limits.records)
         aborted = log.aborted_transactions(first, end) if settings.is_read_committed else ()
         for header in log.headers(first, end):
             base, after = header[Field.BASE_OFFSET], last_offset_of(header) + 1
@@ -73,11 +73,11 @@ def select_records(
                 continue
             if not selected.batches or selected.batches[-1][1] < after:
                 size = selected.size + size_of(header)
-                if size > wanted.size and (selected.size or not wanted.is_first):
+                if size > limits.size and (selected.size or not limits.is_first):
                     return selected
                 selected.size = size
                 _append_range(selected.batches, base, after)
-            if most or wanted.is_strict:
+            if most or limits.is_strict:
                 high = min(high, low + limit - selected.records)
             _append_range(selected.acquired, low, high)
             selected.records += high - low

@@ -19,14 +19,14 @@ from kcluster.core.coordinators.groups.share.settings import ShareSettings, sett
 from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
 from kcluster.core.purgatory import Deadlines, DelayedCall
-from kcluster.core.traces import Returned
+from kcluster.core.traces import ReturnCause
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import Command, ShareCommandResult, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.shares.dead_letters import DeadLetterWriter
@@ -195,7 +195,7 @@ class SharePartitions:
             self.context.locks.remove(session.idleness)
         session.replace_fetch(None)
         for lock in list(session.locks):
-            lock.give_back(lock, Returned.SESSION_ENDED, turn)
+            lock.give_back(lock, ReturnCause.SESSION_ENDED, turn)
         self.remove_partitions(session, list(session.partitions))
 
     def on_disconnect(self, number: int, turn: Turn) -> None:
@@ -277,4 +277,4 @@ class SharePartitions:
             for key, stored in shard.states.items()
             if is_wanted(key)
         ]
-        return status.describe(flights, names, self.settings_of, turn)
+        return status.describe_share_partitions(flights, names, self.settings_of, turn)

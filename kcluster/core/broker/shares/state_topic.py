@@ -25,12 +25,12 @@ from kcluster.wire.bus.share_commands import Command, Initialize, ShareCommandRe
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.shard import ShardLog
-    from kcluster.core.turn import Received, Turn
+    from kcluster.core.turn import MessageReceived, Turn
     from kcluster.wire.messages.create_topics import CreatableTopic
 
 FIRST_PAUSE_MS: Final = 10
@@ -126,35 +126,35 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         for place, commands in queued.items():
             self._send_commands(turn, place, commands)
 
-    def _send_commands(self, turn: Turn, place: int | None, queued: Queued) -> None:
+    def _send_commands(self, turn: Turn, partition: int | None, queued: Queued) -> None:
         def on_response(later: Turn, payload: memoryview | None) -> None:
             results = [ShareCommandResult(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
             if payload is not None:
                 results = share_commands.decode_results(payload)
-            self._deliver_results(later, place, [done for _, done in queued], results)
+            self._deliver_results(later, partition, [done for _, done in queued], results)
 
         leader = NO_LEADER
-        if place is not None:
-            leader, _ = self._peers.current_leader(self.name, place)
+        if partition is not None:
+            leader, _ = self._peers.current_leader(self.name, partition)
         if leader == NO_LEADER:
             on_response(turn, None)
         else:
             payload = share_commands.encode([command for command, _ in queued])
-            self._bus_requests.send_commands(turn, leader, payload, on_response)
+            self._bus_requests.send_share_commands(turn, leader, payload, on_response)
 
     def _deliver_results(
         self,
         turn: Turn,
-        place: int | None,
-        takers: list[OnResult],
+        partition: int | None,
+        callbacks: list[OnResult],
         results: list[ShareCommandResult],
     ) -> None:
         failed = []
-        for done, result in zip(takers, results, strict=True):
+        for done, result in zip(callbacks, results, strict=True):
             if result.error:
                 failed.append((done, result))
             else:
-                self._pauses_ms.pop(place, None)
+                self._pauses_ms.pop(partition, None)
                 done(turn, result)
 
         def deliver_failures(later: Turn) -> None:
@@ -162,13 +162,15 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
                 done(later, result)
 
         if failed:
-            pause_ms = self._pauses_ms.get(place, FIRST_PAUSE_MS)
-            self._pauses_ms[place] = min(2 * pause_ms, LONGEST_PAUSE_MS)
+            pause_ms = self._pauses_ms.get(partition, FIRST_PAUSE_MS)
+            self._pauses_ms[partition] = min(2 * pause_ms, LONGEST_PAUSE_MS)
             self._deadlines.add(turn, pause_ms, DelayedCall(deliver_failures))
 
     # --- serving commands -----------------------------------------------------------------
 
-    def on_share_request(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
+    def on_share_request(
+        self, message: bus.ShareRequest, received: MessageReceived, turn: Turn
+    ) -> None:
         """Execute the share coordinator commands that a broker has sent, and respond with their
         results. They all belong to one partition of `__share_group_state`."""
         commands = share_commands.decode_commands(received.payload[0])

@@ -18,7 +18,7 @@ RANGES_MAX: Final = 20_000
 FIRST_RANGES: Final = 4
 
 
-def describe(
+def describe_share_partitions(
     flights: Iterable[tuple[ShareKey, InFlightRecords, bool]],
     names: Mapping[bytes, str],
     settings_of: Callable[[str], ShareSettings],

@@ -59,7 +59,7 @@ def _expand_topic(
     if wanted.assignments is None:
         existing = [state.target for state in topic.partitions.values()]
         assignments = place_replicas(
-            context.image, context.random, added, factor, existing, context.load
+            context.image, context.random, added, factor, existing, context.broker_load
         )
     else:
         assignments = [list(entry.broker_ids) for entry in wanted.assignments]

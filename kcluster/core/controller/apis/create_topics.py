@@ -135,7 +135,9 @@ def _assign_replicas(context: DecisionContext, topic: CreatableTopic) -> list[li
             "Replication factor must be larger than 0, or -1 to use the default value.",
         )
     check_partition_budget(context.image, partitions)
-    return place_replicas(context.image, context.random, partitions, factor, load=context.load)
+    return place_replicas(
+        context.image, context.random, partitions, factor, load=context.broker_load
+    )
 
 
 def _manual_assignments(context: DecisionContext, topic: CreatableTopic) -> list[list[int]]:

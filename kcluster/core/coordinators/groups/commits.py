@@ -47,13 +47,14 @@ def commit_offsets(
     turn: Turn,
     done: Done,
     *,
-    missing: ErrorCode = ErrorCode.ILLEGAL_GENERATION,
+    missing_group_error: ErrorCode = ErrorCode.ILLEGAL_GENERATION,
     version: int = CONSUMER_VERSION,
 ) -> None:
     """Commit offsets, and call `done` when they are committed.
 
-    Raises ApiError when the member may not commit. `missing` is the error when the request has a
-    generation but the group does not exist. `version` is that of the OffsetCommit request."""
+    Raises ApiError when the member may not commit. `missing_group_error` is the error when the
+    request has a generation but the group does not exist. `version` is that of the OffsetCommit
+    request."""
     group = shard.find_any(group_id)
     if isinstance(group, ConsumerGroup):
         _check_consumer_commit(shard, group, member_id, generation, entries, version)
@@ -61,7 +62,7 @@ def commit_offsets(
         return
     if group is None:
         if generation >= 0:
-            raise ApiError(missing)
+            raise ApiError(missing_group_error)
         group = shard.get_or_create_classic(group_id)
     try:
         member = _check_classic_commit(group, member_id, instance_id, generation)
@@ -186,19 +187,19 @@ def fetch_offsets(
     group_id: str,
     partitions: Iterable[TopicAndPartition],
     *,
-    is_stable: bool = False,
+    requires_stable: bool = False,
 ) -> dict[TopicAndPartition, OffsetAndMetadata]:
     """Return the committed offsets of these partitions. Partitions without one are left out.
 
-    With `is_stable`, partitions have `UNSTABLE` when a transaction may still change their offset
-    (KIP-447)."""
+    With `requires_stable`, partitions have `UNSTABLE` when a transaction may still change their
+    offset (KIP-447)."""
     offsets = shard.offsets_of(group_id)
     if offsets is None:
         return {}
     high_watermark = shard.log.high_watermark
     entries = {}
     for partition in partitions:
-        if is_stable and offsets.is_unstable(partition, high_watermark):
+        if requires_stable and offsets.is_unstable(partition, high_watermark):
             entries[partition] = UNSTABLE
         elif (entry := offsets.committed_offset(partition, high_watermark)) is not None:
             entries[partition] = entry
@@ -206,17 +207,17 @@ def fetch_offsets(
 
 
 def fetch_all_offsets(
-    shard: GroupShard, group_id: str, *, is_stable: bool = False
+    shard: GroupShard, group_id: str, *, requires_stable: bool = False
 ) -> dict[TopicAndPartition, OffsetAndMetadata]:
-    """Return all committed offsets of a group. `is_stable` is as for `fetch_offsets`."""
+    """Return all committed offsets of a group. `requires_stable` is as for `fetch_offsets`."""
     offsets = shard.offsets_of(group_id)
     if offsets is None:
         return {}
     partitions = sorted(tp for tp, _ in offsets.committed_offsets(shard.log.high_watermark))
-    return fetch_offsets(shard, group_id, partitions, is_stable=is_stable)
+    return fetch_offsets(shard, group_id, partitions, requires_stable=requires_stable)
 
 
-def refused_deletions(
+def offset_deletion_errors(
     shard: GroupShard, group_id: str, partitions: list[TopicAndPartition]
 ) -> dict[TopicAndPartition, ErrorCode]:
     """Return the error for each partition whose offsets must not be deleted, because the group

@@ -41,8 +41,8 @@ from collections.abc import Callable
 from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.groups.handovers import RebalanceTracker
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
+from kcluster.core.coordinators.groups.rebalance_tracking import RebalanceTracker
 from kcluster.core.purgatory import Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
@@ -168,20 +168,20 @@ def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
 
 
 def add_repeated_request(
-    asked: Callable[[Turn, R], None] | None, more: Callable[[Turn, R], None]
+    waiting: Callable[[Turn, R], None] | None, repeated: Callable[[Turn, R], None]
 ) -> RepeatedRequest[R]:
-    """Return a callback that sends one response both to a waiting JoinGroup or SyncGroup (`asked`),
-    and to the member's repetition of that request (`more`)."""
-    assert not is_repeated_too_often(asked)
-    if isinstance(asked, RepeatedRequest):
-        return RepeatedRequest([*asked.responders, more])
-    return RepeatedRequest([more] if asked is None else [asked, more])
+    """Return a callback that sends one response both to a waiting JoinGroup or SyncGroup
+    (`waiting`), and to the member's repetition of that request (`repeated`)."""
+    assert not is_repeated_too_often(waiting)
+    if isinstance(waiting, RepeatedRequest):
+        return RepeatedRequest([*waiting.responders, repeated])
+    return RepeatedRequest([repeated] if waiting is None else [waiting, repeated])
 
 
-def is_repeated_too_often(asked: object) -> bool:
+def is_repeated_too_often(waiting: object) -> bool:
     """Whether a request was repeated `REPEATED_MAX` times. The caller then has to respond to it
     before it adds another one."""
-    return isinstance(asked, RepeatedRequest) and len(asked.responders) >= REPEATED_MAX
+    return isinstance(waiting, RepeatedRequest) and len(waiting.responders) >= REPEATED_MAX
 
 
 class RepeatedRequest(Generic[R]):
@@ -308,13 +308,13 @@ class ClassicGroup:
         if self.leader == member.id:
             self.leader = next(iter(self.members), None)
 
-    def update_member(self, member: ClassicMember, terms: JoinProperties) -> None:
+    def update_member(self, member: ClassicMember, properties: JoinProperties) -> None:
         self._supporters.subtract({name for name, _ in member.protocols})
-        member.client_id, member.client_host = terms.client_id, terms.client_host
-        member.session_timeout_ms = terms.session_timeout_ms
-        member.rebalance_timeout_ms = terms.rebalance_timeout_ms
-        member.protocols = terms.protocols
-        self._supporters.update({name for name, _ in terms.protocols})
+        member.client_id, member.client_host = properties.client_id, properties.client_host
+        member.session_timeout_ms = properties.session_timeout_ms
+        member.rebalance_timeout_ms = properties.rebalance_timeout_ms
+        member.protocols = properties.protocols
+        self._supporters.update({name for name, _ in properties.protocols})
 
     def replace_static(self, instance_id: str, new_id: str) -> ClassicMember:
         """Give a static member a new id. It keeps its place in the order of members."""

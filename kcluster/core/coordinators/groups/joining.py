@@ -8,8 +8,8 @@
     the id of a member            the same response as before. The group rebalances if this is the
                                   leader, or a member that supports other protocols now.
 
-A group of the consumer protocol also accepts classic members (`consumer/classic.py`). If it has no
-members, it is replaced by a classic group.
+A group of the consumer protocol also accepts classic members (`consumer/classic_members.py`). If it
+has no members, it is replaced by a classic group.
 
 The rules are those of Kafka's GroupMetadataManager, and of KIP-62, KIP-345, KIP-394 and KIP-814.
 """
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import rebalance, records, tracing
-from kcluster.core.coordinators.groups.consumer import classic, conversion
+from kcluster.core.coordinators.groups.consumer import classic_members, conversion
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import (
@@ -60,7 +60,7 @@ def handle_join(
     client_host: str,
     turn: Turn,
     respond: RespondToJoin,
-    sees: Sees = None,
+    may_see_topic: Sees = None,
 ) -> None:
     """Handle a JoinGroup request. `respond` is called now, or when the rebalance is over. Raises
     ApiError when the request is refused."""
@@ -80,7 +80,7 @@ def handle_join(
         if not consumer_group.is_empty:
             if consumer_group.TYPE != ConsumerGroup.TYPE:
                 raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-            classic.handle_join(shard, consumer_group, join, turn, sees)
+            classic_members.handle_join(shard, consumer_group, join, turn, may_see_topic)
             return
         conversion.become_classic(shard, consumer_group, turn)
     group = shard.find_classic(request.group_id)

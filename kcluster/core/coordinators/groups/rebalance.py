@@ -26,7 +26,7 @@ from kcluster.core.coordinators.groups.group import (
     is_repeated_too_often,
     join_error,
 )
-from kcluster.core.coordinators.groups.handovers import leaving_cause
+from kcluster.core.coordinators.groups.rebalance_tracking import leaving_cause
 from kcluster.core.purgatory import Waiter
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
-from kcluster.core.coordinators.groups.consumer.records import records_of
+from kcluster.core.coordinators.groups.consumer.records import record_codec_of
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicGroupState, ClassicMember
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.wire.records.batches import Record
@@ -115,7 +115,7 @@ def replay(
             )
             group = shard.get_or_add(group_id)
             if producer_id >= 0:
-                shard.add_pending(producer_id, group, (topic, partition), entry)
+                shard.add_pending_offset(producer_id, group, (topic, partition), entry)
             else:
                 group.offsets.load((topic, partition), entry)
         case GroupMetadataKey(group_id):
@@ -136,7 +136,7 @@ def replay(
             group = shard.get_or_add(key.group_id)
             if type(group) is not kind:
                 group = shard.groups[group.id] = kind(group.id, group.offsets)
-            records_of(kind.TYPE).replay(group, key, value)
+            record_codec_of(kind.TYPE).replay(group, key, value)
 
 
 def _restore_group(shard: GroupTable, group: ClassicGroup, value: GroupMetadataValue) -> None:

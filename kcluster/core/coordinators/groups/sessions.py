@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.config import LONG_MAX
-from kcluster.core.purgatory import Deadlines, Expired
+from kcluster.core.purgatory import Deadlines, DeadlinesDue
 from kcluster.core.turn import Turn
 
 GRACE_MS: Final = 5000
@@ -27,7 +27,7 @@ NOT_SERVING_MS: Final = 100
 """How often a broker that was stalled checks whether it may serve requests again."""
 
 
-class SessionsExpired(Expired):
+class SessionsExpired(DeadlinesDue):
     """The timer event that says that sessions of group members may have expired."""
 
 

@@ -19,7 +19,7 @@ from kcluster.core.coordinators.groups import rebalance, records
 from kcluster.core.coordinators.groups.consumer import transitions
 from kcluster.core.coordinators.groups.consumer.deadlines import unload_consumer_group
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, MemberDeadline
-from kcluster.core.coordinators.groups.consumer.records import records_of
+from kcluster.core.coordinators.groups.consumer.records import record_codec_of
 from kcluster.core.coordinators.groups.group import (
     ClassicGroup,
     ClassicGroupState,
@@ -109,8 +109,8 @@ class GroupShard(GroupTable):
     def session_expired(self, member: ClassicMember, turn: Turn) -> None:
         rebalance.session_expired(self, member, turn)
 
-    def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None:
-        transitions.deadline_missed(self, clock, turn)
+    def deadline_missed(self, deadline: MemberDeadline, turn: Turn) -> None:
+        transitions.deadline_missed(self, deadline, turn)
 
     def renew_sessions(self, turn: Turn) -> None:
         """Restart the session timeouts of the members of all classic, consumer and streams
@@ -123,12 +123,12 @@ class GroupShard(GroupTable):
             for consumer in other.members.values():
                 transitions.renew_session(self, other, consumer, turn)
 
-    def topics_changed(self, topics: set[str], *, are_others: bool = True) -> None:
+    def topics_changed(self, topics: set[str], *, affects_patterns: bool = True) -> None:
         """Mark the groups that subscribe to changed topics, so that they check their assignment.
-        `are_others` says that topics were created or deleted; groups with patterns are then marked
-        too."""
+        `affects_patterns` says that topics were created or deleted; groups with patterns are then
+        marked too."""
         for group in self.consumer_groups():
-            may_match = are_others and group.facts.patterns
+            may_match = affects_patterns and group.facts.patterns
             if may_match or not topics.isdisjoint(group.watched_topics()):
                 group.is_stale = True
         if self.shares is not None:
@@ -160,7 +160,7 @@ class GroupShard(GroupTable):
             if producer is None:
                 group.offsets.replay(partition, written, self.log.high_watermark)
             else:
-                self.add_pending(producer.id, group, partition, written)
+                self.add_pending_offset(producer.id, group, partition, written)
 
     def delete_offsets(
         self,
@@ -192,7 +192,9 @@ class GroupShard(GroupTable):
         partitions = partitions[:TOMBSTONES]
         batch = records.offset_tombstones(group.id, partitions, turn.wall_ms)
         if isinstance(group, ConsumerGroup):
-            batch += encode_records(records_of(group.TYPE).group_tombstones(group), turn.wall_ms)
+            batch += encode_records(
+                record_codec_of(group.TYPE).group_tombstones(group), turn.wall_ms
+            )
         else:
             batch.append(records.group_tombstone(group.id, turn.wall_ms))
         base_offset = self.append(turn, batch, done)

@@ -75,7 +75,7 @@ class GroupTable(Shard):
     def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
 
     @abstractmethod
-    def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None: ...
+    def deadline_missed(self, deadline: MemberDeadline, turn: Turn) -> None: ...
 
     # --- groups ---------------------------------------------------------------------------
 
@@ -160,7 +160,7 @@ class GroupTable(Shard):
 
     # --- offsets in transactions ----------------------------------------------------------
 
-    def add_pending(
+    def add_pending_offset(
         self,
         producer_id: int,
         group: AnyGroup,

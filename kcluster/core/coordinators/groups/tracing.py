@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember, Protocols
-from kcluster.core.coordinators.groups.handovers import classify_leave, rebalance_tracker
+from kcluster.core.coordinators.groups.rebalance_tracking import classify_leave, rebalance_tracker
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import RemoteProtocolError

@@ -268,7 +268,7 @@ class TransactionShard(Shard):
             producer,
             commits=commits,
             wall_ms=turn.wall_ms,
-            is_next=old is not None and self.entries[id].has_next,
+            has_begun_next=old is not None and self.entries[id].has_next,
             is_like_kafka=self.settings.like_kafka is not None,
         )
         # For a repeated request, the old state is stored again. That fails if another broker is the
@@ -303,28 +303,32 @@ class TransactionShard(Shard):
         known = new or old
         assert known is not None
         self._store_state(
-            turn, id, new, lambda later, error: respond(later, error, known.successor), is_end=True
+            turn,
+            id,
+            new,
+            lambda later, error: respond(later, error, known.next_producer),
+            is_end=True,
         )
 
-    def when_idle(self, id: str, tell: Callable[[Turn], None]) -> None:
-        """Call `tell` when the id is not busy any more: its last record is committed, and its last
-        transaction has all markers. It is also called when this shard is closed. Use this only when
-        a request for the id has got CONCURRENT_TRANSACTIONS.
+    def when_idle(self, id: str, callback: Callable[[Turn], None]) -> None:
+        """Call `callback` when the id is not busy any more: its last record is committed, and its
+        last transaction has all markers. It is also called when this shard is closed. Use this only
+        when a request for the id has got CONCURRENT_TRANSACTIONS.
 
         Only one request for each id waits here, so this replaces the callback of an earlier one,
         which has got a response since."""
-        self.entries[id].waiting = tell
+        self.entries[id].waiting = callback
 
     # --- time -----------------------------------------------------------------------------
 
-    def abort_overdue(self, turn: Turn, most: int) -> int:
-        """Abort up to `most` transactions that have lasted for longer than their timeout. Returns
-        how many."""
+    def abort_overdue(self, turn: Turn, max_count: int) -> int:
+        """Abort up to `max_count` transactions that have lasted for longer than their timeout.
+        Returns how many."""
         aborted = 0
         if self.phase is not ShardPhase.ACTIVE:
             return aborted
         for id, entry in list(self.open.items()):
-            if aborted == most:
+            if aborted == max_count:
                 break
             if entry.deadline_ms > _deadline_clock_ms(turn) or self._has_uncommitted_record(entry):
                 continue
@@ -446,11 +450,11 @@ class TransactionShard(Shard):
 
         self.log.when_committed(turn, entry.end_offset, on_committed)
 
-    def _complete_transaction(self, turn: Turn, id: str, marked: TransactionMetadata) -> None:
+    def _complete_transaction(self, turn: Turn, id: str, prepared: TransactionMetadata) -> None:
         """Store that a transaction is complete, now that all its partitions have their marker.
         Raises ApiError."""
-        assert self.entries[id].transaction is marked, "only this may follow its decision"
-        self._store_state(turn, id, transaction.complete(marked, turn.wall_ms), None)
+        assert self.entries[id].transaction is prepared, "only this may follow its decision"
+        self._store_state(turn, id, transaction.complete(prepared, turn.wall_ms), None)
 
 
 def _deadline_clock_ms(turn: Turn) -> int:

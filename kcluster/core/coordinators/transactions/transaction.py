@@ -125,14 +125,14 @@ class TransactionMetadata(msgspec.Struct, frozen=True):
     started_ms: int = -1
     """When the first partition was added (wall clock); -1 before the first transaction."""
     previous_producer_id: int = -1
-    """The id of `previous`, or -1."""
+    """The id of `previous_producer`, or -1."""
     next_producer_id: int = -1
     """The producer id after this transaction. -1 if it stays the same."""
     version: int = 0
     """The version of the protocol in which the last request came. 0 stands for 1, as in Kafka."""
 
     @property
-    def previous(self) -> ProducerIdAndEpoch | None:
+    def previous_producer(self) -> ProducerIdAndEpoch | None:
         """The producer id and epoch in the InitProducerId or EndTxn request that got a response
         with `producer`. If a request has them again, it is a retry, because the first response was
         lost (KIP-360). None when the request had none, or when `producer` has been used since."""
@@ -143,7 +143,7 @@ class TransactionMetadata(msgspec.Struct, frozen=True):
         return ProducerIdAndEpoch(self.producer.id, self.producer.epoch - 1)
 
     @property
-    def successor(self) -> ProducerIdAndEpoch:
+    def next_producer(self) -> ProducerIdAndEpoch:
         """The producer id and epoch that the client uses for its next transaction."""
         if self.next_producer_id >= 0:
             return ProducerIdAndEpoch(self.next_producer_id, 0)
@@ -163,7 +163,7 @@ def check_producer(
     transaction: TransactionMetadata | None, producer: ProducerIdAndEpoch
 ) -> TransactionMetadata:
     """Raise ApiError unless this is the current producer of the transactional id."""
-    if transaction is not None and producer == transaction.successor != transaction.producer:
+    if transaction is not None and producer == transaction.next_producer != transaction.producer:
         # This producer got a new id from EndTxn. Its last transaction has not all markers yet.
         raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
     if transaction is None or transaction.producer.id != producer.id:
@@ -192,12 +192,12 @@ def init_producer(
             return None
         return TransactionMetadata(ProducerIdAndEpoch(new_id, 0), timeout_ms, State.EMPTY, wall_ms)
     state = next_state(TransactionEvent.INITIALIZE, old)
-    if expected is not None and expected not in (old.producer, old.previous):
+    if expected is not None and expected not in (old.producer, old.previous_producer):
         raise ApiError(ErrorCode.PRODUCER_FENCED)
     if state is State.PREPARE_ABORT:
         return _abort_and_fence(old, wall_ms, version, expected)
     producer, previous_id = old.producer, expected.id if expected else -1
-    is_retry = expected is not None and expected == old.previous
+    is_retry = expected is not None and expected == old.previous_producer
     if not is_retry or producer.epoch > LAST_EPOCH:
         if producer.epoch < LAST_EPOCH:
             producer = ProducerIdAndEpoch(producer.id, producer.epoch + 1)
@@ -234,19 +234,23 @@ def end_transaction(
     *,
     commits: bool,
     wall_ms: int,
-    is_next: bool = False,
+    has_begun_next: bool = False,
     is_like_kafka: bool = False,
 ) -> TransactionMetadata | None:
     """Return the state after EndTxn in version 1 of the protocol.
 
-    `is_next` says that the producer has begun another transaction since the last one was decided.
-    With `is_like_kafka`, an abort is refused if no partition was added (Kafka's
+    `has_begun_next` says that the producer has begun another transaction since the last one was
+    decided. With `is_like_kafka`, an abort is refused if no partition was added (Kafka's
     TransactionCoordinator.endTransaction).
     """
     old = check_producer(old, producer)
     if is_like_kafka and old.state is State.EMPTY:
         raise ApiError(ErrorCode.INVALID_TXN_STATE)
-    abort = TransactionEvent.ABORT_NEXT if is_next and not is_like_kafka else TransactionEvent.ABORT
+    abort = (
+        TransactionEvent.ABORT_NEXT
+        if has_begun_next and not is_like_kafka
+        else TransactionEvent.ABORT
+    )
     state = next_state(TransactionEvent.COMMIT if commits else abort, old)
     return _with_state(old, state, wall_ms, version=0)
 
@@ -261,7 +265,7 @@ def end_transaction_v2(
 ) -> TransactionMetadata | None:
     """Return the state after EndTxn in version 2 of the protocol. `new_id` is the next producer id
     if this was the last epoch."""
-    if old is not None and old.previous == producer and old.state >= State.PREPARE_COMMIT:
+    if old is not None and old.previous_producer == producer and old.state >= State.PREPARE_COMMIT:
         next_state(TransactionEvent.COMMIT_AGAIN if commits else TransactionEvent.ABORT_AGAIN, old)
         if old.producer.epoch > LAST_EPOCH:
             # The coordinator has aborted this transaction, and there was no new producer id yet.
@@ -286,7 +290,7 @@ def complete(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | No
     changes: dict[str, object] = {"partitions": frozenset()}
     if old.next_producer_id >= 0:
         changes.update(
-            producer=old.successor, previous_producer_id=old.producer.id, next_producer_id=-1
+            producer=old.next_producer, previous_producer_id=old.producer.id, next_producer_id=-1
         )
     return _with_state(old, next_state(TransactionEvent.MARKED, old), wall_ms, **changes)
 
@@ -311,12 +315,12 @@ def _with_state(
 
 
 def _abort_and_fence(
-    old: TransactionMetadata, wall_ms: int, version: int, heir: ProducerIdAndEpoch | None
+    old: TransactionMetadata, wall_ms: int, version: int, continuing: ProducerIdAndEpoch | None
 ) -> TransactionMetadata:
     """Return the state that aborts the transaction with the next producer epoch.
 
-    The markers carry the higher epoch, so that the logs refuse the fenced producer as well. `heir`
-    is the producer that may get this epoch, if there is one.
+    The markers carry the higher epoch, so that the logs refuse the fenced producer as well.
+    `continuing` is the producer that may get this epoch, if there is one.
     """
     assert old.producer.epoch <= LAST_EPOCH, "no client has a higher epoch"
     return msgspec.structs.replace(
@@ -324,6 +328,6 @@ def _abort_and_fence(
         producer=ProducerIdAndEpoch(old.producer.id, old.producer.epoch + 1),
         state=State.PREPARE_ABORT,
         updated_ms=wall_ms,
-        previous_producer_id=heir.id if heir is not None else -1,
+        previous_producer_id=continuing.id if continuing is not None else -1,
         version=version,
     )

@@ -272,12 +272,12 @@ class Cleaner:
         at = bisect_left(self.remaining, first)
         return at == len(self.remaining) or self.remaining[at] > last
 
-    def _filter_batch(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
+    def _filter_batch(self, header: Header, batch: bytes) -> tuple[bytes | None, int]:
         """Remove the obsolete records from a batch. Returns what remains of it, or None, and the
         number of its records."""
         has_horizon = bool(header[Field.ATTRIBUTES] & DELETE_HORIZON)
         is_over = has_horizon and self.job.wall_ms >= header[Field.BASE_TIMESTAMP]
-        walk = RecordWalker(header, whole)
+        walk = RecordWalker(header, batch)
         count = 0
         has_tombstone = False
         try:
@@ -287,39 +287,39 @@ class Cleaner:
                 has_tombstone = has_tombstone or not all(has_value for *_, has_value in kept)
         except RemoteProtocolError:
             # The CRC is correct, so the producer has sent it like this. Its keys are unknown.
-            return whole, header[Field.RECORD_COUNT]
+            return batch, header[Field.RECORD_COUNT]
         if not count:
             return None, 0
         new_horizon = self.delete_horizon_ms if has_tombstone and not has_horizon else None
         if new_horizon is None and count == header[Field.RECORD_COUNT]:
-            return whole, count
+            return batch, count
         parts = ((body, self._retained_records(header, walked, is_over)) for body, walked in walk)
         return rebuild_batch(header, parts, new_horizon), count
 
-    def _filter_marker(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
+    def _filter_marker(self, header: Header, batch: bytes) -> tuple[bytes | None, int]:
         """Decide whether a control batch stays. Returns the batch or None, and the number of its
         records."""
         base_offset, attributes = header[Field.BASE_OFFSET], header[Field.ATTRIBUTES]
         is_needed = base_offset in self.transactions.needed_markers
         if not attributes & TRANSACTIONAL or is_needed or base_offset in self.kept_bases:
-            return whole, header[Field.RECORD_COUNT]
+            return batch, header[Field.RECORD_COUNT]
         if not attributes & DELETE_HORIZON:
-            rebuilt = rebuild_batch(header, RecordWalker(header, whole), self.delete_horizon_ms)
+            rebuilt = rebuild_batch(header, RecordWalker(header, batch), self.delete_horizon_ms)
             return rebuilt, header[Field.RECORD_COUNT]
         if self.job.wall_ms < header[Field.BASE_TIMESTAMP]:
-            return whole, header[Field.RECORD_COUNT]
+            return batch, header[Field.RECORD_COUNT]
         self.markers_removed += 1
         return None, 0
 
     def _retained_records(
-        self, header: Header, walked: list[Walked], is_over: bool
+        self, header: Header, records: list[Walked], drops_tombstones: bool
     ) -> list[Walked]:
-        """Return the records that compaction keeps. `is_over` means that the batch's tombstones
-        have expired."""
+        """Return the records that compaction keeps. `drops_tombstones` means that the batch's
+        tombstones have expired."""
         latest, base_offset, kept = self.latest, header[Field.BASE_OFFSET], []
-        for record in walked:
+        for record in records:
             _, _, _, offset_delta, key, has_value = record
-            if key is None or (is_over and not has_value):
+            if key is None or (drops_tombstones and not has_value):
                 continue
             if base_offset + offset_delta >= latest.get(key, -1):
                 kept.append(record)
@@ -451,10 +451,10 @@ class NoAppendOwner:
     """A placeholder for the `AppendOwner` that each `Append` needs. It is never called, because the
     compactor process handles write errors itself."""
 
-    def written(self, turn: Turn, append: Append) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         raise AssertionError("a compactor has no turns")
 
-    def write_failed(self, turn: Turn, append: Append, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         raise AssertionError("a compactor has no turns")
 
 

@@ -26,9 +26,9 @@ from kcluster.core.log.compaction.job import (
     SegmentGroup,
     cleaned_paths,
 )
-from kcluster.core.log.retention import DeletionDue
+from kcluster.core.log.retention import FileDeletionDue
 from kcluster.core.log.segment import DELETED, Segment
-from kcluster.core.turn import Delete, Files, Rename, Synced, Turn
+from kcluster.core.turn import Delete, Files, Rename, SyncCompleted, Turn
 from kcluster.errors import errno_name
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class SegmentSwap:
         assert log.swap is None
         if log.failure or not all(self._still_matches_log(group) for group in self.outcome.groups):
             self.stage = SwapStage.CANCELLED
-            delete_cleaned(log.files, log.directory, turn)
+            delete_cleaned_files(log.files, log.directory, turn)
             return
         log.swap = self
         if self.outcome.markers_removed:
@@ -79,7 +79,7 @@ class SegmentSwap:
                 renamed.add(path + CLEANED)
             self._tokens.add(log.syncs.sync_file(turn, paths[-1] + SWAP))
         # Delete the compacted files of segments in which nothing has changed.
-        delete_cleaned(log.files, log.directory, turn, kept=renamed)
+        delete_cleaned_files(log.files, log.directory, turn, kept=renamed)
         if not self._tokens:
             self._finish()
 
@@ -111,7 +111,7 @@ class SegmentSwap:
         self.stage = SwapStage.CANCELLED
         self._log.swap = None
 
-    def synced(self, event: Synced) -> bool:
+    def synced(self, event: SyncCompleted) -> bool:
         """Handle the end of a sync. Returns whether it belongs to this compaction."""
         if event.token not in self._tokens:
             return False
@@ -157,7 +157,7 @@ class SegmentSwap:
             deleted += self._insert_segment(turn, group)
             self._tokens.add(log.syncs.sync_file(turn, self._final_paths(group)[-1]))
         if deleted:
-            turn.after(log.config.file_delete_delay_ms, DeletionDue(tuple(deleted)))
+            turn.after(log.config.file_delete_delay_ms, FileDeletionDue(tuple(deleted)))
         log.compactions += 1
 
     def _insert_segment(self, turn: Turn, group: SegmentGroup) -> list[str]:
@@ -195,7 +195,9 @@ class SegmentSwap:
         )
 
 
-def delete_cleaned(files: Files, directory: str, turn: Turn, kept: Container[str] = ()) -> None:
+def delete_cleaned_files(
+    files: Files, directory: str, turn: Turn, kept: Container[str] = ()
+) -> None:
     """Delete the `*.cleaned` files of a compactor, except `kept`."""
     paths = (f"{directory}/{name}" for name in files.list(directory) if name.endswith(CLEANED))
     turn.disk.extend(Delete(path) for path in paths if path not in kept)

@@ -119,9 +119,9 @@ class LogRecovery:
         for segment in log.chain:
             segment.files = log.files
 
-    def _raise_unless_repairing(self, what: str) -> None:
+    def _raise_unless_repairing(self, problem: str) -> None:
         if not self.repair:
-            raise CorruptLogError(what)
+            raise CorruptLogError(problem)
 
     # --- segments -------------------------------------------------------------------------
 

@@ -5,9 +5,9 @@ replicas      reads the batches of each replica
 records       finds lost, duplicated and reordered records
 transactions  checks what consumers with read_committed received
 share_groups  checks what the members of a share group received
-hazards       finds what brokers can see of the mistakes of a program of the user
-verdict       the anomalies, and where they are
+client_hazards  finds what brokers can see of the mistakes of a program of the user
+check_result  the anomalies, and where they are
 findings      the cause of each anomaly, from the journal of the cluster
-faults        what was broken when, from the same journal
-marks         how the cluster reacted, from the same journal
+fault_periods  what was broken when, from the same journal
+timeline_marks  how the cluster reacted, from the same journal
 """

@@ -29,8 +29,8 @@ from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import can_delay_messages, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.process_history import UNKNOWN, Clock
-from kcluster.tools.chaos.checkers.faults import FaultPeriod
-from kcluster.tools.chaos.checkers.verdict import AnomalyRange, CheckResult, format_brokers
+from kcluster.tools.chaos.checkers.check_result import AnomalyRange, CheckResult, format_brokers
+from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.wire.bus.events import ClusterEvent
 
 FINDINGS_MAX: Final = 100
@@ -124,7 +124,9 @@ def explain_anomalies(
     tps = [TopicPartition(topic, partition) for partition in partitions]
     histories = explain_partitions(events, tps, clock) if tps else {}
     restores = [event for event in events if event.event == "Restored"]
-    damages = [event for event in events if event.type == "warning" and _is_damage(event)]
+    damages = [
+        event for event in events if event.type == "warning" and _is_log_damage_warning(event)
+    ]
     findings = []
     for (name, partition, brokers), runs in verdict.runs.items():
         tp = TopicPartition(topic, partition)
@@ -145,7 +147,9 @@ def explain_anomalies(
     return findings
 
 
-def unsafe_partitions(events: Iterable[ClusterEvent], topic: str, begun_ms: int) -> frozenset[int]:
+def uncleanly_elected_partitions(
+    events: Iterable[ClusterEvent], topic: str, begun_ms: int
+) -> frozenset[int]:
     """Return the partitions that had an election after which records may be missing, whatever the
     producer does."""
     return frozenset(
@@ -156,7 +160,7 @@ def unsafe_partitions(events: Iterable[ClusterEvent], topic: str, begun_ms: int)
     )
 
 
-def _is_damage(event: ClusterEvent) -> bool:
+def _is_log_damage_warning(event: ClusterEvent) -> bool:
     return isinstance(trace := trace_of(event), Warned) and trace.kind in DAMAGES
 
 
@@ -203,14 +207,14 @@ class _CauseFinder:
     begun_ms: int
     faults: Sequence[FaultPeriod]
 
-    def find_cause(self, name: str, brokers: Sequence[int], run: AnomalyRange) -> _Cause:
-        if name == "lost-write":
+    def find_cause(self, anomaly: str, brokers: Sequence[int], run: AnomalyRange) -> _Cause:
+        if anomaly == "lost-write":
             return self._cause_of_loss(brokers, run)
-        if name == "duplicate" and not self.producer.is_idempotent:
+        if anomaly == "duplicate" and not self.producer.is_idempotent:
             return self._cause_of_duplicate(run)
-        if name in ("diverged-logs", "corrupt-log"):
+        if anomaly in ("diverged-logs", "corrupt-log"):
             return self._reported_damage(brokers)
-        if name in MAY_FOLLOW:
+        if anomaly in MAY_FOLLOW:
             for term in reversed(self.leaderships):
                 if term.source in UNSAFE_SOURCES and term.log_end_offset <= run.first_offset:
                     return _Cause((_describe_election(term), *term.causes), is_event=True)
@@ -238,18 +242,24 @@ class _CauseFinder:
         damage = self._reported_damage(brokers)
         return _Cause((used,)) if used and not damage.chain else damage
 
-    def _contributing_faults(self, begun: Leadership, run: AnomalyRange) -> Iterator[FaultPeriod]:
+    def _contributing_faults(
+        self, leadership: Leadership, run: AnomalyRange
+    ) -> Iterator[FaultPeriod]:
         """Yield the faults that may have kept the records from reaching the new leader, or the old
         leader from learning of the election. Faults that caused the election are left out, because
         its causes name them."""
-        elected_ms, old = begun.at_ms - self.begun_ms, begun.leader_before
+        elected_ms, old = leadership.at_ms - self.begun_ms, leadership.leader_before
         for fault in self._active_faults(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
             if part := parse_fault(fault.kind, fault.target):
                 delays = partial(can_delay_messages, part, is_slow_disk=fault.is_slow_disk)
-                is_cause = delays(begun.leader, old) or delays(old, COORDINATOR)
+                is_cause = delays(leadership.leader, old) or delays(old, COORDINATOR)
             else:
-                is_cause = fault.kind in ("down", "paused") and fault.target == str(begun.leader)
-            if is_cause and not any(_format_faults([fault]) in cause for cause in begun.causes):
+                is_cause = fault.kind in ("down", "paused") and fault.target == str(
+                    leadership.leader
+                )
+            if is_cause and not any(
+                _format_faults([fault]) in cause for cause in leadership.causes
+            ):
                 yield fault
 
     def _truncating_leadership(self, offset: int, acknowledged_ms: int) -> Leadership | None:
@@ -293,20 +303,20 @@ def _format_faults(faults: Iterable[FaultPeriod]) -> str:
     return "; ".join(texts[-NAMED_MAX:])
 
 
-def _describe_election(begun: Leadership) -> str:
+def _describe_election(leadership: Leadership) -> str:
     """Describe an election that removed records from the log."""
-    elected, epochs = f"broker {begun.leader} was elected", _format_epochs(begun)
-    match begun.source:
+    elected, epochs = f"broker {leadership.leader} was elected", _format_epochs(leadership)
+    match leadership.source:
         case "unclean":
             return f"{elected} without being in sync {epochs}"
         case "lossy":
             return f"{elected} {epochs} after all replicas in sync had lost data"
-    return f"{elected} {epochs} with a log that ended at offset {begun.log_end_offset}"
+    return f"{elected} {epochs} with a log that ended at offset {leadership.log_end_offset}"
 
 
-def _format_epochs(begun: Leadership) -> str:
-    before = f"{begun.epoch_before} to " if begun.epoch_before >= 0 else ""
-    return f"(epoch {before}{begun.leader_epoch})"
+def _format_epochs(leadership: Leadership) -> str:
+    before = f"{leadership.epoch_before} to " if leadership.epoch_before >= 0 else ""
+    return f"(epoch {before}{leadership.leader_epoch})"
 
 
 def _describe_anomaly(

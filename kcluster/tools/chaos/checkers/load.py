@@ -21,11 +21,11 @@ from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError
 from kcluster.observe.fault_history import count_injected_faults
 from kcluster.processes.datadir.journal import read_events
-from kcluster.supervisor_client.find import locate
+from kcluster.supervisor_client.find import cluster_directory
 from kcluster.tools.chaos.checkers import findings
-from kcluster.tools.chaos.checkers.faults import faults_during
+from kcluster.tools.chaos.checkers.check_result import CheckResult
+from kcluster.tools.chaos.checkers.fault_periods import faults_during
 from kcluster.tools.chaos.checkers.findings import FINDINGS_MAX
-from kcluster.tools.chaos.checkers.marks import timeline_marks
 from kcluster.tools.chaos.checkers.records import RecordChecker, ReplicaToCheck
 from kcluster.tools.chaos.checkers.replicas import (
     BEHIND_S,
@@ -34,18 +34,18 @@ from kcluster.tools.chaos.checkers.replicas import (
     read_from_broker,
     read_from_files,
 )
+from kcluster.tools.chaos.checkers.timeline_marks import timeline_marks
 from kcluster.tools.chaos.checkers.transactions import (
-    ConsumerView,
+    CommittedReads,
     TransactionHistory,
     check_transactions,
     count_outcomes,
 )
-from kcluster.tools.chaos.checkers.verdict import CheckResult
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
+from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.topic import LoadTopic
-from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.tools.chaos.reports.report import (
     LoadReport,
     LoadSettings,
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(slots=True)
-class PartitionEnd:
+class FinalPartitionState:
     """The state of a partition after the writing. Offsets are -1 if no broker responded."""
 
     leader: int = -1
@@ -90,7 +90,7 @@ class FinishedLoad:
     workload: RecordGenerator
     streams: list[SentRecords]
     meter: LoadMetrics
-    ends: list[PartitionEnd]
+    ends: list[FinalPartitionState]
     seen: list[ConsumedRecords]
     seen_again: list[ConsumedRecords]
     """What a new consumer received after the load; only with transactions."""
@@ -104,7 +104,7 @@ class FinishedLoad:
     is_settled: bool
 
 
-def judge_load(
+def check_load(
     load: FinishedLoad, admin: Admin | None, last_ms: int, *, has_program: bool
 ) -> LoadReport:
     """Check a finished load for anomalies, and return its report. `admin` fetches the replicas of a
@@ -118,8 +118,8 @@ def judge_load(
     transactions = None
     if plan.has_transactions:
         readings = [
-            ConsumerView("the readers", load.seen, is_drained),
-            ConsumerView("a new consumer", load.seen_again, load.is_read_again),
+            CommittedReads("the readers", load.seen, is_drained),
+            CommittedReads("a new consumer", load.seen_again, load.is_read_again),
         ]
         starts = [end.log_start_offset for end in load.ends]
         check_transactions(verdict, load.workload, load.histories, readings, starts, judge.flags)
@@ -129,7 +129,7 @@ def judge_load(
     for name, example in groups.find_anomalies(load.groups, {}):
         verdict.anomalies.add(name, example)
 
-    events = list(read_events(locate(cluster) / "logs")) if cluster else []
+    events = list(read_events(cluster_directory(cluster) / "logs")) if cluster else []
     begun_ms, samples = load.meter.begun_ms, load.meter.sampler.samples()
     until_ms = samples.until_ms(settings.seconds)
     faults = faults_during(events, begun_ms, until_ms, format_time_of_day)
@@ -156,10 +156,12 @@ def judge_load(
         is_settled=load.is_settled and not has_unchecked,
         transactions=transactions,
         findings=found[:FINDINGS_MAX],
-        course=LoadTimeline(begun_ms, samples, faults, marks),
-        without_promise=findings.unsafe_partitions(events, plan.topic, begun_ms),
+        timeline=LoadTimeline(begun_ms, samples, faults, marks),
+        unclean_partitions=findings.uncleanly_elected_partitions(events, plan.topic, begun_ms),
         share=share,
-        has_lost_share_state=bool(findings.unsafe_partitions(events, SHARE_STATE_TOPIC, begun_ms)),
+        has_lost_share_state=bool(
+            findings.uncleanly_elected_partitions(events, SHARE_STATE_TOPIC, begun_ms)
+        ),
         command=load.command,
     )
     if cluster is None:
@@ -169,7 +171,7 @@ def judge_load(
 
 
 def _check_replicas(
-    load: FinishedLoad, admin: Admin | None, judge: RecordChecker, *, is_drained: bool
+    load: FinishedLoad, admin: Admin | None, checker: RecordChecker, *, is_drained: bool
 ) -> tuple[list[ReplicaReport], list[Sequence[int]]]:
     """Read and check every replica, and return a report for each. With a share group, also return
     for each partition which sent record is at each offset."""
@@ -191,12 +193,14 @@ def _check_replicas(
         replicas = [ReplicaToCheck(broker, is_in_sync=broker in in_sync) for broker in brokers]
         for replica in replicas:
             if load.local_cluster:
-                replica.batches = _read_files(directories, tp, end, replica)
+                replica.batches = _read_replica_files(directories, tp, end, replica)
             else:
                 replica.batches = _fetch_batches(admin, tp, end, replica)
         begin, log_start = load.seen[partition].begin_offset, max(end.log_start_offset, 0)
         seen = load.seen[partition] if has_seen_all else None
-        tokens = judge.check_partition(tp, begin, log_start, replicas, seen, is_drained=is_drained)
+        tokens = checker.check_partition(
+            tp, begin, log_start, replicas, seen, is_drained=is_drained
+        )
         if load.share is not None:
             logs.append(tokens)
         reports += [
@@ -231,7 +235,7 @@ def _check_share_group(
 
 
 def _fetch_batches(
-    admin: Admin | None, tp: TopicPartition, end: PartitionEnd, replica: ReplicaToCheck
+    admin: Admin | None, tp: TopicPartition, end: FinalPartitionState, replica: ReplicaToCheck
 ) -> Iterator[ReplicaBatch]:
     if admin is None or end.high_watermark < 0:
         raise UnreadableReplica(f"the high watermark of {tp} is not known")
@@ -240,8 +244,11 @@ def _fetch_batches(
     yield from read_from_broker(admin, replica.broker, tp, begin, end.high_watermark, behind_s)
 
 
-def _read_files(
-    directories: dict[int, Path], tp: TopicPartition, end: PartitionEnd, replica: ReplicaToCheck
+def _read_replica_files(
+    directories: dict[int, Path],
+    tp: TopicPartition,
+    end: FinalPartitionState,
+    replica: ReplicaToCheck,
 ) -> Iterator[ReplicaBatch]:
     if replica.broker not in directories:
         raise UnreadableReplica(f"broker {replica.broker} has no directory on this machine")
@@ -256,7 +263,10 @@ def _read_files(
 
 def _broker_directories(cluster: str) -> dict[int, Path]:
     """The log directories of a cluster by broker id. The cluster need not run."""
-    paths = {path.name.removeprefix("broker-"): path for path in locate(cluster).glob("broker-*")}
+    paths = {
+        path.name.removeprefix("broker-"): path
+        for path in cluster_directory(cluster).glob("broker-*")
+    }
     return {int(id): path for id, path in paths.items() if id.isdecimal() and path.is_dir()}
 
 

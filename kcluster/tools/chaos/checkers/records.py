@@ -12,7 +12,7 @@ The names of the anomalies are those in `check/anomalies.py`, and these two:
     unseen           a record is in the log, but no reader received it although they read to the end
     corrupt-log      a replica has damaged files
 
-Some anomalies are allowed with some producer settings: see `is_ruled_out`.
+Some anomalies are allowed with some producer settings: see `is_anomaly_forbidden`.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import CorruptLogError
+from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult, format_brokers
 from kcluster.tools.chaos.checkers.replicas import ReplicaBatch, UnreadableReplica
-from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult, format_brokers
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
-from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, SentRecords
-from kcluster.tools.chaos.load.workload import (
+from kcluster.tools.chaos.load.record_generator import (
     EMPTY,
     FOREIGN,
     OTHER,
     RecordGenerator,
-    sequence_of,
-    stream_of,
-    token_of,
+    pack_token,
+    sequence_of_token,
+    stream_of_token,
 )
+from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, SentRecords
 from kcluster.wire.records.batches import read_records
 
 LOST: Final = 1
@@ -44,7 +44,7 @@ DUPLICATED: Final = 2
 REORDERED: Final = 4
 
 
-def is_ruled_out(name: str, acks: int, *, is_idempotent: bool) -> bool:
+def is_anomaly_forbidden(name: str, acks: int, *, is_idempotent: bool) -> bool:
     """Whether Kafka guarantees a producer with these settings that this anomaly never happens."""
     match name:
         case "lost-write":
@@ -113,7 +113,7 @@ class RecordChecker:
         begin_offset: int,
         log_start_offset: int,
         replicas: list[ReplicaToCheck],
-        seen: ConsumedRecords | None = None,
+        consumed: ConsumedRecords | None = None,
         *,
         is_drained: bool = False,
     ) -> Sequence[int]:
@@ -122,44 +122,44 @@ class RecordChecker:
         means that the readers have reached the end, so a record that they did not receive is an
         anomaly."""
         case = _PartitionChecker(self, tp, begin_offset, log_start_offset)
-        if seen is not None:
-            case.expired = seen.tokens_below(log_start_offset)
+        if consumed is not None:
+            case.expired = consumed.tokens_below(log_start_offset)
         in_order = sorted(replicas, key=lambda replica: (not replica.is_in_sync, replica.broker))
         for replica in in_order:
             case.read_replica(replica)
         case.check_equal_replicas()
-        if seen is not None:
-            case.check_consumed_records(seen, is_drained=is_drained)
+        if consumed is not None:
+            case.check_consumed_records(consumed, is_drained=is_drained)
         case.count_anomalies()
         self.flags |= case.flags
         return case.held or ()
 
 
 def check_read_order(
-    verdict: CheckResult, workload: RecordGenerator, tp: TopicPartition, seen: ConsumedRecords
+    verdict: CheckResult, workload: RecordGenerator, tp: TopicPartition, consumed: ConsumedRecords
 ) -> None:
     """Check that no reader went back, and that each offset has always had the same record."""
-    for jump in seen.backwards:
+    for jump in consumed.backwards:
         text = f"{jump.reader} received {tp}@{jump.offset} after {tp}@{jump.expected - 1}"
         verdict.add("nonmonotonic-poll", text, AnomalyLocation(tp.partition, jump.offset))
-    for offset, *tokens in seen.changed:
+    for offset, *tokens in consumed.changed:
         text = f"{tp}@{offset}: readers received {', and '.join(map(workload.describe, tokens))}"
         verdict.add("inconsistent-offsets", text, AnomalyLocation(tp.partition, offset))
 
 
 class _PartitionChecker:
     def __init__(
-        self, judge: RecordChecker, tp: TopicPartition, begin_offset: int, log_start_offset: int
+        self, checker: RecordChecker, tp: TopicPartition, begin_offset: int, log_start_offset: int
     ) -> None:
-        self.verdict = judge.verdict
-        self.workload = judge._workload
-        self.acks = judge._acks
+        self.verdict = checker.verdict
+        self.workload = checker._workload
+        self.acks = checker._acks
         self.tp = tp
         self.begin = begin_offset
         self.log_start = log_start_offset
         self.streams = {
-            stream: judge._streams[stream]
-            for stream in range(tp.partition, self.workload.streams, self.workload.partitions)
+            stream: checker._streams[stream]
+            for stream in range(tp.partition, self.workload.stream_count, self.workload.partitions)
         }
         self.flags = {stream: bytearray(len(sends)) for stream, sends in self.streams.items()}
         """The part of `RecordChecker.flags` for this partition."""
@@ -248,12 +248,12 @@ class _PartitionChecker:
         if self.held is not None and self.equal:
             self._check_writes(self.held, self.equal)
 
-    def _append_record_ids(self, held: array[int], batch: ReplicaBatch) -> None:
-        """Decode the batch, and append to `held` the integer that identifies each record (its
+    def _append_record_ids(self, tokens: array[int], batch: ReplicaBatch) -> None:
+        """Decode the batch, and append to `tokens` the integer that identifies each record (its
         token). Offsets without a record get EMPTY."""
         if batch.last_offset < self.begin:
             return
-        token, begin = self.workload.token, self.begin
+        token, begin = self.workload.token_of_value, self.begin
         try:
             records = read_records(batch.read())
         except Exception as error:
@@ -262,25 +262,25 @@ class _PartitionChecker:
             index = record.offset - begin
             if index < 0:
                 continue
-            if index > len(held):
-                held.extend([EMPTY] * (index - len(held)))
-            if index == len(held):
-                held.append(token(record.value))
+            if index > len(tokens):
+                tokens.extend([EMPTY] * (index - len(tokens)))
+            if index == len(tokens):
+                tokens.append(token(record.value))
 
-    def _count_records(self, held: array[int]) -> int:
-        return len(held) - held.count(EMPTY) - held.count(OTHER)
+    def _count_records(self, tokens: array[int]) -> int:
+        return len(tokens) - tokens.count(EMPTY) - tokens.count(OTHER)
 
     # --- sent records
 
-    def _check_writes(self, held: array[int], brokers: list[int]) -> None:
-        held = self.expired + held[len(self.expired) :]
+    def _check_writes(self, tokens: array[int], brokers: list[int]) -> None:
+        tokens = self.expired + tokens[len(self.expired) :]
         affected = tuple(brokers) if self.has_diverged else ()
         here = AnomalyLocation(self.tp.partition, brokers=affected)
         where = f"{self.tp} on {format_brokers(brokers)}"
         offsets = {stream: array("q", [-1]) * len(sends) for stream, sends in self.streams.items()}
-        for offset, token in enumerate(held, self.begin):
+        for offset, token in enumerate(tokens, self.begin):
             if token >= 0:
-                stream, sequence = stream_of(token), sequence_of(token)
+                stream, sequence = stream_of_token(token), sequence_of_token(token)
                 positions = offsets.get(stream)
                 if positions is not None and sequence < len(positions):
                     if positions[sequence] < 0:
@@ -293,19 +293,19 @@ class _PartitionChecker:
             text = f"{where}: {self.workload.describe(token)} at offset {offset}"
             self.verdict.add("foreign-write", text, here.with_offset(offset))
         for stream, positions in offsets.items():
-            self._check_stream(where, here, stream, positions, held)
+            self._check_records_of_key(where, here, stream, positions, tokens)
         self.is_counted = True
 
     def _add_duplicate(
         self, where: str, here: AnomalyLocation, token: int, first: int, again: int
     ) -> None:
-        stream, sequence = stream_of(token), sequence_of(token)
+        stream, sequence = stream_of_token(token), sequence_of_token(token)
         self.flags[stream][sequence] |= DUPLICATED
         at_ms = self.streams[stream].settled_ms[sequence]
         text = f"{where}: {self.workload.describe(token)} at offsets {first} and {again}"
         self.verdict.add("duplicate", text, here.with_offset(again, at_ms, first))
 
-    def _check_stream(
+    def _check_records_of_key(
         self, where: str, here: AnomalyLocation, stream: int, offsets: array[int], held: array[int]
     ) -> None:
         """Check the records that one producer sent with one key for loss, wrong order and wrong
@@ -348,7 +348,7 @@ class _PartitionChecker:
                 # the second copy of a duplicate.
                 if self.acks == -1 and acked_at >= 0 and acked_at != at:
                     index = acked_at - self.begin
-                    if not 0 <= index < len(held) or held[index] != token_of(stream, sequence):
+                    if not 0 <= index < len(held) or held[index] != pack_token(stream, sequence):
                         what = f"acknowledged with offset {acked_at}, but is at {at}"
                         add_anomaly("inconsistent-offsets", at, what)
 

@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core.batch_reader import (
-    Fetched,
     FetchPosition,
     PartitionFetch,
+    PartitionFetchResult,
     fetch,
 )
 from kcluster.core.log.scan import checked_batches
@@ -135,7 +135,7 @@ def read_from_broker(
         try:
             [fetched] = admin.do(fetch([wanted], FETCH_MS))
         except ApiError as error:
-            fetched = Fetched(error=error.code)
+            fetched = PartitionFetchResult(error=error.code)
         for batch in fetched.batches:
             header = batch.header
             if not batch.is_intact:

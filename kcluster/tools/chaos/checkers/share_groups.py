@@ -17,10 +17,10 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.checkers.findings import WORDS
-from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker, PartitionDeliveries
-from kcluster.tools.chaos.load.workload import sequence_of
+from kcluster.tools.chaos.load.record_generator import sequence_of_token
 from kcluster.tools.chaos.reports.report import ShareCounts
 
 RELEASED_ONCE: Final = 50
@@ -29,14 +29,14 @@ RELEASED_ALWAYS: Final = 500
 """One in this many records is released at each delivery, so that it reaches the delivery limit."""
 
 
-def is_always_released(token: int) -> bool:
-    return token >= 0 and sequence_of(token) % RELEASED_ALWAYS == 7
+def should_always_release(token: int) -> bool:
+    return token >= 0 and sequence_of_token(token) % RELEASED_ALWAYS == 7
 
 
-def is_released(token: int, delivery_count: int) -> bool:
+def should_release(token: int, delivery_count: int) -> bool:
     """Whether a member releases this delivery of a record. It accepts all others."""
-    is_once = token >= 0 and sequence_of(token) % RELEASED_ONCE == 3
-    return (is_once and delivery_count == 1) or is_always_released(token)
+    is_once = token >= 0 and sequence_of_token(token) % RELEASED_ONCE == 3
+    return (is_once and delivery_count == 1) or should_always_release(token)
 
 
 class FinalLog(NamedTuple):
@@ -98,4 +98,6 @@ def _classify_record(
         return "archived"
     if count + delivered.without_response < limit:
         return None
-    return "probably_archived" if count and is_always_released(log.tokens[index]) else "unexplained"
+    return (
+        "probably_archived" if count and should_always_release(log.tokens[index]) else "unexplained"
+    )

@@ -21,11 +21,16 @@ from dataclasses import dataclass
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.anomalies import EXAMPLES_MAX
+from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.checkers.records import LOST, check_read_order
-from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.record_generator import (
+    RecordGenerator,
+    pack_token,
+    sequence_of_token,
+    stream_of_token,
+)
 from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN
-from kcluster.tools.chaos.load.workload import RecordGenerator, sequence_of, stream_of, token_of
 from kcluster.tools.chaos.reports.report import TransactionCounts
 
 ABORTED = 2
@@ -53,7 +58,7 @@ class TransactionHistory:
 
 
 @dataclass(frozen=True, slots=True)
-class ConsumerView:
+class CommittedReads:
     """The records that one set of read_committed consumers received."""
 
     who: str
@@ -68,7 +73,7 @@ def check_transactions(
     verdict: CheckResult,
     workload: RecordGenerator,
     histories: Sequence[TransactionHistory],
-    readings: Sequence[ConsumerView],
+    readings: Sequence[CommittedReads],
     log_starts: Sequence[int],
     flags: Mapping[int, bytearray],
 ) -> None:
@@ -87,7 +92,9 @@ def check_transactions(
             ]
             lost |= case.find_missing(kept)
     for token in lost:
-        if (stream := stream_of(token)) in flags and not flags[stream][sequence_of(token)] & LOST:
+        if (stream := stream_of_token(token)) in flags and not flags[stream][
+            sequence_of_token(token)
+        ] & LOST:
             verdict.lost += 1
 
 
@@ -99,14 +106,14 @@ class _TransactionChecker:
         verdict: CheckResult,
         workload: RecordGenerator,
         histories: Sequence[TransactionHistory],
-        reading: ConsumerView,
+        reading: CommittedReads,
     ) -> None:
         self._verdict = verdict
         self._workload = workload
         self._histories = histories
         self._reading = reading
         self._received = {
-            workload.stream(writer, partition): bytearray(len(sequences))
+            workload.stream_index(writer, partition): bytearray(len(sequences))
             for writer, history in enumerate(histories)
             for partition, sequences in enumerate(history.transactions)
         }
@@ -122,7 +129,7 @@ class _TransactionChecker:
             for offset, token in enumerate(seen.tokens, seen.begin_offset):
                 if token < 0:
                     continue
-                stream, sequence = stream_of(token), sequence_of(token)
+                stream, sequence = stream_of_token(token), sequence_of_token(token)
                 received = self._received[stream]
                 if sequence >= len(received):
                     name, why = "foreign-write", "which was never sent"
@@ -144,12 +151,12 @@ class _TransactionChecker:
         for writer, history in enumerate(self._histories):
             visible, hidden = bytearray(len(history.outcomes)), bytearray(len(history.outcomes))
             for partition in partitions:
-                stream = self._workload.stream(writer, partition)
+                stream = self._workload.stream_index(writer, partition)
                 records = zip(history.transactions[partition], self._received[stream], strict=True)
                 for sequence, (number, is_received) in enumerate(records):
                     (visible if is_received else hidden)[number] = 1
                     if not is_received and history.outcomes[number] == OK:
-                        token = token_of(stream, sequence)
+                        token = pack_token(stream, sequence)
                         missing.add(token)
                         record = self._workload.describe(token)
                         text = f"{record} was committed, but {self._reading.who} did not receive it"
@@ -166,7 +173,7 @@ class _TransactionChecker:
         """Describe how many records of a transaction were received in each partition."""
         history, parts = self._histories[writer], []
         for partition, transactions in enumerate(history.transactions):
-            received = self._received[self._workload.stream(writer, partition)]
+            received = self._received[self._workload.stream_index(writer, partition)]
             flags = [received[sequence] for sequence, of in enumerate(transactions) if of == number]
             if flags:
                 parts.append(f"{sum(flags)} of {len(flags)} in {self._workload.topic}-{partition}")

@@ -4,7 +4,7 @@ load                the whole test, step by step: begin here
 run                 runs a load from its first record to its report
 plan                the settings of a load
 topic               creates the topic, and reads the state of its partitions
-workload            keys and values that say which send they belong to
+record_generator    keys and values that say which send they belong to
 client_thread       the base class of the writer and reader threads
 writer              the threads that write records
 transaction_writer  the threads that write records in transactions
@@ -16,6 +16,6 @@ consumed_records    the records that the readers received
 deliveries          what the members of a share group have seen
 latencies           a histogram of latencies
 samples             throughput and latencies over time
-waits               the times in which writers or readers had no service
+service_gaps        the times in which writers or readers had no service
 status_files           lets the TUI show the figures and the verdict
 """

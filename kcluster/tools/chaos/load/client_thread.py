@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from kcluster.client.transport.connect import Target
+from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
-from kcluster.tools.chaos.load.workload import RecordGenerator
 
 
 @dataclass(eq=False, repr=False)

@@ -12,7 +12,7 @@ from array import array
 from dataclasses import dataclass
 from typing import Final
 
-from kcluster.tools.chaos.load.workload import EMPTY
+from kcluster.tools.chaos.load.record_generator import EMPTY
 
 NOTES_MAX: Final = 1_000
 """Maximum number of gaps, backward jumps or changed records that are kept for a partition, of each

@@ -34,12 +34,12 @@ class LatencyHistogram:
         self._buckets = [one + two for one, two in zip(self._buckets, other._buckets, strict=True)]
         self.count += other.count
 
-    def percentile(self, part: float) -> float | None:
-        """Return a percentile in ms, or None if there are no values. `part` is 0.99 for the 99th
-        percentile."""
+    def percentile(self, fraction: float) -> float | None:
+        """Return a percentile in ms, or None if there are no values. `fraction` is 0.99 for the
+        99th percentile."""
         if not self.count:
             return None
-        left = self.count * part
+        left = self.count * fraction
         for bucket, count in enumerate(self._buckets):
             left -= count
             if count and left <= 0:

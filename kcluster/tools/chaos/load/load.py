@@ -27,17 +27,17 @@ from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import UsageError
 from kcluster.processes.supervisor.waiting import wall_ms
-from kcluster.tools.chaos.checkers.load import FinishedLoad, PartitionEnd, judge_load
+from kcluster.tools.chaos.checkers.load import FinalPartitionState, FinishedLoad, check_load
 from kcluster.tools.chaos.checkers.transactions import TransactionHistory
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.reader import LoadReader
+from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
-from kcluster.tools.chaos.load.status_files import LoadPublisher
+from kcluster.tools.chaos.load.status_files import LoadStatusPublisher
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
-from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.tools.chaos.load.writer import PlainWriter
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport, LoadSettings
 
@@ -90,7 +90,7 @@ class CheckedLoad:
         self._is_read_again = False
         self._has_crashed = False
         self._command = command
-        self._publication: LoadPublisher | None = None
+        self._publication: LoadStatusPublisher | None = None
         self._figures: LoadFigures | None = None
         """The figures that `take_figures` returned last."""
         self._published: LoadFigures | None = None
@@ -106,7 +106,7 @@ class CheckedLoad:
         self.workload = RecordGenerator(
             self._run, plan.topic, partitions, plan.producers, plan.size
         )
-        self.streams = [SentRecords() for _ in range(self.workload.streams)]
+        self.streams = [SentRecords() for _ in range(self.workload.stream_count)]
         self.meter = LoadMetrics(partitions)
         # Twice as many offsets as records, because others may write to the topic as well.
         offsets_max = 2 * SENDS_MAX // partitions
@@ -149,7 +149,7 @@ class CheckedLoad:
         for writer in self._writers:
             writer.start()
         if self._is_local:
-            self._publication = LoadPublisher(
+            self._publication = LoadStatusPublisher(
                 self._cluster, self._run, self._command, plan.topic, self._phase_and_figures
             )
             self._publication.start()
@@ -172,7 +172,7 @@ class CheckedLoad:
     def take_figures(self) -> LoadFigures:
         """Return the current figures of the load: the latencies since the last call, and the total
         record counts."""
-        recent = self.meter.take_recent()
+        recent = self.meter.take_recent_latencies()
         meter = self.meter
         self._figures = LoadFigures(
             self.seconds,
@@ -219,7 +219,7 @@ class CheckedLoad:
             self._note_client_errors(writer)
             if writer.is_full:
                 self.notes.append(f"{writer.name} stopped after its maximum number of records")
-        self._ends = [PartitionEnd() for _ in range(self.workload.partitions)]
+        self._ends = [FinalPartitionState() for _ in range(self.workload.partitions)]
         with self._open_admin(settle_s) as admin:
             if admin is None:
                 self.notes.append(f"no broker could be reached in {settle_s:g} s")
@@ -329,7 +329,7 @@ class CheckedLoad:
         if self._share is not None and (problem := self._share.delete()):
             self.notes.append(problem)
         if not self._is_drained:
-            self.meter.reader_waits.close_open_gaps(self.meter.at_ms(time.monotonic_ns()))
+            self.meter.reader_waits.close_open_gaps(self.meter.elapsed_ms(time.monotonic_ns()))
         if any(seen.is_cut for seen in self._seen):
             self.notes.append("the topic has more records than can be checked against the readers")
         if self._readers and not self._is_drained:
@@ -362,11 +362,11 @@ class CheckedLoad:
             notes=self.notes,
             is_drained=self._is_drained,
             is_read_again=self._is_read_again,
-            is_settled=self._is_settled,
+            is_settled=self._has_fully_recovered,
         )
         for _ in range(READINGS_MAX):
             with contextlib.nullcontext() if self._is_local else self._open_admin(0) as admin:
-                report = judge_load(finished, admin, last_ms, has_program=has_program)
+                report = check_load(finished, admin, last_ms, has_program=has_program)
             if report.verdict == "ok" or not self._update_log_starts():
                 break
         if self._publication is not None:
@@ -387,7 +387,7 @@ class CheckedLoad:
         return has_moved
 
     @property
-    def _is_settled(self) -> bool:
+    def _has_fully_recovered(self) -> bool:
         """Whether `finish` has seen a leader and a full ISR in each partition, and all readers at
         the end."""
         return (

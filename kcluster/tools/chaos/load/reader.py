@@ -15,8 +15,13 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.check.groups import MemberHistory
 from kcluster.client.consumer import Consumer
-from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
-from kcluster.client_core.group_consumer import Assigned
+from kcluster.client_core.consumer import (
+    ConsumerRecord,
+    ConsumerSettings,
+    OffsetSpec,
+    OffsetSpecType,
+)
+from kcluster.client_core.group_consumer import PartitionsAssigned
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN
@@ -67,7 +72,7 @@ class LoadReader(ClientThread):
             if self.stops.is_set():
                 return
             for number, seen in enumerate(self.seen):
-                position = From(Place.NEAREST, seen.position(self.name))
+                position = OffsetSpec(OffsetSpecType.NEAREST, seen.position(self.name))
                 consumer.seek(TopicPartition(topic, number), position)
             self.is_ready.set()
             while not self.stops.is_set():
@@ -81,7 +86,7 @@ class LoadReader(ClientThread):
             while not self.stops.is_set():
                 taken = consumer.poll(POLL_MS)
                 for event in consumer.take_events():
-                    if isinstance(event, Assigned):
+                    if isinstance(event, PartitionsAssigned):
                         self._on_assigned(group, event)
                 self._store_records(taken)
                 self._record_positions(consumer)
@@ -89,7 +94,7 @@ class LoadReader(ClientThread):
         finally:
             consumer.close()
 
-    def _on_assigned(self, group: str, event: Assigned) -> None:
+    def _on_assigned(self, group: str, event: PartitionsAssigned) -> None:
         self.history.record_assignment(group, event.generation, self.name, event.partitions)
         for tp in event.partitions:
             if tp.partition < len(self.seen):
@@ -107,7 +112,7 @@ class LoadReader(ClientThread):
         self.meter.record_positions(positions, time.monotonic_ns())
 
     def _store_records(self, taken: list[ConsumerRecord]) -> None:
-        token = self.workload.token
+        token = self.workload.token_of_value
         for consumed in taken:
             if consumed.tp.partition < len(self.seen):
                 seen, record = self.seen[consumed.tp.partition], consumed.record

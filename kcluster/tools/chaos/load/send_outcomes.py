@@ -17,7 +17,7 @@ from typing import Final
 
 from kcluster.tools.chaos.load.latencies import LatencyHistogram, latency_bucket
 from kcluster.tools.chaos.load.samples import LoadSampler
-from kcluster.tools.chaos.load.waits import GapCollector, ReaderGapTracker
+from kcluster.tools.chaos.load.service_gaps import ReaderGapTracker, ServiceGapCollector
 
 UNKNOWN: Final = 0
 OK: Final = 1
@@ -84,7 +84,7 @@ class LoadMetrics:
         """When the writing began, by the monotonic clock."""
         self.begun_ms = 0
         """When the writing began, by the wall clock, in ms since 1970."""
-        self.writer_waits = GapCollector()
+        self.writer_waits = ServiceGapCollector()
         self.reader_waits = ReaderGapTracker(partitions)
         self.sampler = LoadSampler()
         self._recent = LatencyHistogram()
@@ -96,7 +96,7 @@ class LoadMetrics:
         """Record the current time as the beginning of the writing."""
         self.begun_ns, self.begun_ms = time.monotonic_ns(), time.time_ns() // 1_000_000
 
-    def at_ms(self, at_ns: int) -> int:
+    def elapsed_ms(self, at_ns: int) -> int:
         """Convert a time of the monotonic clock to ms since the load began, at most AT_MS_MAX."""
         return min(max(at_ns - self.begun_ns, 0) // 1_000_000, AT_MS_MAX)
 
@@ -109,7 +109,7 @@ class LoadMetrics:
     ) -> None:
         """Count acknowledged records. `runs` has (time of sending in ns, number of records), the
         oldest first. `end_offset` is the offset after the last one; -1 if it is not known."""
-        now_ms = self.at_ms(now_ns)
+        now_ms = self.elapsed_ms(now_ns)
         with self._lock:
             sample = self.sampler.latencies_at(now_ms)
             for sent_ns, count in runs:
@@ -141,11 +141,11 @@ class LoadMetrics:
         with self._lock:
             self.polled += count
             if count:
-                self.sampler.count_received(self.at_ms(now_ns), count)
+                self.sampler.count_received(self.elapsed_ms(now_ns), count)
 
     def record_positions(self, next_offsets: Iterable[tuple[int, int]], now_ns: int) -> None:
         """Record a reader's positions, given as pairs of partition and next offset."""
-        now_ms = self.at_ms(now_ns)
+        now_ms = self.elapsed_ms(now_ns)
         with self._lock:
             for partition, next_offset in next_offsets:
                 self.reader_waits.on_received(partition, next_offset, now_ms)
@@ -156,7 +156,7 @@ class LoadMetrics:
             return self.longest_gap_ns
         return max(self.longest_gap_ns, now_ns - self._acknowledged_ns)
 
-    def take_recent(self) -> LatencyHistogram:
+    def take_recent_latencies(self) -> LatencyHistogram:
         """Return the latencies of the records that were acknowledged since the last call."""
         with self._lock:
             recent, self._recent = self._recent, LatencyHistogram()
@@ -168,4 +168,4 @@ class LoadMetrics:
         of_one = now_ns - max(self._partition_ns[partition], sent_ns)
         self.longest_gap_ns = max(self.longest_gap_ns, of_all)
         self.longest_partition_gap_ns = max(self.longest_partition_gap_ns, of_one)
-        self.writer_waits.add(self.at_ms(now_ns - of_one), self.at_ms(now_ns))
+        self.writer_waits.add(self.elapsed_ms(now_ns - of_one), self.elapsed_ms(now_ns))

@@ -57,7 +57,7 @@ class LoadShareGroup:
 
     def _read_delivery_limit(self, admin: Admin) -> int:
         """Return the group's delivery limit. Before Kafka 4.3, only brokers have this setting."""
-        for name, kind in ((self.name, "group"), (str(admin.ids()[0]), "broker")):
+        for name, kind in ((self.name, "group"), (str(admin.broker_ids()[0]), "broker")):
             for config in admin.configs(name, kind):
                 if config.name.removeprefix("group.") == LIMIT and config.value:
                     return int(config.value)

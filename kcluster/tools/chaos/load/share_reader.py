@@ -15,8 +15,8 @@ from kcluster.client.consumer_session import new_member_id
 from kcluster.client.runners.driver import Driver
 from kcluster.client_core.share_consumer import ShareConsumerCore
 from kcluster.client_core.share_fetch_observer import Acquisition, ObservedExchange, OnResponse
-from kcluster.client_core.share_records import Outcome
-from kcluster.tools.chaos.checkers.share_groups import is_released
+from kcluster.client_core.share_records import AcknowledgeOutcome
+from kcluster.tools.chaos.checkers.share_groups import should_release
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.reader import POLL_MS, LoadReader
 
@@ -66,12 +66,12 @@ class ShareReader(LoadReader):
         next_offsets: dict[int, int] = {}
         for acquired in taken:
             partition, offset = acquired.tp.partition, acquired.record.offset
-            token = self.workload.token(acquired.record.value)
+            token = self.workload.token_of_value(acquired.record.value)
             kind = AcknowledgeType.ACCEPT
             if partition < len(self.seen):
                 self.seen[partition].record_unordered(offset, token)
                 next_offsets[partition] = offset + 1
-                if is_released(token, acquired.delivery_count):
+                if should_release(token, acquired.delivery_count):
                     kind = AcknowledgeType.RELEASE
                 else:
                     self.deliveries.on_accept_start(partition, offset)
@@ -84,8 +84,8 @@ class ShareReader(LoadReader):
         for result in core.results:
             if result.type is AcknowledgeType.ACCEPT and result.tp.partition < len(self.seen):
                 offsets = result.tp.partition, result.first_offset, result.last_offset
-                if result.outcome is Outcome.CONFIRMED:
+                if result.outcome is AcknowledgeOutcome.CONFIRMED:
                     self.deliveries.on_accept_confirmed(*offsets)
-                elif result.outcome is Outcome.REFUSED:
+                elif result.outcome is AcknowledgeOutcome.REFUSED:
                     self.deliveries.on_accept_refused(*offsets)
         core.results.clear()

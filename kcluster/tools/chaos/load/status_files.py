@@ -1,6 +1,6 @@
 """Loads publish their figures, so that every TUI of the cluster can show them.
 
-    LoadPublisher --> <cluster directory>/logs/load-PID-RUN.json --> list_loads --> TUIs
+    LoadStatusPublisher --> <cluster directory>/logs/load-PID-RUN.json --> list_loads --> TUIs
 
 A load replaces its file twice a second. The file of a load that has ended stays for a while, with
 the verdict. `list_loads` removes old files. This module imports little, because the TUI needs it.
@@ -20,7 +20,7 @@ from typing import Final
 import msgspec
 
 from kcluster.processes.datadir.small_files import replace_file
-from kcluster.supervisor_client.find import locate
+from kcluster.supervisor_client.find import cluster_directory
 from kcluster.world.process_table import is_alive
 
 EVERY_S: Final = 0.5
@@ -87,7 +87,7 @@ class PublishedLoad(msgspec.Struct, frozen=True):
     verdict: PublishedVerdict | None = None
 
 
-class LoadPublisher(threading.Thread):
+class LoadStatusPublisher(threading.Thread):
     """A thread that rewrites the status file of one load, until `publish_verdict` is called."""
 
     def __init__(
@@ -102,7 +102,7 @@ class LoadPublisher(threading.Thread):
         the TUI shows."""
         super().__init__(name="published figures", daemon=True)
         list_loads(cluster)  # removes old files, also where nobody opens a TUI
-        self._path = locate(cluster) / "logs" / f"load-{os.getpid()}-{run}.json"
+        self._path = cluster_directory(cluster) / "logs" / f"load-{os.getpid()}-{run}.json"
         self._make_status = partial(PublishedLoad, os.getpid(), run, command, topic, _now_ms())
         self._read_figures = read_figures
         self._ends = threading.Event()
@@ -133,7 +133,7 @@ def list_loads(cluster: str) -> list[PublishedLoad]:
     deleted."""
     loads = []
     with contextlib.suppress(OSError):
-        for path in (locate(cluster) / "logs").glob("load-*"):
+        for path in (cluster_directory(cluster) / "logs").glob("load-*"):
             load = _read_status_file(path)
             if load is not None:
                 loads.append(load)

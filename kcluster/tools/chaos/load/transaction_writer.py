@@ -142,7 +142,7 @@ class TransactionWriter(WriterThread):
                 continue
             self.meter.count_sent(count)
             if outcome == OK:
-                stream.set_outcome(begin, count, OK, at_ms=self.meter.at_ms(now_ns))
+                stream.set_outcome(begin, count, OK, at_ms=self.meter.elapsed_ms(now_ns))
                 self.meter.count_acknowledged(partition, [(began_ns, count)], now_ns)
             else:
                 self.meter.count_unacknowledged(count, error, is_refused=False)

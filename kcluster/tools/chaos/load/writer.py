@@ -19,7 +19,7 @@ from typing import Final
 import zmq
 
 from kcluster.client.producer import Producer
-from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
+from kcluster.client_core.producer import DeliveredBatch, FailedBatch, ProducerSettings
 from kcluster.errors import ErrorCode, KclusterError
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, SentRecords
@@ -79,7 +79,7 @@ class WriterThread(ClientThread):
         super().__post_init__()
         self.is_full = False
         """Whether it ended because of `sends_max`."""
-        self._first_stream = first = self.workload.stream(self.number, 0)
+        self._first_stream = first = self.workload.stream_index(self.number, 0)
         self._streams = self.all_streams[first : first + self.workload.partitions]
         self._sent = 0
 
@@ -168,13 +168,13 @@ class PlainWriter(WriterThread):
 
     # --- results
 
-    def _store_results(self, events: list[Delivered | Failed]) -> None:
+    def _store_results(self, events: list[DeliveredBatch | FailedBatch]) -> None:
         now_ns = time.monotonic_ns()
         for event in events:
-            if isinstance(event, Delivered):
+            if isinstance(event, DeliveredBatch):
                 partition = event.tp.partition
                 first, count = event.base_offset, event.count
-                at_ms = self.meter.at_ms(now_ns)
+                at_ms = self.meter.elapsed_ms(now_ns)
                 runs = self._set_oldest_outcomes(partition, count, OK, first, at_ms)
                 end_offset = first + count if first >= 0 else -1
                 self.meter.count_acknowledged(partition, runs, now_ns, end_offset)

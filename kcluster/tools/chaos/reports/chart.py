@@ -12,8 +12,8 @@ from typing import Final
 
 from kcluster.basics.clock import format_time_of_day
 from kcluster.observe.process_history import format_duration_ms
-from kcluster.tools.chaos.checkers.faults import FaultPeriod
-from kcluster.tools.chaos.checkers.marks import ANOMALY
+from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
+from kcluster.tools.chaos.checkers.timeline_marks import ANOMALY
 from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import outages
@@ -50,8 +50,8 @@ TICKS: Final = 10
 """About how many marks the axis has."""
 
 
-def render_svg(report: LoadReport, course: LoadTimeline) -> str:
-    return "\n".join(_TimelineChart(report, course).svg_lines())
+def render_svg(report: LoadReport, timeline: LoadTimeline) -> str:
+    return "\n".join(_TimelineChart(report, timeline).svg_lines())
 
 
 class _TimelineChart:

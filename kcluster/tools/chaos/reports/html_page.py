@@ -13,7 +13,7 @@ from typing import Final
 from kcluster.basics.model import pluralize
 from kcluster.observe.process_history import format_duration_ms
 from kcluster.tools.chaos.checkers.findings import AnomalyFinding
-from kcluster.tools.chaos.checkers.marks import REACTIONS
+from kcluster.tools.chaos.checkers.timeline_marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
 from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
@@ -23,7 +23,7 @@ from kcluster.tools.chaos.reports.wording import (
     fault_count_sentence,
     few_faults_warning,
     outages,
-    scope_note,
+    own_load_note,
     share_outcomes,
     sorted_anomalies,
 )
@@ -129,7 +129,7 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
         yield f"<p>{escape_text(faults)}.</p>"
     yield f"<h1>{escape_text(title)}</h1>"
     yield f"<p>{escape_text(sentence[0].upper() + sentence[1:])}.</p>"
-    if counts := scope_note(report):
+    if counts := own_load_note(report):
         yield f"<p>{escape_text(counts.capitalize())}.</p>"
     for hazard in report.program_warnings:
         yield f'<p class="warning">Warning: {escape_text(hazard.text)}.</p>'
@@ -194,19 +194,19 @@ def _findings_table(findings: Iterable[AnomalyFinding]) -> Iterator[str]:
     return html_table(("what", "cause, the nearest first"), rows)
 
 
-def _render_timeline(report: LoadReport, course: LoadTimeline) -> Iterator[str]:
+def _render_timeline(report: LoadReport, timeline: LoadTimeline) -> Iterator[str]:
     yield "<h2>What happened when</h2>"
-    yield f"<figure>{chart.render_svg(report, course)}</figure>"
-    if course.faults:
-        count = sum(fault.times for fault in course.faults)
+    yield f"<figure>{chart.render_svg(report, timeline)}</figure>"
+    if timeline.faults:
+        count = sum(fault.times for fault in timeline.faults)
         yield f"<details><summary>{pluralize(count, 'time')} when something was broken</summary>"
         rows = []
-        for fault in course.faults:
+        for fault in timeline.faults:
             begin, end = _format_seconds(fault.begin_ms), _format_seconds(fault.end_ms)
             rows.append((begin, end, fault.subject, fault.text, f"{fault.times:,}"))
         yield from html_table(("from", "to", "what", "", "times"), rows)
         yield "</details>"
-    reactions = [mark for mark in course.marks if mark.type in REACTIONS]
+    reactions = [mark for mark in timeline.marks if mark.type in REACTIONS]
     if reactions:
         events = sum(mark.events for mark in reactions)
         yield "<details><summary>"

@@ -24,7 +24,7 @@ from kcluster.tools.chaos.reports.wording import (
     describe_exit,
     fault_count_sentence,
     few_faults_warning,
-    scope_note,
+    own_load_note,
 )
 
 CASES: Final = {
@@ -102,7 +102,7 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
     is_incomplete = report.verdict == "incomplete"
     lines = [conclusion(report), *report.notes] if is_incomplete else []
     yield JUnitCase(COMPLETE, "error", lines)
-    if about := scope_note(report):
+    if about := own_load_note(report):
         warnings = [f"warning: {hazard.text}" for hazard in report.program_warnings]
         yield JUnitCase(SCOPE, "system-out", [about, *warnings])
     if (code := report.program_exit_code) is not None:

@@ -13,7 +13,7 @@ import msgspec
 
 from kcluster.errors import NotFound, UsageError
 from kcluster.processes.datadir.small_files import replace_file
-from kcluster.supervisor_client.find import data_home, has_cluster, locate
+from kcluster.supervisor_client.find import cluster_directory, data_home, has_cluster
 from kcluster.tools.chaos.reports.report import LoadReport
 
 FILE: Final = "verdict.json"
@@ -25,7 +25,9 @@ def save_report(report: LoadReport, cluster: str, bootstrap: str | None) -> str:
     try:
         data_home().mkdir(parents=True, exist_ok=True)
         replace_file(_report_path(None), content)
-        if bootstrap is None and has_cluster(locate(cluster)):  # a temporary one may have ended
+        if bootstrap is None and has_cluster(
+            cluster_directory(cluster)
+        ):  # a temporary one may have ended
             replace_file(_report_path(cluster), content)
     except OSError as error:
         return f"the verdict could not be stored: {error}"
@@ -47,4 +49,6 @@ def load_report(cluster: str | None) -> LoadReport:
 
 
 def _report_path(cluster: str | None) -> Path:
-    return data_home() / f".{FILE}" if cluster is None else locate(cluster) / "logs" / FILE
+    return (
+        data_home() / f".{FILE}" if cluster is None else cluster_directory(cluster) / "logs" / FILE
+    )

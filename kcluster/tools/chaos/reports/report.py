@@ -15,15 +15,15 @@ from msgspec.structs import replace
 
 from kcluster.basics.model import pluralize
 from kcluster.check.anomalies import JEPSEN
-from kcluster.tools.chaos.checkers.faults import FaultPeriod
+from kcluster.tools.chaos.checkers.check_result import CheckResult
+from kcluster.tools.chaos.checkers.client_hazards import Hazard
+from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.tools.chaos.checkers.findings import MAY_FOLLOW, OF_SHARE_GROUPS, AnomalyFinding
-from kcluster.tools.chaos.checkers.hazards import Hazard
-from kcluster.tools.chaos.checkers.marks import TimelineMark
-from kcluster.tools.chaos.checkers.records import is_ruled_out
-from kcluster.tools.chaos.checkers.verdict import CheckResult
+from kcluster.tools.chaos.checkers.records import is_anomaly_forbidden
+from kcluster.tools.chaos.checkers.timeline_marks import TimelineMark
 from kcluster.tools.chaos.load.samples import LoadSamples, round_figure
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
-from kcluster.tools.chaos.load.waits import OutageSummary
+from kcluster.tools.chaos.load.service_gaps import OutageSummary
 
 SCHEMA: Final = 1
 
@@ -222,7 +222,7 @@ def with_fault_count(
 
 def make_report(
     load: LoadSettings,
-    meter: LoadMetrics,
+    metrics: LoadMetrics,
     verdict: CheckResult,
     replicas: list[ReplicaReport],
     notes: list[str],
@@ -231,15 +231,15 @@ def make_report(
     is_settled: bool,
     transactions: TransactionCounts | None = None,
     findings: Sequence[AnomalyFinding] = (),
-    course: LoadTimeline | None = None,
-    without_promise: Collection[int] = (),
+    timeline: LoadTimeline | None = None,
+    unclean_partitions: Collection[int] = (),
     share: ShareCounts | None = None,
     has_lost_share_state: bool = False,
     command: str = "",
 ) -> LoadReport:
     """Build the report of a load from its metrics and the checkers' results, and decide its
     verdict. `is_settled` means that at the end, every partition had a leader and a full ISR, and
-    the readers had reached the end. `without_promise` has the partitions that had an unclean
+    the readers had reached the end. `unclean_partitions` has the partitions that had an unclean
     election. `has_lost_share_state`: the state topic of share groups had one."""
     is_acknowledging = load.acks != 0
     has_waits = is_acknowledging and transactions is None
@@ -247,8 +247,11 @@ def make_report(
     anomalies = {}
     for name, count in sorted(detected.counts.items()):
         is_promised = (
-            is_ruled_out(name, load.acks, is_idempotent=load.is_idempotent)
-            and not (name in MAY_FOLLOW and verdict.partitions(name) <= {*without_promise})
+            is_anomaly_forbidden(name, load.acks, is_idempotent=load.is_idempotent)
+            and not (
+                name in MAY_FOLLOW
+                and verdict.partitions_with_anomaly(name) <= {*unclean_partitions}
+            )
             and not (name in OF_SHARE_GROUPS and has_lost_share_state)
         )
         examples = detected.examples[name]
@@ -265,36 +268,36 @@ def make_report(
         word = "lost"
     elif not is_settled or not is_led or (share is not None and not share.is_complete):
         word = "incomplete"
-    count = meter.acknowledged
+    count = metrics.acknowledged
     return LoadReport(
         SCHEMA,
         word,
         load,
         round(count / load.seconds, 1) if load.seconds else 0.0,
-        round_figure(meter.latencies.percentile(0.5)) if is_acknowledging else None,
-        round_figure(meter.latencies.percentile(0.99)) if is_acknowledging else None,
-        round_figure(meter.longest_gap_ns / 1e6) if is_acknowledging else None,
-        round_figure(meter.longest_partition_gap_ns / 1e6) if is_acknowledging else None,
-        meter.sent,
+        round_figure(metrics.latencies.percentile(0.5)) if is_acknowledging else None,
+        round_figure(metrics.latencies.percentile(0.99)) if is_acknowledging else None,
+        round_figure(metrics.longest_gap_ns / 1e6) if is_acknowledging else None,
+        round_figure(metrics.longest_partition_gap_ns / 1e6) if is_acknowledging else None,
+        metrics.sent,
         count if is_acknowledging else 0,
-        meter.failed,
-        meter.unknown if is_acknowledging else meter.sent - meter.failed,
+        metrics.failed,
+        metrics.unknown if is_acknowledging else metrics.sent - metrics.failed,
         verdict.unknown_written,
         verdict.lost,
         verdict.duplicated,
         verdict.reordered,
         verdict.expired,
-        meter.polled,
+        metrics.polled,
         repeated,
-        meter.errors,
+        metrics.errors,
         anomalies,
         replicas,
         notes,
         transactions,
         [*findings],
-        meter.writer_waits.outage() if has_waits else None,
-        meter.reader_waits.waits.outage() if has_waits and load.readers else None,
-        course,
+        metrics.writer_waits.summary() if has_waits else None,
+        metrics.reader_waits.waits.summary() if has_waits and load.readers else None,
+        timeline,
         detected.counts.get("diverged-logs", 0),
         command,
         share=share,

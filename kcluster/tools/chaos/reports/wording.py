@@ -10,7 +10,7 @@ import msgspec
 from kcluster.basics.model import pluralize
 from kcluster.observe.process_history import format_duration_ms
 from kcluster.tools.chaos.checkers.findings import OF_SHARE_GROUPS, WORDS
-from kcluster.tools.chaos.load.waits import SERVICE_MS, OutageSummary
+from kcluster.tools.chaos.load.service_gaps import SERVICE_MS, OutageSummary
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
 
 SHOWN_MAX: Final = 10
@@ -40,7 +40,7 @@ def few_faults_warning(report: LoadReport) -> str:
     return fault_count_sentence(report) if report.faults_struck == 0 or report.lacks_faults else ""
 
 
-def scope_note(report: LoadReport) -> str:
+def own_load_note(report: LoadReport) -> str:
     """Return the note that the counts are about kcluster's load and not the user's program, or ""
     if no program ran."""
     return OWN_LOAD if report.has_program else ""
@@ -53,7 +53,7 @@ def as_json(report: LoadReport) -> dict[str, object]:
         "schema": report.schema,
         "faults_struck": report.faults_struck,
         "warning": few_faults_warning(report) or None,
-        "scope": scope_note(report) or None,
+        "scope": own_load_note(report) or None,
         **msgspec.structs.asdict(report),
     }
 
@@ -127,10 +127,10 @@ def anomaly_heading(name: str, anomaly: AnomalyReport, report: LoadReport) -> st
     text = f"{name}{published}: {anomaly.count:,}"
     if anomaly.is_promised:
         return text
-    return f"{text}, which can happen {_allowed_condition(name, report)}"
+    return f"{text}, which can happen {_when_kafka_allows(name, report)}"
 
 
-def _allowed_condition(name: str, report: LoadReport) -> str:
+def _when_kafka_allows(name: str, report: LoadReport) -> str:
     if report.load.acks != -1 and name not in OF_SHARE_GROUPS:
         return f"with acks={report.load.acks}"
     if name in ("duplicate", "reordering"):

@@ -20,8 +20,8 @@ from msgspec.structs import replace
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cluster import Cluster
 from kcluster.cluster.chaos import ScenarioOptions
-from kcluster.cluster.description import ClusterSpec
 from kcluster.cluster.program_env import program_environment
+from kcluster.cluster.spec import ClusterSpec
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.files.verify import verify_cluster
 from kcluster.observe.files.verify_target import load_verify_target
@@ -30,7 +30,7 @@ from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
-from kcluster.tools.chaos.checkers.hazards import ClientWatch, find_hazards
+from kcluster.tools.chaos.checkers.client_hazards import ProducerConnectionWatcher, find_hazards
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport
@@ -90,7 +90,7 @@ def run_scenario(
         cluster = stack.enter_context(_open_cluster(options, scenario, on_progress))
         load = CheckedLoad(_make_load_plan(options, scenario), cluster.name, options.command)
         load.prepare()
-        end = _EndWatcher()
+        end = _RunEndWatcher()
 
         def on_step(at_ms: int, command: str, problem: str) -> None:
             if not problem and end.at_ms is not None and at_ms > end.at_ms:
@@ -104,7 +104,7 @@ def run_scenario(
         stack.callback(steps.close)
         program = watch = None
         if options.program:  # It starts as late as it can.
-            watch = ClientWatch(cluster)
+            watch = ProducerConnectionWatcher(cluster)
             programs = stack.enter_context(contextlib.closing(ProgramRunner()))
             program = programs.start(
                 options.program, program_environment(cluster), in_foreground=True,
@@ -156,7 +156,7 @@ def _open_cluster(
         name=f"chaos-{os.getpid()}", reader="run", warn=warn, brokers=options.brokers,
         config=scenario.config, like_kafka=options.like_kafka, has_users_of_file=False,
     )  # fmt: skip
-    return Cluster._from_description(description.with_safe_defaults())
+    return Cluster._from_spec(description.with_safe_defaults())
 
 
 def _make_load_plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
@@ -175,7 +175,7 @@ def _make_load_plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
     )
 
 
-class _EndWatcher:
+class _RunEndWatcher:
     """Records in a background thread when a run ends. A step's command may still be running then,
     and its fault comes too late to count."""
 
@@ -203,7 +203,7 @@ def _with_step_results(
 ) -> LoadReport:
     """Return the report with the steps that failed or never ran. `has_lasted` says that the run
     took its whole duration, and was not ended by its program or by an interrupt."""
-    failed, never_run = steps.failures(), steps.never_run()
+    failed, never_run = steps.failures(), steps.steps_never_run()
     if has_lasted and len(never_run) == count and not failed:
         failed = ["none was due before the end of the run"]
     elif never_run:

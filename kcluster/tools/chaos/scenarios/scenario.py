@@ -220,7 +220,7 @@ def resolve_placeholders(
     return shlex.split(_ROLE.sub(resolve_role, command))
 
 
-def with_example_roles(command: str) -> list[str]:
+def split_with_dummy_placeholders(command: str) -> list[str]:
     """Split a command into words, with a dummy value for each role such as {leader}, so that its
     syntax can be checked."""
     return shlex.split(_ROLE.sub(lambda found: "topic" if found[1] == "topic" else "1", command))
@@ -248,7 +248,7 @@ def is_condition_met(condition: str, state: ClusterSnapshot, topic: str) -> bool
     return _parse_condition(condition.replace("{topic}", topic))(state)
 
 
-def missing_in_condition(condition: str, state: ClusterSnapshot, topic: str) -> str:
+def missing_condition_target(condition: str, state: ClusterSnapshot, topic: str) -> str:
     """The broker or partition that a condition names and the cluster lacks; "" if there is none."""
     plain = " ".join(condition.replace("{topic}", topic).split())
     if (match := _BROKER.fullmatch(plain)) and all(b.id != int(match[1]) for b in state.brokers):
@@ -258,7 +258,7 @@ def missing_in_condition(condition: str, state: ClusterSnapshot, topic: str) -> 
     return ""
 
 
-def missing_target(words: list[str], state: ClusterSnapshot) -> str:
+def missing_fault_target(words: list[str], state: ClusterSnapshot) -> str:
     """The topic or partition that a `fault` command names and the cluster lacks; "" if there is
     none. The command itself accepts any name, because a program may create its topic later."""
     parts = [part for word in words for part in word.split("=", 1)]

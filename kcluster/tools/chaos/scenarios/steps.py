@@ -19,21 +19,21 @@ from kcluster.observe.event_traces import Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.processes.supervisor.waiting import wall_ms
-from kcluster.supervisor_client.find import locate
-from kcluster.tools.chaos.checkers.faults import effect_time_ms
+from kcluster.supervisor_client.find import cluster_directory
+from kcluster.tools.chaos.checkers.fault_periods import command_effect_time_ms
 from kcluster.tools.chaos.scenarios.scenario import (
     SHIPPED,
     Scenario,
     ScenarioStep,
     find_scenario,
     is_condition_met,
-    missing_in_condition,
-    missing_target,
+    missing_condition_target,
+    missing_fault_target,
     pick_duration_ms,
     resolve_placeholders,
     scenario_path,
+    split_with_dummy_placeholders,
     undetected_dead_brokers,
-    with_example_roles,
 )
 from kcluster.wire.bus.control import Refused
 from kcluster.wire.bus.events import ClusterEvent
@@ -66,17 +66,17 @@ def load_valid_scenario(name: str) -> Scenario:
 def find_command_error(scenario: Scenario) -> UsageError | None:
     """Return the error for the first command of a scenario that the command line would refuse."""
     texts = dict.fromkeys(text for step in scenario.steps for text in step.commands)
-    commands = msgspec.json.encode([with_example_roles(text) for text in texts])
+    commands = msgspec.json.encode([split_with_dummy_placeholders(text) for text in texts])
     checker, env = python_command("kcluster.cli.step", "--check"), child_environment()
     done = subprocess.run(checker, env=env, input=commands, capture_output=True, check=False)
     return _step_error(done.stdout, done.returncode)
 
 
-def _step_error(refused: bytes, exit_code: int) -> UsageError | None:
+def _step_error(stdout: bytes, exit_code: int) -> UsageError | None:
     """Return the error that the child process for a scenario's command has reported, or None if the
-    command succeeded. `refused` is its standard output."""
-    if refused:
-        return _REFUSED.decode(refused).to_error()
+    command succeeded. `stdout` is its standard output."""
+    if stdout:
+        return _REFUSED.decode(stdout).to_error()
     return UsageError(f"exit code {exit_code}") if exit_code else None
 
 
@@ -98,16 +98,16 @@ class StepRunner:
         cluster: str,
         topic: str,
         seed: int,
-        note: Callable[[int, str, str], None],
+        on_step: Callable[[int, str, str], None],
         is_writing: Callable[[], bool],
     ) -> None:
-        """Prepare to run the steps of a scenario. `note` is called for each command with the wall
-        clock time in ms at which it took effect, its text, and why it failed (or ""). `is_writing`
-        says whether a record of the load was acknowledged."""
+        """Prepare to run the steps of a scenario. `on_step` is called for each command with the
+        wall clock time in ms at which it took effect, its text, and why it failed (or "").
+        `is_writing` says whether a record of the load was acknowledged."""
         self._cluster = cluster
         self._topic = topic
         self._random = Random(seed)
-        self._note = note
+        self._note = on_step
         self._is_writing = is_writing
         self._begun = 0.0
         self._due = [PendingStep(step, self._first_run_s(step)) for step in scenario.steps]
@@ -182,11 +182,11 @@ class StepRunner:
             self._errors[text] = failure
         else:
             self._succeeded.add(text)
-            if missing_target(words, state):
+            if missing_fault_target(words, state):
                 self._without_target[text] = words
         events = [event for event in self._recent_events(started_ms) if event.at_ms >= started_ms]
         problem = failure.what if failure else ""
-        self._note(effect_time_ms(events, started_ms), " ".join(words), problem)
+        self._note(command_effect_time_ms(events, started_ms), " ".join(words), problem)
         return {e.broker for e in events if isinstance(end := trace_of(e), Died) and end.is_silent}
 
     def _recent_events(self, since_ms: int) -> list[ClusterEvent]:
@@ -194,12 +194,12 @@ class StepRunner:
         the threads of the load."""
         count = EVENTS_FIRST
         while True:
-            events = last_events(locate(self._cluster) / "logs", count)
+            events = last_events(cluster_directory(self._cluster) / "logs", count)
             if len(events) < count or events[0].at_ms < since_ms:
                 return events
             count *= 4
 
-    def never_run(self) -> list[int]:
+    def steps_never_run(self) -> list[int]:
         """Return the numbers of the steps whose time or state has not come, counted from 1."""
         return [number for number, due in enumerate(self._due, 1) if not due.has_run]
 
@@ -216,10 +216,10 @@ class StepRunner:
         ]
         state = self._cluster_state()
         for text, words in self._without_target.items():
-            if missing := missing_target(words, state):
+            if missing := missing_fault_target(words, state):
                 problems.append(f"{text}: there is no {missing}")
         for when in (due.step.when for due in self._due if due.at_s is None):
-            if missing := missing_in_condition(when, state, self._topic):
+            if missing := missing_condition_target(when, state, self._topic):
                 problems.append(f"when {when}: there is no {missing}")
         return problems
 

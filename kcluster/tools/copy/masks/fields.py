@@ -7,9 +7,7 @@ from typing import Any
 
 from kcluster.registry.formats import json_text
 from kcluster.registry.formats.avro_values import UnionBranch
-from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
-from kcluster.tools.copy.masks.rules import CONSTANT, FieldPath, MaskRule, path_text
-from kcluster.tools.copy.masks.search import (
+from kcluster.tools.copy.masks.field_search import (
     FieldSearch,
     MatchKind,
     looks_like_json,
@@ -18,6 +16,8 @@ from kcluster.tools.copy.masks.search import (
     text_has_field,
     winning_search,
 )
+from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
+from kcluster.tools.copy.masks.rules import CONSTANT, FieldPath, MaskRule, path_text
 
 
 class MaskingError(Exception):

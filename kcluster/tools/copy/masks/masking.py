@@ -15,13 +15,12 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kcluster.basics.model import join_first_names, printable
+from kcluster.basics.model import join_truncated, printable
 from kcluster.errors import UsageError
 from kcluster.registry.client import RegistryClient, RegistryRefused
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.values import ValueDecoder
 from kcluster.tools.copy.masks.fields import FieldMasker
-from kcluster.tools.copy.masks.mistakes import nearest_field, nearest_topic
 from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
 from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
 from kcluster.tools.copy.masks.rules import (
@@ -31,12 +30,13 @@ from kcluster.tools.copy.masks.rules import (
     path_text,
     read_rules,
 )
-from kcluster.tools.copy.masks.versions import (
+from kcluster.tools.copy.masks.schema_versions import (
     VersionFields,
     find_renamed_fields,
     subjects_of,
     versions_of,
 )
+from kcluster.tools.copy.masks.similar_names import nearest_field, nearest_topic
 from kcluster.wire.records.batches import Record
 
 PATHS_MAX: Final = 5_000
@@ -161,7 +161,7 @@ class TopicMasker:
         """Return a sentence about unmasked fields of a topic that may repeat masked data, or "" if
         it has none. It is not a `MaskWarning`, because most records have an `id` or a `name` in
         several places."""
-        paths = join_first_names(map(path_text, self._topic_state(name).twins), NAMED_MAX)
+        paths = join_truncated(map(path_text, self._topic_state(name).twins), NAMED_MAX)
         return paths and f"these have the name or the value of a masked field, and no rule: {paths}"
 
     def check_rules(self, names: Collection[str]) -> list[MaskWarning]:

@@ -19,15 +19,15 @@ from kcluster.registry.values import (
     Undecodable,
     ValueDecoder,
 )
-from kcluster.tools.copy.masks.fields import FieldMasker, MaskingError
-from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
-from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule
-from kcluster.tools.copy.masks.search import (
+from kcluster.tools.copy.masks.field_search import (
     FieldSearch,
     MatchKind,
     looks_like_json,
     searches_for_field,
 )
+from kcluster.tools.copy.masks.fields import FieldMasker, MaskingError
+from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
+from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule
 from kcluster.wire.records.batches import Header, Record
 
 

@@ -9,9 +9,9 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation, OperationStopped
 from kcluster.client_core.concurrent import Semaphore, run_concurrently
-from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
-from kcluster.client_core.shared_requests import SharedRequests
+from kcluster.client_core.partition_requests import EARLIEST, LATEST
+from kcluster.client_core.request_batcher import PartitionRequestBatcher
 from kcluster.tools.copy.reading import RangeReader
 from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.wire.records.batches import Record
@@ -25,7 +25,7 @@ responses at each end of a partition."""
 
 def sample_records(
     turns: Semaphore,
-    source: SharedRequests,
+    source: PartitionRequestBatcher,
     task: TopicCopyTask,
     on_record: Callable[[str, Record], object],
 ) -> Operation[None]:

@@ -18,16 +18,16 @@ from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import (
     ON_THE_BUS,
-    Disconnected,
+    ConnectionClosed,
     Event,
     FileSpan,
-    Received,
+    MessageReceived,
     Reply,
     Request,
     RequestOrigin,
     Send,
     Sync,
-    Synced,
+    SyncCompleted,
     Turn,
     Volume,
     run_turn,
@@ -140,7 +140,7 @@ class Member:
     def trace(self, traces: Iterable[Any]) -> None:
         self.traces += traces
 
-    def release(self) -> None:
+    def release_buffers(self) -> None:
         pass
 
     # For tests
@@ -156,11 +156,11 @@ class Member:
         for sync in syncs:
             if not errno:
                 self.disk.perform(sync)
-            events.append(Synced(sync.path, sync.token, errno))
+            events.append(SyncCompleted(sync.path, sync.token, errno))
         run_turn(self.core, events, self.turn, self)
 
     def hears(self, source: int, message: bus.Message, *payload: bytes, epoch: int = 1) -> None:
-        self.run(Received(source, epoch, message, payload))
+        self.run(MessageReceived(source, epoch, message, payload))
 
     def asks(
         self, request: Message, version: int, connection: int = 1, correlation: int = 7,
@@ -172,7 +172,7 @@ class Member:
         self.run(Request(connection, memoryview(frame), origin))
 
     def hangs_up(self, connection: int = 1) -> None:
-        self.run(Disconnected(connection))
+        self.run(ConnectionClosed(connection))
 
     def answers(self) -> list[Any]:
         """The decoded answers, in order. They are removed."""
@@ -349,7 +349,7 @@ class Stage:
             return
         member = self.members.get(target)
         if member is not None:
-            member.run(Received(source, decoded.source_epoch, decoded.message, payload))
+            member.run(MessageReceived(source, decoded.source_epoch, decoded.message, payload))
 
     def waiting(self, kind: type[Any]) -> list[Any]:
         """The messages of one kind that are under way."""

@@ -14,11 +14,11 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import (
     DiskOperation,
     Event,
-    Received,
+    MessageReceived,
     Reply,
     Send,
     Sync,
-    Synced,
+    SyncCompleted,
     Timer,
     Turn,
     Volume,
@@ -103,7 +103,7 @@ class Playbook:
     def trace(self, traces: list[Any]) -> None:
         self.traces += traces
 
-    def release(self) -> None:
+    def release_buffers(self) -> None:
         pass
 
     # --- events ---------------------------------------------------------------------------
@@ -116,7 +116,9 @@ class Playbook:
     def sync(self, errno: int = 0) -> None:
         operation = self.pending.pop(0)
         self.disk.perform(operation)
-        run_turn(self.core, [Synced(operation.path, operation.token, errno)], self.turn, self)
+        run_turn(
+            self.core, [SyncCompleted(operation.path, operation.token, errno)], self.turn, self
+        )
 
     def receive(
         self, source: int, message: bus.Message, *, epoch: int | None = None, payload: Any = ()
@@ -125,7 +127,7 @@ class Playbook:
         if epoch is None:
             epoch = self.incarnations.get(source, 1)
         start = len(self.sent)
-        self.run(Received(source, epoch, message, payload))
+        self.run(MessageReceived(source, epoch, message, payload))
         return self.sent[start:]
 
     def live(self, ms: int, ids: Sequence[int] = ()) -> None:

@@ -9,7 +9,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import LogAppendInfo, PartitionLog, Restart
 from kcluster.core.log.retention import delete_files
-from kcluster.core.turn import Append, DiskOperation, Sync, Synced, Turn
+from kcluster.core.turn import Append, DiskOperation, Sync, SyncCompleted, Turn
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import HEADER, Record, build_batch, crc_of
 
@@ -69,7 +69,7 @@ class Bench:
         self.log = PartitionLog(TP, DIRECTORY, self.disk, self.config)
         self.failed: list[tuple[DiskOperation, int]] = []
         self.syncs: list[Sync] = []
-        """Syncs that were carried out, but whose `Synced` events were not delivered yet."""
+        """Syncs that were carried out, but whose `SyncCompleted` events were not delivered yet."""
         self.recovery_point = 0
         self.log_start_offset = -1
         self.log.open(self.turn, Restart.CLEAN)
@@ -84,9 +84,9 @@ class Bench:
                 errno = self.disk.perform(operation)
                 if type(operation) is Append:
                     if errno:
-                        operation.owner.write_failed(self.turn, operation, errno)
+                        operation.owner.on_write_failed(self.turn, operation, errno)
                     else:
-                        operation.owner.written(self.turn, operation)
+                        operation.owner.on_written(self.turn, operation)
                 elif type(operation) is Sync:
                     self.syncs.append(operation)
                 elif errno:
@@ -100,7 +100,7 @@ class Bench:
     def end_syncs(self, errno: int = 0) -> None:
         syncs, self.syncs = self.syncs, []
         for sync in syncs:
-            self.log.syncs.on_synced(Synced(sync.path, sync.token, errno))
+            self.log.syncs.on_synced(SyncCompleted(sync.path, sync.token, errno))
 
     def produce(self, data: bytearray | None = None, epoch: int = 0) -> LogAppendInfo:
         return self.log.append_as_leader(self.turn, memoryview(data or batch()), epoch)

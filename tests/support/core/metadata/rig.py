@@ -6,7 +6,7 @@ from typing import Any
 
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
-from kcluster.core.turn import Append, DiskOperation, Sync, Synced, Turn
+from kcluster.core.turn import Append, DiskOperation, Sync, SyncCompleted, Turn
 from kcluster.sim.disk import SimDisk
 
 
@@ -26,7 +26,7 @@ class Rig:
             operations, self.turn.disk = self.turn.disk, []
             for operation in operations:
                 self.perform(operation)
-            self.log.settle(self.turn)
+            self.log.start_sync(self.turn)
 
     def perform(self, operation: DiskOperation) -> None:
         if isinstance(operation, Sync):
@@ -35,8 +35,8 @@ class Rig:
         errno = self.disk.perform(operation)
         if isinstance(operation, Append):
             if errno:
-                operation.owner.write_failed(self.turn, operation, errno)
-            operation.owner.written(self.turn, operation)
+                operation.owner.on_write_failed(self.turn, operation, errno)
+            operation.owner.on_written(self.turn, operation)
         else:
             assert errno == 0
 
@@ -50,7 +50,7 @@ class Rig:
         operation = self.pending.pop(0)
         if not errno:
             assert self.disk.perform(operation) == 0
-        self.log.synced(self.turn, Synced(operation.path, operation.token, errno))
+        self.log.on_synced(self.turn, SyncCompleted(operation.path, operation.token, errno))
         self.log.snapshot_if_due(self.turn)
         self.carry_out()
 

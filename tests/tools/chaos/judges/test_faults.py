@@ -3,8 +3,12 @@ from __future__ import annotations
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
 from kcluster.observe.fault_history import count_injected_faults
-from kcluster.tools.chaos.checkers import faults as bounds
-from kcluster.tools.chaos.checkers.faults import FaultPeriod, effect_time_ms, faults_during
+from kcluster.tools.chaos.checkers import fault_periods as bounds
+from kcluster.tools.chaos.checkers.fault_periods import (
+    FaultPeriod,
+    command_effect_time_ms,
+    faults_during,
+)
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 
@@ -127,7 +131,7 @@ def test_a_command_takes_effect_when_its_fault_begins_on_the_time_line() -> None
     journal.ready(2_100, 2)
     journal.killed(2_500, 1)
     _, fault = faults_during(journal.events, NOON_MS, 10_000, clock)
-    assert effect_time_ms(journal.events, NOON_MS + 2_000) == NOON_MS + fault.begin_ms
-    assert effect_time_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_000
+    assert command_effect_time_ms(journal.events, NOON_MS + 2_000) == NOON_MS + fault.begin_ms
+    assert command_effect_time_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_000
     journal.ready(3_400, 1)
-    assert effect_time_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_400
+    assert command_effect_time_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_400

@@ -5,9 +5,9 @@ from __future__ import annotations
 from kcluster.core import traces as t
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.tools.chaos.checkers import findings
-from kcluster.tools.chaos.checkers.faults import FaultPeriod
+from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.tools.chaos.checkers.findings import AnomalyFinding, ProducerGuarantees
-from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 ONE = ProducerGuarantees(1, is_idempotent=False)
@@ -250,6 +250,11 @@ def test_findings_with_the_most_records_come_first() -> None:
 def test_partitions_with_unclean_elections_are_known() -> None:
     case = Case()
     case.elect(5_000, 1, 3, 1, 812, "unclean")
-    assert findings.unsafe_partitions(case.journal.events, "orders", NOON_MS) == {0}
-    assert findings.unsafe_partitions(case.journal.events, "orders", NOON_MS + 6_000) == frozenset()
-    assert findings.unsafe_partitions(case.journal.events, "clicks", NOON_MS) == frozenset()
+    assert findings.uncleanly_elected_partitions(case.journal.events, "orders", NOON_MS) == {0}
+    assert (
+        findings.uncleanly_elected_partitions(case.journal.events, "orders", NOON_MS + 6_000)
+        == frozenset()
+    )
+    assert (
+        findings.uncleanly_elected_partitions(case.journal.events, "clicks", NOON_MS) == frozenset()
+    )

@@ -48,9 +48,9 @@ def test_the_gap_is_the_longest_wait_for_an_acknowledgement() -> None:
 def test_the_time_in_which_a_writer_connects_is_no_gap_unless_it_is_long() -> None:
     meter = LoadMetrics(2)
     meter.count_acknowledged(0, [(23 * MS, 1)], 144 * MS)
-    assert (meter.longest_gap_ns, meter.writer_waits.outage().times) == (0, 0)
+    assert (meter.longest_gap_ns, meter.writer_waits.summary().times) == (0, 0)
     meter.count_acknowledged(1, [(23 * MS, 1)], 3_023 * MS)
-    assert meter.writer_waits.outage().total_ms == 3_000
+    assert meter.writer_waits.summary().total_ms == 3_000
 
 
 def test_a_wait_without_any_acknowledgement_is_a_gap() -> None:
@@ -73,9 +73,9 @@ def test_records_that_are_given_up_count_as_failed_or_unknown() -> None:
 def test_recent_latencies_are_those_since_the_last_call() -> None:
     meter = LoadMetrics(1)
     meter.count_acknowledged(0, [(0, 3)], MS)
-    assert meter.take_recent().count == 3
+    assert meter.take_recent_latencies().count == 3
     meter.count_acknowledged(0, [(0, 2), (MS, 1)], 2 * MS)
-    assert (meter.take_recent().count, meter.take_recent().count) == (3, 0)
+    assert (meter.take_recent_latencies().count, meter.take_recent_latencies().count) == (3, 0)
     assert meter.latencies.count == 6
 
 
@@ -87,9 +87,9 @@ def test_waits_of_writers_and_readers_are_counted_apart() -> None:
     meter.count_acknowledged(0, [(400 * MS, 5)], 410 * MS, end_offset=10)
     meter.record_positions([(0, 5)], 500 * MS)
     meter.record_positions([(0, 10)], 910 * MS)
-    assert [(wait.begin_ms, wait.end_ms) for wait in meter.writer_waits.outage().waits] == [
+    assert [(wait.begin_ms, wait.end_ms) for wait in meter.writer_waits.summary().waits] == [
         (1, 300)
     ]
-    assert [(wait.begin_ms, wait.end_ms) for wait in meter.reader_waits.waits.outage().waits] == [
+    assert [(wait.begin_ms, wait.end_ms) for wait in meter.reader_waits.waits.summary().waits] == [
         (410, 910)
     ]

@@ -4,16 +4,21 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.transport.connect import Target
-from kcluster.client_core.share_operations import Start
+from kcluster.client_core.share_operations import ShareStartOffset
 from kcluster.tools.chaos.load.share_group import LoadShareGroup
 
 
 @pytest.mark.parametrize(
     ("start", "is_at_end"),
-    [(Start(9, None), True), (Start(7, 0), True), (Start(7, 2), False), (Start(None, None), False)],
+    [
+        (ShareStartOffset(9, None), True),
+        (ShareStartOffset(7, 0), True),
+        (ShareStartOffset(7, 2), False),
+        (ShareStartOffset(None, None), False),
+    ],
 )
 def test_a_group_is_at_the_end_by_its_start_offset_or_its_lag(
-    start: Start, is_at_end: bool
+    start: ShareStartOffset, is_at_end: bool
 ) -> None:
     group = LoadShareGroup("load-1", Target(cluster="dev"), "jobs", [0], 10)
     assert group._has_reached_ends([9], {TopicPartition("jobs", 0): start}) == is_at_end

@@ -12,7 +12,7 @@ import pytest
 
 from kcluster.tools.chaos.load import status_files
 from kcluster.tools.chaos.load.status_files import (
-    LoadPublisher,
+    LoadStatusPublisher,
     PublishedFigures,
     PublishedLoad,
     PublishedVerdict,
@@ -40,7 +40,7 @@ def test_a_load_is_found_while_it_runs_and_afterwards_with_its_verdict(
         looks.release()
         return "running", FIGURES
 
-    publication = LoadPublisher("dev", "a1", "kcluster load", "load", look)
+    publication = LoadStatusPublisher("dev", "a1", "kcluster load", "load", look)
     publication.start()
     looks.acquire()
     looks.acquire()  # the figures of the first look are written
@@ -80,7 +80,7 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
 
 
 def test_old_verdicts_are_removed(logs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    publication = LoadPublisher("dev", "a1", "", "load", lambda: ("ending", FIGURES))
+    publication = LoadStatusPublisher("dev", "a1", "", "load", lambda: ("ending", FIGURES))
     publication.start()
     publication.publish_verdict(PublishedVerdict("ok", 1, 0, 0, 0, None))
     assert [type(load) for load in list_loads("dev")] == [PublishedLoad]
@@ -91,7 +91,7 @@ def test_old_verdicts_are_removed(logs: Path, monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_a_cluster_that_is_gone_has_no_loads(logs: Path) -> None:
-    publication = LoadPublisher("gone", "a1", "", "load", lambda: ("running", FIGURES))
+    publication = LoadStatusPublisher("gone", "a1", "", "load", lambda: ("running", FIGURES))
     publication.start()
     publication.publish_verdict(PublishedVerdict("ok", 1, 0, 0, 0, None))
     assert list_loads("gone") == []

@@ -14,9 +14,9 @@ from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
 from kcluster.tools.chaos.checkers.transactions import ABORTED
 from kcluster.tools.chaos.load import transaction_writer
+from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
-from kcluster.tools.chaos.load.workload import RecordGenerator
 
 
 class Client:

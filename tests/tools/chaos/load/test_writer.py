@@ -4,10 +4,10 @@ import threading
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.transport.connect import Target
-from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
+from kcluster.client_core.producer import DeliveredBatch, FailedBatch, ProducerSettings
 from kcluster.errors import ErrorCode
+from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
-from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.tools.chaos.load.writer import PlainWriter
 
 
@@ -24,7 +24,7 @@ class Sends:
 class Case:
     def __init__(self, partitions: int = 2, producers: int = 2, number: int = 1) -> None:
         self.workload = RecordGenerator("c0ffee00", "load", partitions, producers, 50)
-        self.streams = [SentRecords() for _ in range(self.workload.streams)]
+        self.streams = [SentRecords() for _ in range(self.workload.stream_count)]
         self.meter = LoadMetrics(partitions)
         self.client = Sends()
         self.writer = PlainWriter(
@@ -43,19 +43,19 @@ class Case:
     def send(self, count: int) -> None:
         self.writer._send(self.client, count)  # type: ignore[arg-type]
 
-    def hear(self, *events: Delivered | Failed) -> None:
+    def hear(self, *events: DeliveredBatch | FailedBatch) -> None:
         self.writer._store_results(list(events))
 
     def outcomes(self, stream: int) -> list[int]:
         return list(self.streams[stream].outcomes)
 
 
-def delivered(partition: int, base_offset: int, count: int) -> Delivered:
-    return Delivered(TopicPartition("load", partition), base_offset, count)
+def delivered(partition: int, base_offset: int, count: int) -> DeliveredBatch:
+    return DeliveredBatch(TopicPartition("load", partition), base_offset, count)
 
 
-def failed(partition: int, count: int, code: ErrorCode) -> Failed:
-    return Failed("load", partition, count, code, "")
+def failed(partition: int, count: int, code: ErrorCode) -> FailedBatch:
+    return FailedBatch("load", partition, count, code, "")
 
 
 def test_a_producer_writes_to_its_own_streams_in_turns() -> None:

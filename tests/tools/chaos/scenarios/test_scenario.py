@@ -14,8 +14,8 @@ from kcluster.tools.chaos.scenarios.scenario import (
     builtin_scenarios,
     find_scenario,
     is_condition_met,
-    missing_in_condition,
-    missing_target,
+    missing_condition_target,
+    missing_fault_target,
     parse_scenario,
     pick_duration_ms,
     resolve_placeholders,
@@ -189,7 +189,7 @@ def test_what_a_step_names_has_to_exist() -> None:
     with pytest.raises(NotFound, match="there is no partition ordrs-0"):
         filled("kill-broker {leader ordrs-0}")
     conditions = ["ordrs-0 has no leader", "9 is down", "{topic}-0 has no leader", "2 is down", ""]
-    missing = [missing_in_condition(condition, state(), TOPIC) for condition in conditions]
+    missing = [missing_condition_target(condition, state(), TOPIC) for condition in conditions]
     assert missing == ["partition ordrs-0", "broker 9", "", "", ""]
 
 
@@ -206,4 +206,4 @@ def test_what_a_step_names_has_to_exist() -> None:
     ],
 )
 def test_the_topic_of_a_fault_has_to_exist(command: str, missing: str) -> None:
-    assert missing_target(command.split(), state()) == missing
+    assert missing_fault_target(command.split(), state()) == missing

@@ -1,7 +1,8 @@
 """Converts a classic group to a consumer group and back, while it has members (KIP-848).
 
     upgrade     A member of the consumer protocol joins a classic group. The others keep their
-                partitions, and continue to use JoinGroup, SyncGroup and Heartbeat (`classic.py`).
+                partitions, and continue to use JoinGroup, SyncGroup and Heartbeat
+                (`classic_members.py`).
     downgrade   The last member of the consumer protocol leaves. The others rebalance as a classic
                 group.
 
@@ -26,19 +27,19 @@ from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups import records as classic_records
 from kcluster.core.coordinators.groups.consumer import deadlines
-from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
+from kcluster.core.coordinators.groups.consumer.group_update import GroupUpdate
 from kcluster.core.coordinators.groups.consumer.member import ClassicMetadata, ConsumerMember, Part
 from kcluster.core.coordinators.groups.consumer.records import (
-    current_entry,
+    assignment_entry,
     epoch_entry,
     member_entry,
-    records_of,
+    record_codec_of,
     target_entry,
     target_epoch_entry,
 )
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicGroupState, ClassicMember
-from kcluster.core.coordinators.groups.handovers import rebalance_tracker
+from kcluster.core.coordinators.groups.rebalance_tracking import rebalance_tracker
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
@@ -60,34 +61,34 @@ DOWNGRADING: Final = frozenset({"bidirectional", "downgrade"})
 """The values of `group.consumer.migration.policy` that allow each conversion."""
 
 
-def begin_update(
+def begin_group_update(
     shard: GroupTable,
     group_id: str,
     turn: Turn,
     *,
     creates: bool,
-    kind: type[ConsumerGroup] = ConsumerGroup,
-) -> GroupDraft:
-    """Begin a change of a consumer or streams group, and return the `GroupDraft` that collects its
-    records. `kind` is the group's class. If `creates`, a missing group is created, and a classic
-    group is converted if that is allowed. Raises ApiError with GROUP_ID_NOT_FOUND."""
+    group_class: type[ConsumerGroup] = ConsumerGroup,
+) -> GroupUpdate:
+    """Begin a change of a consumer or streams group, and return the `GroupUpdate` that collects its
+    records. `group_class` is the group's class. If `creates`, a missing group is created, and a
+    classic group is converted if that is allowed. Raises ApiError with GROUP_ID_NOT_FOUND."""
     existing = shard.find_any(group_id)
-    if isinstance(existing, ConsumerGroup) and type(existing) is kind:
-        return GroupDraft(shard, existing)
-    group = kind(group_id, shard.offsets_of(group_id))
+    if isinstance(existing, ConsumerGroup) and type(existing) is group_class:
+        return GroupUpdate(shard, existing)
+    group = group_class(group_id, shard.offsets_of(group_id))
     if not shard.exists(group_id):
         if not creates:
-            text = f"{kind.TYPE.capitalize()} group {group_id} not found."
+            text = f"{group_class.TYPE.capitalize()} group {group_id} not found."
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
         shard.check_may_create(group_id)
-        return GroupDraft(shard, group)
+        return GroupUpdate(shard, group)
     # A classic group becomes a streams group only while it has no members (KIP-1071).
-    may_convert = kind is ConsumerGroup or (existing is not None and existing.is_empty)
+    may_convert = group_class is ConsumerGroup or (existing is not None and existing.is_empty)
     if not (creates and may_convert and isinstance(existing, ClassicGroup)):
-        text = f"Group {group_id} is not a {kind.TYPE} group."
+        text = f"Group {group_id} is not a {group_class.TYPE} group."
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
     before = [classic_records.group_tombstone(group_id, turn.wall_ms)]
-    draft = GroupDraft(shard, group, before)
+    draft = GroupUpdate(shard, group, before)
     if not existing.is_empty:
         _check_upgrade(shard, existing)
         _upgrade_members(draft, existing, turn)
@@ -117,7 +118,7 @@ def _upgrade_error(classic: ClassicGroup, problem: str) -> ApiError:
     return ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
 
 
-def _upgrade_members(draft: GroupDraft, classic: ClassicGroup, turn: Turn) -> None:
+def _upgrade_members(draft: GroupUpdate, classic: ClassicGroup, turn: Turn) -> None:
     """Add records for the members of a classic group. Raises ApiError."""
     group, image = draft.group, draft.shard.image()
     taken: set[Part] = set()
@@ -134,7 +135,7 @@ def _upgrade_members(draft: GroupDraft, classic: ClassicGroup, turn: Turn) -> No
         epoch_entry(draft.shard, group, generation, 0),
         *(target_entry(group.id, member.id, member.assigned) for member in converted),
         target_epoch_entry(group.id, generation, turn.wall_ms),
-        *(current_entry(group.id, member) for member in converted),
+        *(assignment_entry(group.id, member) for member in converted),
     )
 
 
@@ -189,10 +190,10 @@ def _finish_upgrade(
 # --- downgrade ----------------------------------------------------------------------------
 
 
-def may_downgrade(shard: GroupTable, group: ConsumerGroup, gone: Set[str]) -> bool:
-    """Whether a consumer group may become a classic group once the members `gone` have left. Only
-    classic members may remain."""
-    left = [member for member in group.members.values() if member.id not in gone]
+def may_downgrade(shard: GroupTable, group: ConsumerGroup, leaving_ids: Set[str]) -> bool:
+    """Whether a consumer group may become a classic group once the members `leaving_ids` have left.
+    Only classic members may remain."""
+    left = [member for member in group.members.values() if member.id not in leaving_ids]
     return (
         bool(left)
         and all(member.classic is not None for member in left)
@@ -202,25 +203,30 @@ def may_downgrade(shard: GroupTable, group: ConsumerGroup, gone: Set[str]) -> bo
 
 
 def downgrade(
-    shard: GroupTable, group: ConsumerGroup, gone: Set[str], turn: Turn, cause: str, done: Done
+    shard: GroupTable,
+    group: ConsumerGroup,
+    leaving_ids: Set[str],
+    turn: Turn,
+    cause: str,
+    done: Done,
 ) -> None:
-    """Convert a consumer group to a classic group, without the members `gone`. If there are any,
-    the group then rebalances. Raises ApiError when nothing was changed."""
+    """Convert a consumer group to a classic group, without the members `leaving_ids`. If there are
+    any, the group then rebalances. Raises ApiError when nothing was changed."""
     classic = _new_classic_group(group, turn)
     classic.assigned = group.epoch
     for member in group.members.values():
-        if member.id not in gone:
+        if member.id not in leaving_ids:
             classic.add(_to_classic_member(shard, classic, member, group))
     classic.protocol = classic.choose_protocol()
     classic.state = ClassicGroupState.STABLE
     _replace_with_classic(shard, group, classic, turn, done)
-    if gone:
+    if leaving_ids:
         classic.handovers = rebalance_tracker(group)
     turn.trace(traces.GroupConverted(group.id, "classic", len(classic.members)))
     for remaining in classic.members.values():
         rebalance.renew_session(shard, remaining, turn)
-    if gone:
-        reason = f"{', '.join(sorted(gone))}: {cause}; only classic members are left"
+    if leaving_ids:
+        reason = f"{', '.join(sorted(leaving_ids))}: {cause}; only classic members are left"
         rebalance.advance_rebalance(shard, classic, turn, reason)
 
 
@@ -266,7 +272,7 @@ def _replace_with_classic(
     """Put a classic group in the place of a consumer group, in the log and in the shard."""
     assignments = {member.id: member.assignment for member in classic.members.values()}
     record = classic_records.group_record(classic, assignments, turn.wall_ms)
-    tombstones = records_of(group.TYPE).group_tombstones(group)
+    tombstones = record_codec_of(group.TYPE).group_tombstones(group)
     shard.append(turn, [*encode_records(tombstones, turn.wall_ms), record], done)
     deadlines.unload_consumer_group(shard, group)
     shard.groups[group.id] = classic

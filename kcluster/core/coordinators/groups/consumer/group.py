@@ -33,8 +33,8 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, Part
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
-from kcluster.core.coordinators.groups.handovers import RebalanceTracker
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
+from kcluster.core.coordinators.groups.rebalance_tracking import RebalanceTracker
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE
@@ -74,7 +74,7 @@ class DeadlineKind(enum.Enum):
 class DeadlineHandler(Protocol):
     """The part of a group's shard that is told when a member misses a deadline."""
 
-    def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None: ...
+    def deadline_missed(self, deadline: MemberDeadline, turn: Turn) -> None: ...
 
 
 class MemberDeadline(Waiter):
@@ -256,11 +256,11 @@ class ConsumerGroup:
         """Whether no other member has this partition, or still has to give it up."""
         return self.facts.holders.get(part) in (None, member_id)
 
-    def preferred_assignor(self, known: tuple[str, ...]) -> str:
-        """Return the assignor in `known` that most members ask for. With equal votes, or without
-        any, the first one wins."""
+    def preferred_assignor(self, supported: tuple[str, ...]) -> str:
+        """Return the assignor in `supported` that most members ask for. With equal votes, or
+        without any, the first one wins."""
         votes = Counter(member.assignor for member in self.members.values())
-        return max(known, key=lambda name: votes[name])
+        return max(supported, key=lambda name: votes[name])
 
     # --- classic members ------------------------------------------------------------------
 

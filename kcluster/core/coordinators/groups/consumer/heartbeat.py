@@ -59,7 +59,7 @@ def handle_heartbeat(
     client_host: str,
     turn: Turn,
     respond: Respond,
-    sees: Sees = None,
+    may_see_topic: Sees = None,
 ) -> None:
     """Handle a ConsumerGroupHeartbeat request. `respond` is called when the records that the
     response depends on are committed. Raises ApiError."""
@@ -70,7 +70,7 @@ def handle_heartbeat(
     is_joining = request.member_epoch == JOINS
     sent_topics = request.topic_partitions
     owned = None if sent_topics is None else flatten_partitions(sent_topics)
-    with conversion.begin_update(shard, request.group_id, turn, creates=is_joining) as draft:
+    with conversion.begin_group_update(shard, request.group_id, turn, creates=is_joining) as draft:
         group = draft.group
         transitions.check_group_size(shard, group, request.member_id)
         member_id = request.member_id or shard.new_member_id()
@@ -78,7 +78,7 @@ def handle_heartbeat(
             draft, member_id, request.instance_id, request.member_epoch, owned
         )
         updated = _updated_member(before, request, client_id, client_host)
-        member = transitions.advance_group(draft, before, updated, owned, turn, sees)
+        member = transitions.advance_group(draft, before, updated, owned, turn, may_see_topic)
 
         def renew_deadlines(later: Turn) -> None:
             if before.classic is not None:
@@ -154,22 +154,22 @@ def _updated_member(
     timeout_ms = request.rebalance_timeout_ms
     return msgspec.structs.replace(
         member,
-        instance_id=sent_or_known(request.instance_id, member.instance_id),
-        rack_id=sent_or_known(request.rack_id, member.rack_id),
+        instance_id=sent_or_stored(request.instance_id, member.instance_id),
+        rack_id=sent_or_stored(request.rack_id, member.rack_id),
         client_id=client_id,
         client_host=client_host,
         topics=member.topics if names is None else tuple(sorted(set(names))),
-        pattern=sent_or_known(request.subscribed_topic_regex, member.pattern),
+        pattern=sent_or_stored(request.subscribed_topic_regex, member.pattern),
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
-        assignor=sent_or_known(request.server_assignor, member.assignor),
+        assignor=sent_or_stored(request.server_assignor, member.assignor),
         classic=None,
     )
 
 
-def sent_or_known(said: T | None, known: T) -> T:
+def sent_or_stored(sent: T | None, stored: T) -> T:
     """Return the value that a heartbeat has sent, or the known one if the field is null, which
     means unchanged."""
-    return said if said is not None else known
+    return sent if sent is not None else stored
 
 
 # --- leaving ------------------------------------------------------------------------------

@@ -97,6 +97,6 @@ class ConsumerMember(msgspec.Struct, frozen=True):
         return self.state is MemberState.STABLE and self.epoch == epoch
 
     @property
-    def is_away(self) -> bool:
+    def has_left_temporarily(self) -> bool:
         """Whether this is a static member that has left and will return."""
         return self.epoch == LEAVES_FOR_A_WHILE

@@ -26,21 +26,23 @@ PATTERN_MEMORY_BYTES: Final = 1 << 20
 """How much memory a compiled pattern may use. RE2 refuses larger ones."""
 
 
-def check_pattern(pattern: str, known: Collection[str]) -> None:
+def check_pattern(pattern: str, group_patterns: Collection[str]) -> None:
     """Raise ApiError with INVALID_REGULAR_EXPRESSION when the pattern is invalid, or when the
-    group has too many. `known` are its current patterns."""
+    group has too many. `group_patterns` are its current patterns."""
     _compile_pattern(pattern)
-    if pattern not in known and len(known) >= PATTERNS_MAX:
+    if pattern not in group_patterns and len(group_patterns) >= PATTERNS_MAX:
         problem = f"the group already has {PATTERNS_MAX} other patterns"
         raise _invalid_pattern_error(pattern, problem)
 
 
-def matching_topics(pattern: str, topics: Iterable[str], sees: Sees = None) -> tuple[str, ...]:
+def matching_topics(
+    pattern: str, topics: Iterable[str], may_see_topic: Sees = None
+) -> tuple[str, ...]:
     """Return the sorted names of the topics that match `pattern` and that the client may see.
     Raises ApiError if the pattern is invalid."""
     compiled = _compile_pattern(pattern)
     matches = sorted(topic for topic in topics if compiled.fullmatch(topic) is not None)
-    return tuple(matches if sees is None else filter(sees, matches))
+    return tuple(matches if may_see_topic is None else filter(may_see_topic, matches))
 
 
 def _compile_pattern(pattern: str) -> Any:

@@ -4,7 +4,7 @@ An entry is a key with its value, or with None, which deletes it. `replay` appli
 group, both when it is appended and when the log is loaded.
 
 `streams/records.py` has the same functions for the records of streams groups. Code for both types
-of groups finds them with `records_of`.
+of groups finds them with `record_codec_of`.
 """
 
 from __future__ import annotations
@@ -41,18 +41,18 @@ _STATES = {state.value: state for state in MemberState}
 class GroupRecordCodec(Protocol):
     """The functions with which a module builds and replays the records of one group type."""
 
-    def epoch_entry(self, shard: Any, group: Any, epoch: int, hashed: int) -> Entry: ...
+    def epoch_entry(self, shard: Any, group: Any, epoch: int, metadata_hash: int) -> Entry: ...
     def member_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
     def target_epoch_entry(self, group_id: str, epoch: int, wall_ms: int) -> Entry: ...
     def target_entry(self, group_id: str, member_id: str, target: Iterable[Part]) -> Entry: ...
-    def current_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
+    def assignment_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
     def member_tombstones(self, group_id: str, member_id: str) -> list[Entry]: ...
     def group_tombstones(self, group: Any) -> list[Entry]: ...
     def replay(self, group: Any, key: Key, value: Value | None) -> None: ...
 
 
 @functools.cache
-def records_of(group_type: str) -> GroupRecordCodec:
+def record_codec_of(group_type: str) -> GroupRecordCodec:
     module = import_module(f"kcluster.core.coordinators.groups.{group_type}.records")
     return cast(GroupRecordCodec, module)
 
@@ -60,8 +60,10 @@ def records_of(group_type: str) -> GroupRecordCodec:
 # --- entries ------------------------------------------------------------------------------
 
 
-def epoch_entry(shard: object, group: ConsumerGroup, epoch: int, hashed: int) -> Entry:
-    return wire.ConsumerGroupMetadataKey(group.id), wire.ConsumerGroupMetadataValue(epoch, hashed)
+def epoch_entry(shard: object, group: ConsumerGroup, epoch: int, metadata_hash: int) -> Entry:
+    return wire.ConsumerGroupMetadataKey(group.id), wire.ConsumerGroupMetadataValue(
+        epoch, metadata_hash
+    )
 
 
 def member_entry(group_id: str, member: ConsumerMember) -> Entry:
@@ -93,7 +95,7 @@ def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry
     return wire.ConsumerGroupTargetAssignmentMemberKey(group_id, member_id), value
 
 
-def current_entry(group_id: str, member: ConsumerMember) -> Entry:
+def assignment_entry(group_id: str, member: ConsumerMember) -> Entry:
     assigned, revoking = _encode_assignment(member.assigned), _encode_assignment(member.revoking)
     value = wire.ConsumerGroupCurrentMemberAssignmentValue(
         member.epoch, member.previous_epoch, member.state.value, assigned, revoking
@@ -147,10 +149,10 @@ def flatten_partitions(topics: Iterable[Any]) -> frozenset[Part]:
     return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)
 
 
-def _encode_assignment(held: Held) -> list[wire.TopicPartitions]:
+def _encode_assignment(assignment: Held) -> list[wire.TopicPartitions]:
     return [
-        wire.TopicPartitions(topic, indexes, [held[topic, index] for index in indexes])
-        for topic, indexes in partitions_by_topic(held)
+        wire.TopicPartitions(topic, indexes, [assignment[topic, index] for index in indexes])
+        for topic, indexes in partitions_by_topic(assignment)
     ]
 
 

@@ -15,7 +15,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
     DeadlineKind,
 )
 from kcluster.core.coordinators.groups.consumer.member import JOINS, ConsumerMember
-from kcluster.core.coordinators.groups.handovers import classify_leave, rebalance_tracker
+from kcluster.core.coordinators.groups.rebalance_tracking import classify_leave, rebalance_tracker
 from kcluster.core.traces import MemberChange
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def trace_static_rejoin(
 ) -> None:
     """Trace that a static member has rejoined and replaced `old`."""
     heard_ms = group.heard_ms.pop(old.id, turn.now_ms)
-    waited_ms = -1 if old.is_away else turn.now_ms - heard_ms
+    waited_ms = -1 if old.has_left_temporarily else turn.now_ms - heard_ms
     rebalance_tracker(group).trace_change(turn, old, MemberChange.CAME_BACK, "", waited_ms)
     _record_stop(shard, group, old, heard_ms)
 

@@ -1,6 +1,6 @@
 """How a consumer group changes: members join it, move to their target assignment, and leave.
 
-All kinds of members use this: see `heartbeat.py`, `classic.py` and `streams/heartbeat.py`.
+All kinds of members use this: see `heartbeat.py`, `classic_members.py` and `streams/heartbeat.py`.
 
 Each request of a member advances the group. If topics have changed, the group's epoch rises. If
 that is higher than the epoch of the target assignment, a new target is computed at once, as in
@@ -23,7 +23,6 @@ from kcluster.basics.model import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer import conversion, deadlines, patterns, tracing
 from kcluster.core.coordinators.groups.consumer.assignors import MemberSpec, assign_partitions
-from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import (
     ANY_EPOCH,
     ConsumerGroup,
@@ -32,6 +31,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
     ResolvedPattern,
     metadata_hash,
 )
+from kcluster.core.coordinators.groups.consumer.group_update import GroupUpdate
 from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
     LEAVES,
@@ -41,7 +41,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     Part,
 )
 from kcluster.core.coordinators.groups.consumer.records import member_entry, pattern_entry
-from kcluster.core.coordinators.groups.handovers import leaving_cause
+from kcluster.core.coordinators.groups.rebalance_tracking import leaving_cause
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def check_group_size(shard: GroupTable, group: ConsumerGroup, member_id: str) ->
 
 
 def find_member(
-    draft: GroupDraft,
+    draft: GroupUpdate,
     member_id: str,
     instance_id: str | None,
     epoch: int,
@@ -94,7 +94,7 @@ def find_member(
 
 
 def join_static_member(
-    draft: GroupDraft, member_id: str, instance_id: str, *, is_classic: bool
+    draft: GroupUpdate, member_id: str, instance_id: str, *, is_classic: bool
 ) -> ConsumerMember:
     """Return the static member that joins. If its instance id is known, it replaces the former
     member. Raises ApiError with UNRELEASED_INSTANCE_ID when that is still in the group."""
@@ -103,7 +103,7 @@ def join_static_member(
     if old_id is None:
         return ConsumerMember(member_id, instance_id)
     old = group.members[old_id]
-    if not is_classic and old.classic is None and not old.is_away:
+    if not is_classic and old.classic is None and not old.has_left_temporarily:
         raise ApiError(
             ErrorCode.UNRELEASED_INSTANCE_ID,
             f"Static member {member_id} with instance id {instance_id} cannot join the group "
@@ -115,7 +115,7 @@ def join_static_member(
         *draft.records.member_tombstones(group.id, old_id),
         draft.records.member_entry(group.id, member),
         draft.records.target_entry(group.id, member_id, target),
-        draft.records.current_entry(group.id, member),
+        draft.records.assignment_entry(group.id, member),
     )
     draft.then.append(lambda later: tracing.trace_static_rejoin(draft.shard, group, old, later))
     if old_id != member_id:
@@ -127,34 +127,34 @@ def join_static_member(
 
 
 def advance_group(
-    draft: GroupDraft,
+    draft: GroupUpdate,
     before: ConsumerMember,
-    said: ConsumerMember,
+    updated: ConsumerMember,
     owned: Collection[Part] | None,
     turn: Turn,
-    sees: patterns.Sees = None,
+    may_see_topic: patterns.Sees = None,
 ) -> ConsumerMember:
     """Store the member properties that a request has changed, compute a new target assignment if
-    needed, and move the member one step towards it. Returns the member's new state. `said` has its
-    new properties, and `before` the old ones. Raises ApiError.
+    needed, and move the member one step towards it. Returns the member's new state. `updated` has
+    its new properties, and `before` the old ones. Raises ApiError.
 
     If subscription patterns are resolved now, they match only the topics that ACLs let this member
     see, as in Kafka.
     """
     group = draft.group
-    is_new = said.id not in group.members
+    is_new = updated.id not in group.members
     has_changed = group.epoch == 0
     cause = ""
-    if is_new or said != before:
-        if said.pattern and said.pattern != before.pattern:
-            patterns.check_pattern(said.pattern, group.facts.patterns)
-        draft.add(member_entry(group.id, said))
-        if is_new or said.topics != before.topics or said.pattern != before.pattern:
+    if is_new or updated != before:
+        if updated.pattern and updated.pattern != before.pattern:
+            patterns.check_pattern(updated.pattern, group.facts.patterns)
+        draft.add(member_entry(group.id, updated))
+        if is_new or updated.topics != before.topics or updated.pattern != before.pattern:
             has_changed = True
-            cause = f"{said.id} joined" if is_new else f"{said.id} subscribes to other topics"
-            draft.then.append(partial(tracing.trace_subscription, group, said, is_new=is_new))
+            cause = f"{updated.id} joined" if is_new else f"{updated.id} subscribes to other topics"
+            draft.then.append(partial(tracing.trace_subscription, group, updated, is_new=is_new))
     if has_changed or group.is_stale:
-        _resolve_patterns(draft, turn, sees)
+        _resolve_patterns(draft, turn, may_see_topic)
         bump_epoch(draft, turn, cause, always=has_changed)
         draft.then.append(lambda later: group.mark_topics_current())
     if group.epoch > group.assignment_epoch:
@@ -163,20 +163,20 @@ def advance_group(
 
 
 def step_towards_target(
-    draft: GroupDraft, before: ConsumerMember, owned: Collection[Part] | None, *, is_new: bool
+    draft: GroupUpdate, before: ConsumerMember, owned: Collection[Part] | None, *, is_new: bool
 ) -> ConsumerMember:
     """Move a member one step towards its target. `before` is the member before its request."""
     group = draft.group
     member = group.members[before.id]
     moved = group.reconcile_member(member, group.facts.target.get(member.id, frozenset()), owned)
     if moved != member or is_new:
-        draft.add(draft.records.current_entry(group.id, moved))
+        draft.add(draft.records.assignment_entry(group.id, moved))
         draft.then.append(partial(_update_revocation_deadline, draft.shard, group, moved))
         draft.then.append(partial(tracing.trace_reconciliation, draft.shard, group, before, moved))
     return moved
 
 
-def _resolve_patterns(draft: GroupDraft, turn: Turn, sees: patterns.Sees) -> None:
+def _resolve_patterns(draft: GroupUpdate, turn: Turn, may_see_topic: patterns.Sees) -> None:
     """Find the topics that match each pattern. Patterns without a subscriber are deleted."""
     group = draft.group
     wanted = {member.pattern for member in group.members.values() if member.pattern}
@@ -186,13 +186,13 @@ def _resolve_patterns(draft: GroupDraft, turn: Turn, sees: patterns.Sees) -> Non
         if pattern not in wanted:
             draft.add(pattern_entry(group.id, pattern, None))
             continue
-        topics = patterns.matching_topics(pattern, image.topics, sees)
+        topics = patterns.matching_topics(pattern, image.topics, may_see_topic)
         if known is None or known.topics != topics:
             resolved = ResolvedPattern(topics, image.next_offset, turn.wall_ms)
             draft.add(pattern_entry(group.id, pattern, resolved))
 
 
-def bump_epoch(draft: GroupDraft, turn: Turn, cause: str, *, always: bool) -> None:
+def bump_epoch(draft: GroupUpdate, turn: Turn, cause: str, *, always: bool) -> None:
     """Begin the group's next epoch if `always`, or if the topics that it subscribes to changed."""
     group = draft.group
     hashed = metadata_hash(group.watched_topics(), draft.shard.image())
@@ -205,7 +205,7 @@ def bump_epoch(draft: GroupDraft, turn: Turn, cause: str, *, always: bool) -> No
         draft.then.append(lambda later: later.trace(trace))
 
 
-def _compute_target(draft: GroupDraft, turn: Turn) -> None:
+def _compute_target(draft: GroupUpdate, turn: Turn) -> None:
     """Compute the target assignment for the group's epoch."""
     group = draft.group
     image = draft.shard.image()
@@ -223,7 +223,7 @@ def _compute_target(draft: GroupDraft, turn: Turn) -> None:
 
 
 def set_target(
-    draft: GroupDraft, target: Mapping[str, frozenset[Part]], assignor: str, turn: Turn
+    draft: GroupUpdate, target: Mapping[str, frozenset[Part]], assignor: str, turn: Turn
 ) -> None:
     """Store the target assignment of each member for the group's epoch."""
     group = draft.group
@@ -270,17 +270,17 @@ def restart_deadlines(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> No
         _update_revocation_deadline(shard, group, member, turn)
 
 
-def deadline_missed(shard: GroupTable, clock: MemberDeadline, turn: Turn) -> None:
-    group, kind = clock.group, clock.kind
-    member = group.members.get(clock.member_id)
+def deadline_missed(shard: GroupTable, deadline: MemberDeadline, turn: Turn) -> None:
+    group, kind = deadline.group, deadline.kind
+    member = group.members.get(deadline.member_id)
     if member is None or shard.groups.get(group.id) is not group:
         return
-    if clock.epoch not in (ANY_EPOCH, member.epoch):
+    if deadline.epoch not in (ANY_EPOCH, member.epoch):
         return
     try:
         fence_members(shard, group, [member], turn, kind)
     except ApiError:
-        deadlines.start(shard, group, member.id, kind, FENCE_AGAIN_MS, turn, epoch=clock.epoch)
+        deadlines.start(shard, group, member.id, kind, FENCE_AGAIN_MS, turn, epoch=deadline.epoch)
 
 
 # --- leaving ------------------------------------------------------------------------------
@@ -300,9 +300,9 @@ def leave_group(
     if epoch == LEAVES:
         fence_members(shard, group, [member], turn, reason, done)
         return
-    with GroupDraft(shard, group) as draft:
+    with GroupUpdate(shard, group) as draft:
         away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
-        draft.add(draft.records.current_entry(group.id, away))
+        draft.add(draft.records.assignment_entry(group.id, away))
         draft.then.append(lambda later: tracing.trace_static_leave(shard, group, member, later))
         draft.commit(turn, done)
 
@@ -324,7 +324,7 @@ def fence_members(
         conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, done)
         tracing.trace_removal(shard, group, gone, reason, turn)
         return
-    with GroupDraft(shard, group) as draft:
+    with GroupUpdate(shard, group) as draft:
         for member in gone:
             draft.add(*draft.records.member_tombstones(group.id, member.id))
         wanted = {remaining.pattern for remaining in group.members.values()}

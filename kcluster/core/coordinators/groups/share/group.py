@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 Subscription = wire.ShareGroupMemberMetadataValue
 
 
-class StatePartitions(NamedTuple):
+class StatePartitionMetadata(NamedTuple):
     """Which partitions of a group have a state in `__share_group_state`."""
 
     initialized: frozenset[Part] = frozenset()
@@ -68,7 +68,7 @@ class ShareGroup:
         self.members: dict[str, Subscription] = {}
         self.target: dict[str, frozenset[Part]] = {}
         """The partitions of each member, by its id."""
-        self.states = StatePartitions()
+        self.states = StatePartitionMetadata()
 
         # The following fields are not stored.
         self.heard: dict[str, LastHeartbeat] = {}
@@ -103,7 +103,7 @@ class ShareGroup:
         topics = [TopicPartition(topic, indexes) for topic, indexes in partitions_by_topic(parts)]
         return key, wire.ShareGroupTargetAssignmentMemberValue(topics)
 
-    def states_entry(self, states: StatePartitions, names: Mapping[bytes, str]) -> Entry:
+    def states_entry(self, states: StatePartitionMetadata, names: Mapping[bytes, str]) -> Entry:
         """Return the entry that stores which partitions have a state. `names` has the name of each
         topic by its id. Deleted topics are left out."""
 
@@ -140,7 +140,7 @@ class ShareGroup:
             case wire.ShareGroupTargetAssignmentMemberValue(topics):
                 self.target[member_id] = flatten_partitions(topics)
             case wire.ShareGroupStatePartitionMetadataValue():
-                self.states = StatePartitions(
+                self.states = StatePartitionMetadata(
                     flatten_partitions(value.initialized_topics),
                     flatten_partitions(value.initializing_topics),
                     frozenset(topic.topic_id for topic in value.deleting_topics),

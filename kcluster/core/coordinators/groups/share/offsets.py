@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import Part
-from kcluster.core.coordinators.groups.share.group import ShareGroup, StatePartitions
+from kcluster.core.coordinators.groups.share.group import ShareGroup, StatePartitionMetadata
 from kcluster.core.coordinators.shard import CommitTimeout, Done
 from kcluster.core.purgatory import DelayedCall
 from kcluster.errors import ApiError, ErrorCode
@@ -61,17 +61,17 @@ def find_idle_group(table: ShareTable, group_id: str, *, creates: bool = False) 
 
 
 def reset_offsets(
-    table: ShareTable, group: ShareGroup, starts: Mapping[Part, int], turn: Turn, done: Done
+    table: ShareTable, group: ShareGroup, start_offsets: Mapping[Part, int], turn: Turn, done: Done
 ) -> None:
-    """Reset the start offsets of a share group's partitions to `starts`, with no record in flight.
-    Raises ApiError."""
+    """Reset the start offsets of a share group's partitions to `start_offsets`, with no record in
+    flight. Raises ApiError."""
     # The other partitions of a new topic get their state too. Otherwise they would later look like
     # partitions that were added to it.
-    new_topics = {topic for topic, _ in starts} - group.states.topics
-    parts = partitions_of(table.broker.image, new_topics).union(starts)
-    states = StatePartitions(group.states.initialized - parts, parts)
+    new_topics = {topic for topic, _ in start_offsets} - group.states.topics
+    parts = partitions_of(table.broker.image, new_topics).union(start_offsets)
+    states = StatePartitionMetadata(group.states.initialized - parts, parts)
     _begin_change(table, group, states, turn, done)
-    apply_state_change(table, group, turn, starts)
+    apply_state_change(table, group, turn, start_offsets)
 
 
 def delete_offsets(
@@ -85,7 +85,9 @@ def delete_offsets(
 ) -> None:
     """Delete the states of these topics, and then the group if `ends_group`. Raises ApiError."""
     kept = frozenset(part for part in group.states.initialized if part[0] not in topics)
-    _begin_change(table, group, StatePartitions(kept, deleting=frozenset(topics)), turn, done)
+    _begin_change(
+        table, group, StatePartitionMetadata(kept, deleting=frozenset(topics)), turn, done
+    )
     if group.states.is_changing:
         apply_state_change(table, group, turn, ends_group=ends_group)
     else:
@@ -93,7 +95,7 @@ def delete_offsets(
 
 
 def _begin_change(
-    table: ShareTable, group: ShareGroup, states: StatePartitions, turn: Turn, done: Done
+    table: ShareTable, group: ShareGroup, states: StatePartitionMetadata, turn: Turn, done: Done
 ) -> None:
     entries = [group.epoch_entry(), group.states_entry(states, table.broker.image.topic_names)]
     table.write(turn, group, entries)
@@ -108,12 +110,12 @@ def apply_state_change(
     table: ShareTable,
     group: ShareGroup,
     turn: Turn,
-    starts: Mapping[Part, int] | None = None,
+    start_offsets: Mapping[Part, int] | None = None,
     *,
     ends_group: bool = False,
 ) -> None:
-    """Send the change that `group.states` lists, if any, to the share coordinators. `starts` are
-    the start offsets of a reset."""
+    """Send the change that `group.states` lists, if any, to the share coordinators. `start_offsets`
+    are the start offsets of a reset."""
     if not group.states.is_changing:
         return
 
@@ -131,13 +133,13 @@ def apply_state_change(
 
     def on_committed(later: Turn, error: ErrorCode) -> None:
         if not error:
-            send_commands(later, _build_commands(table, group, starts or {}))
+            send_commands(later, _build_commands(table, group, start_offsets or {}))
 
     table.shard.log.when_committed(turn, group.written_end, on_committed)
 
 
 def _build_commands(
-    table: ShareTable, group: ShareGroup, starts: Mapping[Part, int]
+    table: ShareTable, group: ShareGroup, start_offsets: Mapping[Part, int]
 ) -> list[Command]:
     states = group.states
     decision = (table.shard.log.leader_epoch, group.written_end)
@@ -145,8 +147,8 @@ def _build_commands(
     commands: list[Command] = []
     for part in sorted(states.initializing):
         key = ShareKey(group.id, *part)
-        start_offset = starts.get(part, initial_start_offset(is_added=part[0] in known))
-        commands.append(Initialize(key, decision, start_offset, is_reset=part in starts))
+        start_offset = start_offsets.get(part, initial_start_offset(is_added=part[0] in known))
+        commands.append(Initialize(key, decision, start_offset, is_reset=part in start_offsets))
     deleted = partitions_of(table.broker.image, states.deleting)
     return commands + [Delete(ShareKey(group.id, *part), decision) for part in sorted(deleted)]
 
@@ -160,7 +162,7 @@ def initial_start_offset(*, is_added: bool) -> int:
 def _finish_change(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: bool) -> None:
     if not table.is_coordinated(group):
         return
-    states = StatePartitions(group.states.initialized | group.states.initializing)
+    states = StatePartitionMetadata(group.states.initialized | group.states.initializing)
     entry = group.states_entry(states, table.broker.image.topic_names)
     try:
         table.write(turn, group, group.tombstones() if ends_group else [entry])

@@ -33,29 +33,29 @@ class ShareSettings(msgspec.Struct, frozen=True):
     copies_dead_letters: bool
 
 
-def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
-    """Return the effective settings of a share group whose own configs are `own`."""
+def settings_of(broker: Settings, overrides: Mapping[str, str]) -> ShareSettings:
+    """Return the effective settings of a share group whose own configs are `overrides`."""
 
     def string_setting(name: str) -> str:
-        return own.get(name) or str(GROUP_SETTINGS[name].default)
+        return overrides.get(name) or str(GROUP_SETTINGS[name].default)
 
     reset = string_setting("share.auto.offset.reset")
     try:
         ago_ms = reset_duration_ms(reset)
     except ValueError:
         ago_ms = None  # Earlier releases have stored any text that begins with "by_duration:P".
-    session_ms, heartbeat_ms = broker.group_timeouts_ms("share", own)
+    session_ms, heartbeat_ms = broker.group_timeouts_ms("share", overrides)
     return ShareSettings(
         session_timeout_ms=session_ms,
         heartbeat_interval_ms=heartbeat_ms,
         max_size=broker.int("group.share.max.size"),
-        lock_duration_ms=broker.group_int("share.record.lock.duration.ms", own),
-        delivery_limit=broker.group_int("share.delivery.count.limit", own),
-        lock_limit=broker.group_int("share.partition.max.record.locks", own),
+        lock_duration_ms=broker.group_int("share.record.lock.duration.ms", overrides),
+        delivery_limit=broker.group_int("share.delivery.count.limit", overrides),
+        lock_limit=broker.group_int("share.partition.max.record.locks", overrides),
         begins_at_start=reset == "earliest",
         begins_ago_ms=ago_ms,
         is_read_committed=string_setting("share.isolation.level") == "read_committed",
         may_renew=string_setting("share.renew.acknowledge.enable") == "true",
-        dead_letter_topic=own.get(DEAD_LETTER_TOPIC, ""),
+        dead_letter_topic=overrides.get(DEAD_LETTER_TOPIC, ""),
         copies_dead_letters=string_setting(DEAD_LETTER_COPY) == "true",
     )

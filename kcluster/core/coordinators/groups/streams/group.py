@@ -75,7 +75,7 @@ def _with_role(role: bytes, part: Part) -> Part:
     return TopicId(role + part[0][1:]), part[1]
 
 
-class AssignmentBasis(msgspec.Struct, frozen=True):
+class AssignmentInputs(msgspec.Struct, frozen=True):
     """What the target assignment depends on, besides members and topics."""
 
     validated_epoch: int = -1
@@ -84,7 +84,7 @@ class AssignmentBasis(msgspec.Struct, frozen=True):
 
 
 class StoredStreamsState(StoredGroupState):
-    basis: AssignmentBasis = AssignmentBasis()
+    basis: AssignmentInputs = AssignmentInputs()
     topology: wire.Topology = msgspec.field(default_factory=wire.Topology)
     inputs: dict[str, list[str]] = msgspec.field(default_factory=dict)
     """{subtopology id: its source and repartition source topics}"""
@@ -146,7 +146,7 @@ class StreamsGroup(ConsumerGroup):
             self._configured = topology.configure_topology(subtopologies, counts)
         return self._configured
 
-    def current_basis(self, settings: GroupSettings, image: ClusterImage) -> AssignmentBasis:
+    def assignment_inputs(self, settings: GroupSettings, image: ClusterImage) -> AssignmentInputs:
         """Return the validated topology epoch and the settings with which a new group epoch would
         be assigned."""
         own = settings.streams_of(self.id)
@@ -154,7 +154,7 @@ class StreamsGroup(ConsumerGroup):
         if own.rack_tags:
             configs.append(wire.KeyValue("rack.aware.assignment.tags", ",".join(own.rack_tags)))
         is_ready = self.configured_topology(image).status is None
-        return AssignmentBasis(self.facts.topology.epoch if is_ready else -1, configs)
+        return AssignmentInputs(self.facts.topology.epoch if is_ready else -1, configs)
 
     def partitions_of(
         self, parts: Iterable[Part], image: ClusterImage, role: bytes = ACTIVE

@@ -18,9 +18,9 @@ import msgspec
 
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer import conversion, tracing, transitions
-from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import NO_EPOCH
-from kcluster.core.coordinators.groups.consumer.heartbeat import sent_or_known
+from kcluster.core.coordinators.groups.consumer.group_update import GroupUpdate
+from kcluster.core.coordinators.groups.consumer.heartbeat import sent_or_stored
 from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
     LEAVES_FOR_A_WHILE,
@@ -89,7 +89,7 @@ def validate_request(request: StreamsGroupHeartbeatRequest) -> None:
     topology.validate_topology(subtopologies)
 
 
-def check_before_4_4(request: StreamsGroupHeartbeatRequest) -> None:
+def refuse_kafka_4_4_fields(request: StreamsGroupHeartbeatRequest) -> None:
     """Raise ApiError with INVALID_REQUEST for the fields that Kafka 4.2 and 4.3 do not support
     (`throwIfStreamsGroupHeartbeatRequestIsUsingUnsupportedFeatures`)."""
     rules = [
@@ -120,8 +120,8 @@ def handle_heartbeat(
     def send_response(later: Turn, error: ErrorCode) -> None:
         respond(later, StreamsGroupHeartbeatResponse(error_code=error) if error else response)
 
-    with conversion.begin_update(
-        shard, request.group_id, turn, creates=epoch == JOINS, kind=StreamsGroup
+    with conversion.begin_group_update(
+        shard, request.group_id, turn, creates=epoch == JOINS, group_class=StreamsGroup
     ) as draft:
         group = draft.group
         assert isinstance(group, StreamsGroup)
@@ -174,13 +174,13 @@ def _updated_member(
     endpoint = records.host_and_port(request.user_endpoint)
     return msgspec.structs.replace(
         member,
-        instance_id=sent_or_known(request.instance_id, member.instance_id),
-        rack_id=sent_or_known(request.rack_id, member.rack_id),
+        instance_id=sent_or_stored(request.instance_id, member.instance_id),
+        rack_id=sent_or_stored(request.rack_id, member.rack_id),
         client_id=client_id,
         client_host=client_host,
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
         streams=StreamsMetadata(
-            sent_or_known(request.process_id, terms.process_id),
+            sent_or_stored(request.process_id, terms.process_id),
             request.topology.epoch if request.topology else terms.topology_epoch,
             terms.tags if tags is None else tuple(sorted((tag.key, tag.value) for tag in tags)),
             endpoint if request.member_epoch == JOINS else endpoint or terms.endpoint,
@@ -189,7 +189,7 @@ def _updated_member(
 
 
 def _advance_group(
-    draft: GroupDraft,
+    draft: GroupUpdate,
     group: StreamsGroup,
     request: StreamsGroupHeartbeatRequest,
     before: ConsumerMember,
@@ -212,7 +212,7 @@ def _advance_group(
     configured = group.configured_topology(shard.image())
     unassigned = [task for task in owned or () if task not in before.assigned]
     _record_task_offsets(group, configured, request, unassigned)
-    basis = group.current_basis(shard.settings, shard.image())
+    basis = group.assignment_inputs(shard.settings, shard.image())
     if basis != group.facts.basis and not cause:
         is_setting = basis.configs != group.facts.basis.configs
         cause = "its settings have changed" if is_setting else traces.TOPICS_CHANGED
@@ -229,7 +229,7 @@ def _assignor_inputs(member: ConsumerMember) -> tuple[object, ...]:
     return member.rack_id, msgspec.structs.replace(member.streams, endpoint=None)
 
 
-def _accept_topology(draft: GroupDraft, group: StreamsGroup, sent: Topology) -> None:
+def _accept_topology(draft: GroupUpdate, group: StreamsGroup, sent: Topology) -> None:
     """Store the topology of a joining member if the group has none yet. Raises ApiError if it
     differs from the stored one, unless its epoch is older."""
     sent = Topology(sent.epoch, sorted(sent.subtopologies, key=lambda sub: sub.subtopology_id))
@@ -278,7 +278,7 @@ def _record_task_offsets(
 
 
 def _compute_target(
-    draft: GroupDraft, group: StreamsGroup, configured: topology.ConfiguredTopology, turn: Turn
+    draft: GroupUpdate, group: StreamsGroup, configured: topology.ConfiguredTopology, turn: Turn
 ) -> None:
     """Compute the target assignment. It is empty while the topics are not ready."""
     previous = {}

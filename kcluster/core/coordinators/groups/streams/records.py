@@ -20,7 +20,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
 from kcluster.core.coordinators.groups.consumer.records import Entry, existing_or_new_member
 from kcluster.core.coordinators.groups.streams.group import (
     ACTIVE,
-    AssignmentBasis,
+    AssignmentInputs,
     StreamsGroup,
     decode_tasks,
     encode_tasks,
@@ -51,9 +51,11 @@ def topology_entry(group_id: str, topology: Topology) -> Entry:
     return wire.StreamsGroupTopologyKey(group_id), value
 
 
-def epoch_entry(shard: GroupTable, group: StreamsGroup, epoch: int, hashed: int) -> Entry:
-    basis = group.current_basis(shard.settings, shard.image())
-    value = wire.StreamsGroupMetadataValue(epoch, hashed, basis.validated_epoch, basis.configs)
+def epoch_entry(shard: GroupTable, group: StreamsGroup, epoch: int, metadata_hash: int) -> Entry:
+    basis = group.assignment_inputs(shard.settings, shard.image())
+    value = wire.StreamsGroupMetadataValue(
+        epoch, metadata_hash, basis.validated_epoch, basis.configs
+    )
     return wire.StreamsGroupMetadataKey(group.id), value
 
 
@@ -83,7 +85,7 @@ def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry
     return wire.StreamsGroupTargetAssignmentMemberKey(group_id, member_id), value
 
 
-def current_entry(group_id: str, member: ConsumerMember) -> Entry:
+def assignment_entry(group_id: str, member: ConsumerMember) -> Entry:
     state = _NUMBERS.get(member.state, MemberState.UNKNOWN.value)
     assigned, revoking = _encode_assignment(member.assigned), _encode_assignment(member.revoking)
     value = wire.StreamsGroupCurrentMemberAssignmentValue(
@@ -92,14 +94,14 @@ def current_entry(group_id: str, member: ConsumerMember) -> Entry:
     return wire.StreamsGroupCurrentMemberAssignmentKey(group_id, member.id), value
 
 
-def _encode_assignment(held: Held) -> list[list[wire.HeldTaskIds]]:
+def _encode_assignment(assignment: Held) -> list[list[wire.HeldTaskIds]]:
     lists = [
         [wire.HeldTaskIds(ids.subtopology_id, ids.partitions) for ids in listed]
-        for listed in encode_tasks(held)
+        for listed in encode_tasks(assignment)
     ]
     for active in lists[0]:
         tasks = ((active.subtopology_id, index) for index in active.partitions)
-        active.assignment_epochs = [held[task_in_role(ACTIVE, task)] for task in tasks]
+        active.assignment_epochs = [assignment[task_in_role(ACTIVE, task)] for task in tasks]
     return lists
 
 
@@ -136,7 +138,7 @@ def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
             group.is_stale = True
         case wire.StreamsGroupMetadataValue(epoch, hashed, validated_epoch, configs):
             facts.epoch, facts.metadata_hash = epoch, hashed
-            facts.basis = AssignmentBasis(validated_epoch, configs)
+            facts.basis = AssignmentInputs(validated_epoch, configs)
         case wire.StreamsGroupTargetAssignmentMetadataValue(epoch):
             facts.assignment_epoch = epoch
         case wire.StreamsGroupTargetAssignmentMemberValue(active, standby, warmup):

@@ -10,7 +10,7 @@ from typing import Any
 
 from kcluster.config import Settings
 from kcluster.core.broker.connection import Connection
-from kcluster.core.broker.other_brokers import OtherBrokers
+from kcluster.core.broker.other_brokers import BrokerLiveness
 from kcluster.core.broker.state import BrokerState
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
@@ -67,7 +67,7 @@ class FakeBroker:
     settings: Settings = field(default_factory=Settings)
     dead: set[int] = field(default_factory=set)
     held: list[DelayedResponse] = field(default_factory=list)
-    other_brokers: OtherBrokers = field(default_factory=OtherBrokers)
+    other_brokers: BrokerLiveness = field(default_factory=BrokerLiveness)
     forwarded: list[tuple[Any, ...]] = field(default_factory=list)
     """The arguments of `RequestForwarder.send`."""
 

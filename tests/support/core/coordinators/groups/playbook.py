@@ -285,11 +285,13 @@ class Story:
 
     def offset(self, place: TopicAndPartition = PLACE, *, is_stable: bool = False) -> int | None:
         """The committed offset, as OffsetFetch returns it."""
-        entry = commits.fetch_offsets(self.shard, self.id, [place], is_stable=is_stable).get(place)
+        entry = commits.fetch_offsets(self.shard, self.id, [place], requires_stable=is_stable).get(
+            place
+        )
         return entry.offset if entry is not None else None
 
     def is_unstable(self, place: TopicAndPartition = PLACE) -> bool:
-        found = commits.fetch_offsets(self.shard, self.id, [place], is_stable=True)
+        found = commits.fetch_offsets(self.shard, self.id, [place], requires_stable=True)
         return found.get(place) is commits.UNSTABLE
 
     def offsets(self) -> dict[TopicAndPartition, int]:
@@ -437,7 +439,7 @@ class Story:
 
         def act() -> None:
             if event.places:
-                refused = commits.refused_deletions(self.shard, self.id, list(event.places))
+                refused = commits.offset_deletion_errors(self.shard, self.id, list(event.places))
                 if refused:
                     raise ApiError(next(iter(refused.values())))
                 commits.delete_offsets(self.shard, self.id, list(event.places), self.turn, done)

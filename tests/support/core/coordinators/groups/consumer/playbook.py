@@ -14,7 +14,7 @@ from typing import Any
 
 from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups import rebalance
-from kcluster.core.coordinators.groups.consumer import classic, heartbeat
+from kcluster.core.coordinators.groups.consumer import classic_members, heartbeat
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.shard import GroupShard
 from kcluster.core.metadata import records as r
@@ -175,7 +175,8 @@ class ConsumerStory(playbook.Story):
             ),
         )
 
-    # --- of the classic protocol, in a consumer group ---------------------------------------
+    # --- of the classic_members protocol, in a consumer group
+    # ---------------------------------------
 
     def _sync(self, event: Sync) -> None:
         group = self.shard.find_consumer(self.id)
@@ -195,7 +196,9 @@ class ConsumerStory(playbook.Story):
             error = ErrorCode(response.error_code)
             self.heard.append(Refused(name, error) if error else Synced(name, response.assignment))
 
-        self._try(name, lambda: classic.handle_sync(self.shard, group, request, self.turn, answer))
+        self._try(
+            name, lambda: classic_members.handle_sync(self.shard, group, request, self.turn, answer)
+        )
 
     def _beat(self, event: Beat) -> None:
         group = self.shard.find_consumer(self.id)
@@ -206,7 +209,7 @@ class ConsumerStory(playbook.Story):
         def act() -> None:
             instance = event.instance or self.instances.get(event.name)
             generation = self._generation(event)
-            classic.handle_heartbeat(
+            classic_members.handle_heartbeat(
                 self.shard, group, self._id(event), instance, generation, self.turn
             )
             self.heard.append(Ok(event.name))
@@ -231,7 +234,7 @@ class ConsumerStory(playbook.Story):
 
         self._try(
             event.name,
-            lambda: classic.handle_leave(self.shard, group, [identity], self.turn, answer),
+            lambda: classic_members.handle_leave(self.shard, group, [identity], self.turn, answer),
         )
 
     # --- what must hold --------------------------------------------------------------------

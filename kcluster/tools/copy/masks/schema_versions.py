@@ -10,8 +10,8 @@ from kcluster.basics.model import printable
 from kcluster.registry.client import RegistryClient, subject_path
 from kcluster.registry.formats.schema import Schema, SchemaField
 from kcluster.tools.copy.masks.fields import FieldMasker
-from kcluster.tools.copy.masks.mistakes import nearest_field
 from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, path_text
+from kcluster.tools.copy.masks.similar_names import nearest_field
 
 FIELDS_MAX: Final = 5_000
 DEPTH_MAX: Final = 12

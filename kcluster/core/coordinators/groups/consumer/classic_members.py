@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kcluster.core.coordinators.groups.consumer import conversion, deadlines, transitions
-from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
+from kcluster.core.coordinators.groups.consumer.group_update import GroupUpdate
 from kcluster.core.coordinators.groups.consumer.member import (
     ClassicMetadata,
     ConsumerMember,
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
 
 def handle_join(
-    shard: GroupShard, group: ConsumerGroup, join: JoinAttempt, turn: Turn, sees: Sees
+    shard: GroupShard, group: ConsumerGroup, join: JoinAttempt, turn: Turn, may_see_topic: Sees
 ) -> None:
     """Handle JoinGroup. The response is sent when the change is committed. Raises ApiError."""
     request, version, properties, respond = join
@@ -63,7 +63,7 @@ def handle_join(
         respond(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
         return
     subscription = _parse_subscription(protocols[0][1])
-    with GroupDraft(shard, group) as draft:
+    with GroupUpdate(shard, group) as draft:
         before = _joining_member(draft, request, member_id, subscription)
         updated = msgspec.structs.replace(
             before,
@@ -75,7 +75,7 @@ def handle_join(
             classic=ClassicMetadata(request.session_timeout_ms, protocols),
         )
         owned = conversion.with_topic_ids(subscription.owned, shard.image())
-        member = transitions.advance_group(draft, before, updated, owned, turn, sees)
+        member = transitions.advance_group(draft, before, updated, owned, turn, may_see_topic)
 
         def start_deadlines(later: Turn) -> None:
             for kind in (DeadlineKind.JOIN, DeadlineKind.REBALANCE):
@@ -108,7 +108,7 @@ def _parse_subscription(metadata: bytes) -> Subscription:
 
 
 def _joining_member(
-    draft: GroupDraft, request: JoinGroupRequest, member_id: str, subscription: Subscription
+    draft: GroupUpdate, request: JoinGroupRequest, member_id: str, subscription: Subscription
 ) -> ConsumerMember:
     """Return the member that sends JoinGroup, existing or new. Raises ApiError."""
     group, instance_id = draft.group, request.group_instance_id

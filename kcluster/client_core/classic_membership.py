@@ -40,7 +40,7 @@ from kcluster.client_core.assignors import (
     RANGE,
     subscription_user_data,
 )
-from kcluster.client_core.coordination import NOT_YET, CoordinatorConnection
+from kcluster.client_core.coordinator_connection import NOT_YET, CoordinatorConnection
 from kcluster.client_core.group_leader import GroupLeader
 from kcluster.client_core.member import (
     CLASSIC,
@@ -133,8 +133,9 @@ class ClassicMembership(Member):
         super().leave(now_ms)
 
     def leave_until_next_poll(self, now_ms: int) -> None:
-        """Lose all partitions and leave the group until `rejoin_if_away` is called. As in Java's
-        client, a static member sends no LeaveGroup, and no member waits for the response."""
+        """Lose all partitions and leave the group until `rejoin_after_poll_timeout` is called. As
+        in Java's client, a static member sends no LeaveGroup, and no member waits for the
+        response."""
         if self._leaves or self.state in (MemberState.OUT, MemberState.AWAY):
             return
         self._overtakes = self._is_waiting_for_members
@@ -352,7 +353,7 @@ class ClassicMembership(Member):
         delay_ms = self.settings.heartbeat_ms if self.presence.is_sure else 0
         self._enter_state(MemberState.STABLE, now_ms + delay_ms)
         if added or not self.owned:
-            self._owner.assigned(sorted(added), now_ms)
+            self._owner.on_assigned(sorted(added), now_ms)
         if removed and self.state is MemberState.STABLE:
             # KIP-429: give these up and join again. The next assignment gives them to other
             # members.

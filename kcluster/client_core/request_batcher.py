@@ -14,11 +14,11 @@ from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartit
 from kcluster.client_core.admin import (
     ANY,
     AdminCore,
-    Ask,
     Future,
     Operation,
     OperationStopped,
     Pause,
+    SendRequest,
 )
 from kcluster.client_core.exchange import Exchange, Timeouts, second_connection
 from kcluster.client_core.fetch_requests import FETCH_VERSION
@@ -60,7 +60,7 @@ class _PartitionRequest(Future[Any]):
     """Why it has no result yet."""
 
 
-class SharedRequests(AdminCore):
+class PartitionRequestBatcher(AdminCore):
     def __init__(self, name: str, brokers: list[int], *, gives_up: bool, hint: str = "") -> None:
         """Create the state machine for the cluster that messages call `name`. With `gives_up`, an
         operation that has waited GIVE_UP_MS for a response gets OperationStopped with this
@@ -130,9 +130,9 @@ class SharedRequests(AdminCore):
         topic_id = self._ids.setdefault(topic, TopicId(self.exchange.topics[topic].topic_id))
         return self.exchange.cluster_id.encode() if topic_id == ZERO_TOPIC_ID else topic_id
 
-    def delay_reason(self, longer_ms: int) -> str:
-        """Return why a request has waited for more than `longer_ms`, or "" if none has."""
-        since_ms = self.now_ms - longer_ms
+    def delay_reason(self, min_wait_ms: int) -> str:
+        """Return why a request has waited for more than `min_wait_ms`, or "" if none has."""
+        since_ms = self.now_ms - min_wait_ms
         reasons = [entry.why for entry in self._waiting if entry.asked_ms < since_ms]
         reasons += ["no broker responds" for _, asked_ms in self._refreshes if asked_ms < since_ms]
         reasons += [
@@ -195,7 +195,7 @@ class SharedRequests(AdminCore):
 
     def _topic_deleted_error(self, topic: str) -> OperationStopped | None:
         view = self.exchange.topics[topic]
-        if view.error and self.exchange.is_missing(view, self.now_ms):
+        if view.error and self.exchange.is_topic_missing(view, self.now_ms):
             return OperationStopped(f"the topic was deleted in {self.name}")
         if not view.error and self._ids.setdefault(topic, TopicId(view.topic_id)) != view.topic_id:
             return OperationStopped(f"the topic was deleted in {self.name}, and created again")
@@ -225,7 +225,7 @@ class SharedRequests(AdminCore):
         return self._coordinators[group]
 
     def _find_coordinator(self, group: str) -> Operation[None]:
-        response = yield Ask(ANY, FindCoordinatorRequest(key=group), 3)
+        response = yield SendRequest(ANY, FindCoordinatorRequest(key=group), 3)
         code = ErrorCode.NETWORK_EXCEPTION if response is None else response.error_code
         if not code:
             self._coordinators[group] = response.node_id

@@ -8,8 +8,8 @@ from difflib import SequenceMatcher
 from fnmatch import fnmatchcase
 from typing import Final
 
+from kcluster.tools.copy.masks.field_search import ENVELOPES
 from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, normalize_name
-from kcluster.tools.copy.masks.search import ENVELOPES
 
 LIKENESS_MIN: Final = 0.8
 """`mail` and `email` have a likeness of 0.89, `phone` and `zone` one of 0.67."""

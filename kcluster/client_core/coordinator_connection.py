@@ -70,7 +70,7 @@ class CoordinatorConnection:
     def is_known(self) -> bool:
         return self.broker is not None
 
-    def ask(
+    def send_request(
         self,
         request: Message,
         version: int,
@@ -78,13 +78,13 @@ class CoordinatorConnection:
         *,
         now_ms: int,
         timeout_ms: int | None = None,
-        overtakes: bool = False,
+        uses_fetch_connection: bool = False,
     ) -> None:
         """Send a request to the coordinator, which must be known.
 
-        `done(response, now_ms)` is called with None when there is no response. With `overtakes`,
-        the request uses the connection of the fetches, so that it does not wait behind a pending
-        JoinGroup, but at most behind a Fetch."""
+        `done(response, now_ms)` is called with None when there is no response. With
+        `uses_fetch_connection`, the request uses the connection of the fetches, so that it does not
+        wait behind a pending JoinGroup, but at most behind a Fetch."""
         broker = self.broker
         assert broker is not None
 
@@ -93,7 +93,7 @@ class CoordinatorConnection:
                 self.on_coordinator_lost(broker, now_ms)
             done(response, now_ms)
 
-        connection = broker if overtakes else self._connection_id(broker)
+        connection = broker if uses_fetch_connection else self._connection_id(broker)
         self.exchange.send_request(
             connection, request, version, on_response, now_ms=now_ms, timeout_ms=timeout_ms
         )

@@ -1,7 +1,7 @@
 """A decision about a consumer or streams group. Its records are applied to the group at once, and
 appended to the log as one batch. If that fails, the group returns to its previous state.
 
-with GroupDraft(shard, group) as draft:
+with GroupUpdate(shard, group) as draft:
     draft.add(epoch_entry(...))         # changes the group
     draft.commit(turn, done)            # appends the records, or raises ApiError
 """
@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, StoredGroupState
-from kcluster.core.coordinators.groups.consumer.records import Entry, records_of
+from kcluster.core.coordinators.groups.consumer.records import Entry, record_codec_of
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.group_records import encode_records
 
@@ -22,22 +22,22 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 
-class GroupDraft:
+class GroupUpdate:
     def __init__(
-        self, shard: GroupTable, group: ConsumerGroup, before: Sequence[Record] = ()
+        self, shard: GroupTable, group: ConsumerGroup, tombstones: Sequence[Record] = ()
     ) -> None:
-        """Begin a change of `group`. `before` has the records that delete a classic group, if this
-        group replaces one."""
+        """Begin a change of `group`. `tombstones` has the records that delete a classic group, if
+        this group replaces one."""
         self.shard = shard
         self.group = group
-        self.records = records_of(group.TYPE)
+        self.records = record_codec_of(group.TYPE)
         self.then: list[Callable[[Turn], None]] = []
         """Functions to call when the records are appended."""
-        self._before = list(before)
+        self._before = list(tombstones)
         self._entries: list[Entry] = []
         self._was: StoredGroupState | None = None
 
-    def __enter__(self) -> GroupDraft:
+    def __enter__(self) -> GroupUpdate:
         return self
 
     def __exit__(self, *_: object) -> None:

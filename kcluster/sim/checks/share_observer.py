@@ -22,11 +22,11 @@ from kcluster.check.share_states import RULES, ShareGroupSettings, ShareState
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
-from kcluster.core.turn import Disconnected, Event, ProcessStalled, Received, Request
+from kcluster.core.turn import ConnectionClosed, Event, MessageReceived, ProcessStalled, Request
 from kcluster.errors import ErrorCode
+from kcluster.sim.checks.cluster_observer import ClusterObserver, summarize_batches
 from kcluster.sim.checks.dead_letters import DeadLetterChecker
-from kcluster.sim.checks.watch import ClusterObserver, summarize_batches
-from kcluster.sim.clients.raw import SimClient, SimRequest, decode_response, request_key
+from kcluster.sim.clients.sim_client import SimClient, SimRequest, decode_response, request_key
 from kcluster.sim.process import Asked, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.share_commands import ShareKey, decode_results
@@ -87,8 +87,8 @@ class ShareClient(SimClient):
 
     watch: ShareGroupObserver
 
-    def call(self, call: SimRequest, done: Any) -> None:
-        super().call(call, done)
+    def send_request(self, call: SimRequest, on_response: Any) -> None:
+        super().send_request(call, on_response)
         if call.broker in self._connections:
             self.watch.on_request_sent(call, (self._connections[call.broker], self._correlation))
 
@@ -100,15 +100,15 @@ class ShareGroupObserver:
     def __init__(
         self,
         watch: ClusterObserver,
-        terms: dict[str, ShareGroupSettings],
+        group_settings: dict[str, ShareGroupSettings],
         topics: Sequence[str],
         reached: Counter[str],
     ) -> None:
-        """Observe the share groups of a simulated cluster. `terms` has the settings of each group,
-        and `reached` counts the rare states of `rare_states`."""
+        """Observe the share groups of a simulated cluster. `group_settings` has the settings of
+        each group, and `reached` counts the rare states of `rare_states`."""
         self._watch = watch
         self._cluster = cluster = watch.cluster
-        self._terms = terms
+        self._terms = group_settings
         self._topics = topics
         self.reached = reached
         self.moments = itertools.count(1)
@@ -142,7 +142,7 @@ class ShareGroupObserver:
     def states(self) -> list[ShareState]:
         return [deliveries.state for deliveries in self._partitions.values()]
 
-    def is_deleted(self, state: ShareState) -> bool:
+    def is_topic_deleted(self, state: ShareState) -> bool:
         """Whether the controller has deleted the topic of a state."""
         return self._watch.is_deleted(state.key.topic_id)
 
@@ -159,9 +159,9 @@ class ShareGroupObserver:
         may_fail = self._lacks_coordinator(process) or process.paused_us != broker.paused_us
         broker.paused_us = process.paused_us
         for event in events:
-            if isinstance(event, Request | Disconnected):
+            if isinstance(event, Request | ConnectionClosed):
                 is_cause |= event.connection in self._connections
-            if isinstance(event, Disconnected):
+            if isinstance(event, ConnectionClosed):
                 for session in broker.sessions.values():
                     session.on_disconnect(event.connection, next(self.moments), now_ms)
             elif isinstance(event, ProcessStalled):
@@ -170,7 +170,9 @@ class ShareGroupObserver:
                 for session in broker.sessions.values():
                     for lock in session.locks:
                         lock.latest_ms = NEVER
-            elif isinstance(event, Received) and isinstance(event.message, bus.ShareResponse):
+            elif isinstance(event, MessageReceived) and isinstance(
+                event.message, bus.ShareResponse
+            ):
                 is_cause |= event.message.correlation not in broker.uncaused
                 errors = [result.error for result in decode_results(event.payload[0])]
                 self.reached.update(_FENCES[error] for error in errors if error in _FENCES)
@@ -237,7 +239,7 @@ class ShareGroupObserver:
         state = self.delivery_checker(key).state
         if self.deleting & {(key.group, None), (key.group, state.log.tp.topic)}:
             state.may_be_deleted = True
-        if value is None and self.is_deleted(state):
+        if value is None and self.is_topic_deleted(state):
             state.may_be_deleted = True
             self.reached["share state of a deleted topic"] += 1
         snapshot = None if value is None else stored.decode_value(value)
@@ -247,16 +249,21 @@ class ShareGroupObserver:
             state.topic_size = sum(topic_id == key.topic_id for topic_id, _ in partitions)
             first = self.delivery_checker(key._replace(partition=0)).state
             state.is_added = 0 < first.topic_size <= key.partition and not first.resets
-        life = state.life
+        life = state.current_lifetime
         before = life.snapshot if life is not None else None
         state.check_snapshot(snapshot, next(self.moments))
-        if state.terms.has_dead_letters and before and life is not None and life is state.life:
+        if (
+            state.terms.has_dead_letters
+            and before
+            and life is not None
+            and life is state.current_lifetime
+        ):
             self._letters.check_snapshot(state, life, before)
 
     # --- requests and responses -----------------------------------------------------------
 
-    def on_request_sent(self, call: SimRequest, which: Asked) -> None:
-        request, connection = call.request, which[0]
+    def on_request_sent(self, call: SimRequest, request_id: Asked) -> None:
+        request, connection = call.request, request_id[0]
         if not isinstance(request, ShareFetchRequest | ShareAcknowledgeRequest):
             return
         process = self._cluster.processes[broker_of_connection(call.broker)]
@@ -264,7 +271,7 @@ class ShareGroupObserver:
         member, now_ms = request.member_id or "", self._cluster.now_ms
         session = broker.sessions.setdefault(member, MemberSessions(member))
         moment = next(self.moments)
-        self._sent[which] = _SentShareRequest(
+        self._sent[request_id] = _SentShareRequest(
             request, call.version, process, session, moment, now_ms
         )
         if request.share_session_epoch == 0:
@@ -276,18 +283,18 @@ class ShareGroupObserver:
             self._cluster.log_line(line)
             self.delivery_checker(key).on_acknowledge_request(session, offsets, kind)
 
-    def check_response(self, which: Asked, frame: bytes) -> None:
-        """Check a response frame that a broker has just sent to a share consumer. `which`
+    def check_response(self, request_id: Asked, frame: bytes) -> None:
+        """Check a response frame that a broker has just sent to a share consumer. `request_id`
         identifies the request by connection and correlation id."""
-        sent, now_ms = self._sent.pop(which, None), self._cluster.now_ms
-        broker = self._connections.get(which[0])
+        sent, now_ms = self._sent.pop(request_id, None), self._cluster.now_ms
+        broker = self._connections.get(request_id[0])
         if broker is None:
             return
         if sent is not None:
             response = decode_response(sent.request, sent.version, frame)
-            self._check_share_response(broker, which[0], sent, response)
+            self._check_share_response(broker, request_id[0], sent, response)
         # The next response on this connection may have waited for this one.
-        if any(connection == which[0] for connection, _ in self._sent):
+        if any(connection == request_id[0] for connection, _ in self._sent):
             broker.causes.add(now_ms)
 
     def _check_share_response(

@@ -18,7 +18,12 @@ from kcluster.basics.limits import DEFAULT_BROKERS, FIRST_ID_MAX
 from kcluster.basics.quantities import parse_integer
 from kcluster.config.values import stringify_configs
 from kcluster.errors import ArgumentError, InvalidInput, check_choice
-from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, locate, read_cluster
+from kcluster.supervisor_client.find import (
+    BrokerEntry,
+    ClusterFile,
+    cluster_directory,
+    read_cluster,
+)
 from kcluster.supervisor_client.like_kafka import parse_like_kafka
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
 from kcluster.supervisor_client.option_names import (
@@ -116,7 +121,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
                 for note in start.no_effect_warnings():
                     self.warn(note)
                 self.config = start.options
-                self._take_first_id(start.options)
+                self._move_node_id_to_first_id(start.options)
         if self.reader != "up":  # Only `up` keeps the brokers and configs of an earlier start.
             self.brokers, self.config = self.brokers or DEFAULT_BROKERS, self.config or {}
 
@@ -163,17 +168,21 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             project.users, project.acls, project.quotas = {}, [], {}
         self.brokers = self.brokers or project.brokers.count
         self.like_kafka = self.like_kafka or project.brokers.like_kafka
-        stored = None if self.is_new else self.last_start.options
+        stored = None if self.is_new else self.previous_cluster_file.options
         configs = dict(self.config or {}) if self.config or self.reader != "up" else None
         self.config = self.content.broker_configs(self.name, configs, stored)
-        if project.users and not self.expected_state().security.mechanisms and self.auth is None:
+        if (
+            project.users
+            and not self.expected_cluster_file().security.mechanisms
+            and self.auth is None
+        ):
             self.auth = "scram"
         if project.acls and self.acls is None:
             self.acls = True
         if project.schemas and self.schema_registry is None:
             self.schema_registry = True
 
-    def _take_first_id(self, config: dict[str, str]) -> None:
+    def _move_node_id_to_first_id(self, config: dict[str, str]) -> None:
         """Move `node.id` or `broker.id` from the configs to `first_id`, because the configs apply
         to all brokers alike. Raises InvalidInput for an invalid or conflicting id."""
         for name in ("node.id", "broker.id"):
@@ -194,14 +203,18 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     def with_safe_defaults(self, **config: object) -> ClusterSpec:
         """Set these broker configs and `min.insync.replicas`, unless an option or the file has
         them, and return this description. kcluster's guarantees need two in-sync replicas."""
-        least = {"min.insync.replicas": min(len(self.expected_state().brokers), 2)}
+        least = {"min.insync.replicas": min(len(self.expected_cluster_file().brokers), 2)}
         self.config = {**stringify_configs(least | config), **(self.config or {})}
         return self
 
     @property
     def data_dir(self) -> Path:
         """The directory that has the cluster's data, if it has any."""
-        return Path(self.directory).expanduser().resolve() if self.directory else locate(self.name)
+        return (
+            Path(self.directory).expanduser().resolve()
+            if self.directory
+            else cluster_directory(self.name)
+        )
 
     @property
     def records(self) -> dict[str, list[InputRecord]]:
@@ -215,20 +228,24 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         return self.fresh or read_cluster(self.data_dir) is None
 
     @property
-    def last_start(self) -> ClusterFile:
+    def previous_cluster_file(self) -> ClusterFile:
         """The brokers and settings that the cluster has stored at its last start. They are empty
         for a new cluster."""
         return (None if self.fresh else read_cluster(self.data_dir)) or ClusterFile(self.name)
 
     def dropped_configs(self) -> dict[str, str]:
         """Return the broker configs of the last start that this start does not have any more."""
-        configs = self.expected_state().options
-        return {name: old for name, old in self.last_start.options.items() if name not in configs}
+        configs = self.expected_cluster_file().options
+        return {
+            name: old
+            for name, old in self.previous_cluster_file.options.items()
+            if name not in configs
+        }
 
-    def expected_state(self) -> ClusterFile:
+    def expected_cluster_file(self) -> ClusterFile:
         """Return the brokers, configs, security and registry that the cluster has after its start.
         The ids and ports in the result mean nothing."""
-        old = self.last_start
+        old = self.previous_cluster_file
         has_registry = old.registry_port if self.schema_registry is None else self.schema_registry
         mechanisms = old.security.mechanisms if self.auth is None else parse_mechanisms(self.auth)
         has_acls = old.security.has_acls if self.acls is None else self.acls

@@ -48,12 +48,12 @@ class FaultPeriod(msgspec.Struct, frozen=True):
 
 
 def faults_during(
-    events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, clock: Clock
+    events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, format_time: Clock
 ) -> list[FaultPeriod]:
     """Return the periods in which processes did not run, and the faults that commands have set.
     `begun_ms` is the beginning of the load by the wall clock, and `until_ms` its end in ms after
     that."""
-    histories = ProcessHistories(clock)
+    histories = ProcessHistories(format_time)
     ongoing: dict[tuple[str, int], FaultPeriod] = {}
     """The processes that are down or paused, by that word and their id."""
     periods: list[FaultPeriod] = []
@@ -105,7 +105,7 @@ def _period_of_span(span: FaultSpan, load_begun_ms: int) -> FaultPeriod:
     )
 
 
-def effect_time_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
+def command_effect_time_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
     """Return when a command that started at `started_ms` took effect, by the wall clock: the first
     begin of a fault since then, or else the first end. `started_ms` if there was neither."""
     since = [event for event in events if event.at_ms >= started_ms]

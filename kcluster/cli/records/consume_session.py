@@ -13,12 +13,12 @@ import typer
 from kcluster.basics import command_hints
 from kcluster.basics.model import pluralize, similar_names
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import note_deleted_records
+from kcluster.cli.framework.admin_access import note_deleted_records
 from kcluster.cli.framework.signal_handlers import Interrupt
-from kcluster.cli.reports import waiting
+from kcluster.cli.reports import wait_reasons
 from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client.consumer import Consumer
-from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.consumer import OffsetSpec, OffsetSpecType
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.errors import ApiError, ErrorCode, NotFound
@@ -51,7 +51,7 @@ class ConsumeSession:
     """The state of one `kcluster consume`: what it reads, and how many records it has printed."""
 
     topics: list[str]
-    position: From
+    position: OffsetSpec
     at: str
     """The options that select the cluster, such as " -c NAME", for the commands in hints."""
     write: Callable[[Sequence[ConsumerRecord]], None]
@@ -88,7 +88,7 @@ class ConsumeSession:
         """Whether it is time to print that the command waits for records."""
         return self._idle_at is not None and time.monotonic() >= self._idle_at
 
-    def is_over(self, consumer: Consumer) -> bool:
+    def should_exit(self, consumer: Consumer) -> bool:
         return self.has_reached_limit or (self.exits_at_end and consumer.is_at_end)
 
     def next_poll_limits(self, timeout_ms: int) -> tuple[int, int | None]:
@@ -104,19 +104,19 @@ class ConsumeSession:
         allowed = int((now - self._due) * self.rate) + 1
         return timeout_ms, allowed if left is None else min(left, allowed)
 
-    def print_records(self, taken: Sequence[ConsumerRecord]) -> None:
+    def print_records(self, records: Sequence[ConsumerRecord]) -> None:
         """Print these records, and count them."""
-        if taken:
+        if records:
             if self.rate is not None:
-                self._due += len(taken) / self.rate
-            self.write(taken)
-            self._count += len(taken)
+                self._due += len(records) / self.rate
+            self.write(records)
+            self._count += len(records)
             if self.grep is None:
                 self._idle_at = None
 
-    def note_idle(self, also: str) -> None:
+    def note_idle(self, advice: str) -> None:
         self._idle_at = None
-        output.note(f"waiting for new records{also}")
+        output.note(f"waiting for new records{advice}")
 
     def poll(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
         """Print the records that arrive within this time, and return them."""
@@ -139,7 +139,7 @@ class ConsumeSession:
         if consumer.is_at_end and consumer.assignment and not self.exits_at_end:
             if self.grep is not None:
                 self.grep.print_summary()
-            begins_at_end = self.position.place is Place.END
+            begins_at_end = self.position.place is OffsetSpecType.END
             also = "; use --from start to read existing ones" if begins_at_end else ""
             if self.grep is not None and not begins_at_end:
                 also = "; use -e to exit at the end"
@@ -161,29 +161,29 @@ class ConsumeSession:
             self.print_count()
             raise typer.Exit(128 + interrupted.signal_number)
 
-    def check_topics(self, listed: Callable[[], list[str]]) -> None:
+    def check_topics(self, list_topics: Callable[[], list[str]]) -> None:
         """Print which topics do not exist yet, with similar names. With --exit that is a
         UsageError, because the command would wait for them without end."""
         try:
-            known = listed()
+            known = list_topics()
         except ApiError as error:
             if error.code is ErrorCode.REQUEST_TIMED_OUT and not self.exits_at_end:
                 return  # no broker responds; the consumer waits for them
             raise
         if not set(self.topics) <= set(known):
             time.sleep(NEW_TOPIC_DELAY_S)
-            known = listed()
+            known = list_topics()
         self._missing = set(self.topics) - set(known)
         for topic in self.topics:
             if topic not in self._missing:
                 continue
             near = similar_names(topic, known)
             if not self.exits_at_end:
-                from kcluster.client_core.explanation import WORDS
+                from kcluster.client_core.wait_explainer import WORDS
 
                 reason = WORDS[ErrorCode.UNKNOWN_TOPIC_OR_PARTITION].format(f"topic {topic}")
                 similar = f" (did you mean {' or '.join(near)}?)" if near else ""
-                waiting.print_reason(reason, f"{similar}; waiting for it")
+                wait_reasons.print_reason(reason, f"{similar}; waiting for it")
                 continue
             hint = "topic ls" if command_hints.is_saved_cluster() else f"topic create {topic}"
             if near:

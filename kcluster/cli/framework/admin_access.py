@@ -17,7 +17,7 @@ from kcluster.basics.model import (
 )
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import cluster_option
-from kcluster.cli.reports import waiting
+from kcluster.cli.reports import wait_reasons
 from kcluster.client.admin import GROUPS_MS, Admin, connect_admin
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import OPERATION_MS
@@ -25,10 +25,10 @@ from kcluster.errors import ApiError, ErrorCode, NotFound, TimedOut, UsageError
 
 
 @contextmanager
-def local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
+def open_local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
     """Open an Admin for a command that works only with a cluster of this machine. An ApiError in
     the `with` block becomes a UsageError that says `what` failed."""
-    with waiting.show_reasons(), connect_admin(Target(cluster=cluster)) as admin:
+    with wait_reasons.show_reasons(), connect_admin(Target(cluster=cluster)) as admin:
         try:
             yield admin
         except ApiError as error:
@@ -41,7 +41,7 @@ def local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
 def open_admin(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
     """Open an Admin for the cluster at `bootstrap`, or for `cluster` if that is None. An ApiError
     that the `with` block does not handle becomes a UsageError."""
-    with waiting.show_reasons(), _connect_admin(cluster, bootstrap, OPERATION_MS) as admin:
+    with wait_reasons.show_reasons(), _connect_admin(cluster, bootstrap, OPERATION_MS) as admin:
         try:
             yield admin
         except ApiError as error:
@@ -81,24 +81,24 @@ def explain_errors(
 
 
 @contextmanager
-def ignore_missing_topic(topic: str, *, is_wanted: bool) -> Iterator[None]:
-    """For --if-exists: if `is_wanted`, end the `with` block without an error when `explain_errors`
+def ignore_missing_topic(topic: str, *, if_exists: bool) -> Iterator[None]:
+    """For --if-exists: if `if_exists`, end the `with` block without an error when `explain_errors`
     finds that the topic does not exist."""
     try:
         yield
     except NotFound:
-        if not is_wanted:
+        if not if_exists:
             raise
         output.note(f"there is no topic {topic}")
 
 
 @contextmanager
-def coordinators_admin(
+def open_coordinator_admin(
     cluster: str, bootstrap: str | None = None, subject: str = "consumer groups"
 ) -> Iterator[Admin]:
     """Open an Admin for requests to group or transaction coordinators. `subject` names what they
     are about, for error messages. An ApiError in the `with` block becomes a UsageError."""
-    with waiting.show_reasons(), _connect_admin(cluster, bootstrap, GROUPS_MS) as admin:
+    with wait_reasons.show_reasons(), _connect_admin(cluster, bootstrap, GROUPS_MS) as admin:
         try:
             yield admin
         except ApiError as error:
@@ -129,10 +129,12 @@ def note_deleted_records(counts: Mapping[TopicPartition, int]) -> None:
         output.note(f"{deleted}: {format_partitions(list(counts))}")
 
 
-def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[TopicPartition]:
+def find_partitions(
+    admin: Admin, texts: Sequence[str], hint_options: str = ""
+) -> list[TopicPartition]:
     """Return the partitions that these strings name, sorted. Each is `TOPIC` or `TOPIC-P`. If there
     is both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. Raises NotFound when
-    there is neither. `at` is the result of `target_options`."""
+    there is neither. `hint_options` is the result of `target_options`."""
     counts = {topic.name: len(topic.partitions) for topic in admin.topics(internal=True)}
     partitions: set[TopicPartition] = set()
     for text in texts:
@@ -141,12 +143,14 @@ def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[To
             partitions.update(TopicPartition(text, number) for number in range(counts[text]))
         elif name not in counts or not index.isdecimal():
             error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, similar_names_text(text, counts))
-            raise to_usage_error(f"there is no topic {text}", error, f"kcluster topic ls{at}")
+            raise to_usage_error(
+                f"there is no topic {text}", error, f"kcluster topic ls{hint_options}"
+            )
         elif int(index) < counts[name]:
             partitions.add(TopicPartition(name, int(index)))
         else:
             why = f"{name} has {pluralize(counts[name], 'partition')}, numbered from 0"
-            hint = f"kcluster topic describe {name}{at}"
+            hint = f"kcluster topic describe {name}{hint_options}"
             raise NotFound(f"there is no partition {text}", why, hint)
     return sorted(partitions)
 

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.basics.model import join_first_names, join_with_and, pluralize
+from kcluster.basics.model import join_truncated, join_with_and, pluralize
 from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.trials.dependencies import BREAK, REGISTRY
@@ -129,7 +129,7 @@ def describe_coverage(report: Report) -> Iterator[str]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
     if seconds := max(trial.outlasted_s for trial in report.trials):
         gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
-    if uncompared := join_first_names(report.uncompared_topics, FIELDS_NAMED):
+    if uncompared := join_truncated(report.uncompared_topics, FIELDS_NAMED):
         gaps.append(f"--results leaves out {uncompared}")
     if report.omitted_trials:
         gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
@@ -143,7 +143,7 @@ def _describe_output(output: OutputReport) -> str:
     elif output.has_order:
         what += " and their order"
     if output.varying:
-        what += f", without the fields that vary: {join_first_names(output.varying, FIELDS_NAMED)}"
+        what += f", without the fields that vary: {join_truncated(output.varying, FIELDS_NAMED)}"
     hidden = "" if output.is_distinct else "; many are equal, so a duplicate can hide a loss"
     return f"compared in {output.name}: {what}{hidden}"
 
@@ -152,7 +152,7 @@ def _describe_program(report: Report) -> Iterator[str]:
     if not report.commits:
         yield "the program commits no offsets, so only its results show when it is done"
     elif report.groups:
-        groups = join_first_names(report.groups, FIELDS_NAMED)
+        groups = join_truncated(report.groups, FIELDS_NAMED)
         yield f"group {groups} commits within {report.commit_s:g} s"
     yield from report.clients
     yield from map(_describe_output, report.outputs)

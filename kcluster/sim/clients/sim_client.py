@@ -131,7 +131,7 @@ class SimClient:
         if isinstance(step, Sleep):
             self.cluster.scheduler.after(step.ms * MS, lambda: self._resume_task(task, None))
         elif isinstance(step, SimRequest):
-            self.call(step, lambda response: self._resume_task(task, response))
+            self.send_request(step, lambda response: self._resume_task(task, response))
         else:
             self._send_all_requests(step, task)
 
@@ -144,26 +144,26 @@ class SimClient:
                 self._resume_task(task, [outcomes[number] for number in sorted(outcomes)])
 
         for index, call in enumerate(calls):
-            self.call(call, partial(on_response, index))
+            self.send_request(call, partial(on_response, index))
 
-    def call(self, call: SimRequest, done: Callable[[Any], None]) -> None:
+    def send_request(self, call: SimRequest, on_response: Callable[[Any], None]) -> None:
         if call.late_ms:
             self._send_delayed_request(call)
-            self.cluster.scheduler.after(GIVES_UP_MS * MS, lambda: done(None))
+            self.cluster.scheduler.after(GIVES_UP_MS * MS, lambda: on_response(None))
             return
         connection = self._connections.get(call.broker)
         if connection is None:
             connection = self.cluster.connections.connect(broker_of_connection(call.broker), self)
             if connection is None:
-                self.cluster.scheduler.after(MS, lambda: done(None))
+                self.cluster.scheduler.after(MS, lambda: on_response(None))
                 return
             self._connections[call.broker] = connection
         self._correlation += 1
         correlation = self._correlation
         if call.has_response:
-            self._waiting[connection, correlation] = _InFlightRequest(call, done)
+            self._waiting[connection, correlation] = _InFlightRequest(call, on_response)
         else:
-            self.cluster.scheduler.after(MS, lambda: done(None))
+            self.cluster.scheduler.after(MS, lambda: on_response(None))
         self.cluster.connections.send_request(connection, self._encode_request(call, correlation))
         on_timeout = partial(self._on_request_timeout, connection, correlation)
         self.cluster.scheduler.after(call.timeout_ms * MS, on_timeout)
@@ -185,7 +185,7 @@ class SimClient:
             self._close(connection)
 
     def _close(self, connection: int) -> None:
-        self.cluster.connections.hang_up(connection)
+        self.cluster.connections.close_from_client(connection)
         self.on_closed(connection)
 
     def disconnect(self, broker: int, noticed_ms: int = 0) -> None:
@@ -198,10 +198,10 @@ class SimClient:
         elif connection is not None:
             self._close(connection)
 
-    def hang_up(self) -> None:
+    def close_all_connections(self) -> None:
         """Close all connections, as when the client's process is killed. Replies are lost."""
         for connection in list(self._connections.values()):
-            self.cluster.connections.hang_up(connection)
+            self.cluster.connections.close_from_client(connection)
         self._connections.clear()
         self._waiting.clear()
 

@@ -102,7 +102,7 @@ class ParsedSchemas:
     def _outline_digest(self, text: str) -> bytes:
         if (digest := self._digests.get(key := _digest(text))) is None:
             protobuf = import_format_module(SchemaType.PROTOBUF, "protobuf_schema").ProtobufSchema
-            self._digests.put(key, digest := _digest(protobuf.outline(text)))
+            self._digests.put(key, digest := _digest(protobuf.field_names_key(text)))
         return digest
 
     def violations(self, level: str, new: SchemaVersion, old: SchemaVersion) -> list[str]:
@@ -132,7 +132,7 @@ class ParsedSchemas:
             key = _cache_key(version, keys)
             if schema := self._schemas.get(key):
                 return schema
-            direct = {ref.name: parsed[ref.place] for ref in version.references or ()}
+            direct = {ref.name: parsed[ref.subject_version] for ref in version.references or ()}
             with self._parsers[key[0] % PARSERS_MAX]:
                 schema = self._schemas.get(key) or parse(
                     SchemaType(version.type), version.schema, direct, is_stored=True
@@ -144,12 +144,12 @@ class ParsedSchemas:
         for target in needed:
             total += len(target.schema) + ENTRY_BYTES
             # The sum counts shared references twice; `total` is another upper bound.
-            below = sum(sizes[ref.place] for ref in target.references or ())
-            sizes[target.place] = min(total, len(target.schema) + ENTRY_BYTES + below)
+            below = sum(sizes[ref.subject_version] for ref in target.references or ())
+            sizes[target.subject_version] = min(total, len(target.schema) + ENTRY_BYTES + below)
             try:
-                parsed[target.place] = parse_one(target, sizes[target.place])
+                parsed[target.subject_version] = parse_one(target, sizes[target.subject_version])
             except InvalidSchema as error:
-                name = describe_version(target.place)
+                name = describe_version(target.subject_version)
                 raise InvalidSchema(f"it refers to {name}: {error}") from None
         return parse_one(root, total + len(root.schema) + ENTRY_BYTES)
 
@@ -169,7 +169,7 @@ class ParsedSchemas:
 
         def depth_below(version: SchemaVersion) -> int:
             depth = 0
-            for place in (ref.place for ref in version.references or ()):
+            for place in (ref.subject_version for ref in version.references or ()):
                 name = describe_version(place)
                 if place in path:
                     raise InvalidSchema(f"its references form a circle through {name}")
@@ -199,14 +199,14 @@ def _cache_keys(versions: list[SchemaVersion]) -> dict[Place, bytes]:
     refers to."""
     keys: dict[Place, bytes] = {}
     for version in versions:
-        keys[version.place] = _cache_key(version, keys)
+        keys[version.subject_version] = _cache_key(version, keys)
     return keys
 
 
 def _cache_key(version: SchemaVersion, keys: dict[Place, bytes]) -> bytes:
     """Return a hash of the type, the text and the references of a version. `keys` has the keys of
     its references."""
-    references = [(ref.name, keys[ref.place]) for ref in version.references or ()]
+    references = [(ref.name, keys[ref.subject_version]) for ref in version.references or ()]
     return _digest(f"{version.type!r} {references} {version.schema}")
 
 

@@ -89,15 +89,15 @@ def searches_for_field(
     and return those that match it."""
     steps = [step for search in searches for step in _step_into_field(search, name, fields)]
     return steps and [
-        x for x in dict.fromkeys(steps) if not _yields_to_exact_rule(x, steps, name, fields)
+        x for x in dict.fromkeys(steps) if not _is_overridden_by_exact_rule(x, steps, name, fields)
     ]
 
 
-def winning_search(arrived: list[FieldSearch]) -> FieldSearch:
+def winning_search(matches: list[FieldSearch]) -> FieldSearch:
     """Choose which masking rule applies when the paths of several end at the same field. The last
     rule that matches as written wins, unless it is a `keep` rule that matches only through `*`."""
-    written = [search for search in arrived if search.way is MatchKind.AS_WRITTEN]
-    others = [search for search in arrived if search.way is not MatchKind.AS_WRITTEN]
+    written = [search for search in matches if search.way is MatchKind.AS_WRITTEN]
+    others = [search for search in matches if search.way is not MatchKind.AS_WRITTEN]
     if written and not (others and written[-1].rule.keeps_value and not written[-1].is_named):
         return written[-1]
     return min(reversed(others), key=lambda search: search.way)
@@ -183,7 +183,7 @@ def _finds_field(search: FieldSearch, value: Any) -> bool:
     return False
 
 
-def _yields_to_exact_rule(
+def _is_overridden_by_exact_rule(
     search: FieldSearch, searches: list[FieldSearch], name: str, fields: Mapping[str, Any]
 ) -> bool:
     """Whether a rule must not apply to the field `name`, because another rule spells that name

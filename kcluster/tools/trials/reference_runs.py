@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition, join_first_names
+from kcluster.basics.model import TopicPartition, join_truncated
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.causes import ClientUsage
+from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.dependencies import BREAK, DependencyAccess
 from kcluster.tools.trials.feeders import CommandFeeder, TopicFeeder
 from kcluster.tools.trials.plan import Line, TrialPlan
@@ -24,8 +24,8 @@ from kcluster.tools.trials.results import (
     FIELDS_NAMED,
     ExpectedOutput,
     ResultRecord,
-    learn_output,
-    with_history,
+    infer_expected_output,
+    with_row_trends,
 )
 from kcluster.tools.trials.run import (
     QUIET_S,
@@ -47,7 +47,7 @@ COMMIT_PROBE_S: Final = 10
 Clients commit automatically every 5 s."""
 
 
-class InputPortions(msgspec.Struct, frozen=True):
+class InputPhases(msgspec.Struct, frozen=True):
     """The input of a trial: what comes before its fault, under it, and after the repair."""
 
     before: list[Line]
@@ -66,7 +66,7 @@ class ReferenceRun(msgspec.Struct, frozen=True):
     groups: list[str]
     is_share_group: bool
     commit_s: float
-    usages: set[ClientUsage]
+    usages: set[ClientProfile]
     rss_bytes: int
     processor_s: float = 0
     has_group: bool = True
@@ -110,7 +110,7 @@ class Baseline(msgspec.Struct, frozen=True):
             if output.name in names
         )
 
-    def has_all(
+    def has_expected_results(
         self, results: Mapping[str, list[ResultRecord]], expected: Mapping[str, list[ResultRecord]]
     ) -> bool:
         """Whether these results are the expected ones, apart from repetitions."""
@@ -127,37 +127,37 @@ class Baseline(msgspec.Struct, frozen=True):
 
 
 def run_reference(
-    setup: SharedSetup, number: int, only: Sequence[Line] | None = None
+    setup: SharedSetup, number: int, input_lines: Sequence[Line] | None = None
 ) -> ReferenceRun:
-    """Run the program without faults, as the reference with this number (from 0). `only` has the
-    input to use, if not all. Raises Unhealthy when the program does not do its work."""
+    """Run the program without faults, as the reference with this number (from 0). `input_lines` has
+    the input to use, if not all. Raises Unhealthy when the program does not do its work."""
     with open_run(setup, "reference", "without faults") as run:
         feeder = run.feeder
         if number and isinstance(feeder, TopicFeeder):
             feeder.skip_offsets()
         run.start_first_time()
-        run.check_first_state()
+        run.check_database_is_clean()
         early_results, commit_s = {}, 0.0
-        if only is None:
-            run.send(run.encoded_records(setup.portion(0, BORDERS[number])))
+        if input_lines is None:
+            run.send(run.encoded_records(setup.input_slice(0, BORDERS[number])))
             _await_first_commit(run)
             # The program has just committed, so the next commit shows its interval.
             committed_s, position = time.monotonic(), feeder.position
             early_results = {name: run.results_so_far(name) for name in _output_names(run)}
-            run.send(run.encoded_records(setup.portion(BORDERS[number], 1)))
+            run.send(run.encoded_records(setup.input_slice(BORDERS[number], 1)))
             if feeder.has_commits:
                 _wait_or_fail(run, lambda: feeder.position != position or feeder.is_confirmed)
             commit_s = time.monotonic() - committed_s
             setup.commit_s = max(setup.commit_s, commit_s)
         else:
-            run.send(run.encoded_records(only))
+            run.send(run.encoded_records(input_lines))
         _wait_or_fail(run, lambda: run.is_done(setup.plan.settle))
         if run.plan.state and run.dependencies.requests:
-            _await_last_row(run)
+            _await_stable_database(run)
         if isinstance(feeder, CommandFeeder) and len(feeder.acknowledged) < feeder.position:
             what = "the program does not acknowledge each input without a fault"
             raise Unhealthy(what, feeder.refusal)
-        dependencies = dict(run.dependencies.used_dependencies()) if only is None else {}
+        dependencies = dict(run.dependencies.used_dependencies()) if input_lines is None else {}
         return ReferenceRun(
             {name: run.read_results(name) for name in _output_names(run)},
             run.ends,
@@ -199,7 +199,7 @@ def _await_first_commit(run: ProgramRun) -> None:
         raise _stalled_error(run)
 
 
-def _await_last_row(run: ProgramRun) -> None:
+def _await_stable_database(run: ProgramRun) -> None:
     """Wait until the program has stopped changing its database, in case it stores results after it
     has committed their input. Its requests alone do not show that, because they may be health
     checks."""
@@ -250,14 +250,14 @@ def build_baseline(setup: SharedSetup, runs: Sequence[ReferenceRun]) -> Baseline
     if empty := {*plan.outputs, *plan.last_value, *others} - {*names}:
         if written := sorted({tp.topic for tp, end in first.ends.items() if end} - empty):
             what = f"the program has no results in {min(empty)} without a fault"
-            raise Unhealthy(what, f"it writes to {join_first_names(written, FIELDS_NAMED)}")
+            raise Unhealthy(what, f"it writes to {join_truncated(written, FIELDS_NAMED)}")
         raise _no_results_error(plan, f" in {min(empty)}")
     if not names:
         raise _no_results_error(plan, "")
     fields = {field for result in chain(*first.results.values()) for field in result.fields}
     ignored = {field for name in plan.ignore for field in _ignored_fields(name, fields)}
     outputs = [
-        learn_output(
+        infer_expected_output(
             name,
             [run.results.get(name, []) for run in runs],
             by_last_value=name in plan.last_value,
@@ -281,26 +281,26 @@ def build_baseline(setup: SharedSetup, runs: Sequence[ReferenceRun]) -> Baseline
     covering = {
         output.name
         for output in outputs
-        if output.by_last_value or output.trends or not output.is_distinct
-        or (output.name == STATE and len(output.results) < setup.records)
+        if output.by_last_value or output.trends or not output.has_distinct_results
+        or (output.name == STATE and len(output.results) < setup.record_count)
     }  # fmt: skip
     return Baseline(first, outputs, frozenset(covering))
 
 
 def _add_row_history(output: ExpectedOutput, runs: Sequence[ReferenceRun]) -> ExpectedOutput:
     if output.by_last_value:
-        return with_history(output, [runs[0].results[output.name]])
+        return with_row_trends(output, [runs[0].results[output.name]])
     if output.name != STATE:
         return output
     by_border = sorted(zip(BORDERS, runs, strict=False), key=lambda pair: pair[0])
-    return with_history(output, [run.early_results.get(STATE, []) for _, run in by_border])
+    return with_row_trends(output, [run.early_results.get(STATE, []) for _, run in by_border])
 
 
 def _ignored_fields(name: str, fields: set[str]) -> set[str]:
     """The field that `--ignore` names, or the fields inside it. Raises Unhealthy for none."""
     if named := {field for field in fields if f"{field}.".startswith((f"{name}.", f"{name}["))}:
         return named
-    why = f"they have {join_first_names(sorted(fields), 3 * FIELDS_NAMED)}"
+    why = f"they have {join_truncated(sorted(fields), 3 * FIELDS_NAMED)}"
     raise Unhealthy(f"the results have no field {name!r} to ignore", why)
 
 

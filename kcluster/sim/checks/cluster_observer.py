@@ -37,12 +37,12 @@ from kcluster.core.cluster_clock import ClusterClock
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import Event, ProcessStalled, Received
+from kcluster.core.turn import Event, MessageReceived, ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.fetch_sessions import check_fetch_sessions
 from kcluster.sim.checks.peek import intact_batch_headers, peek_batches
 from kcluster.sim.checks.turns import TurnChecks, partition_states
-from kcluster.sim.clients.raw import SimClient
+from kcluster.sim.clients.sim_client import SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import Asked, SimProcess
 from kcluster.wire.bus import servers as bus
@@ -105,7 +105,7 @@ class ClusterObserver:
             if isinstance(event, ProcessStalled):
                 self._unsure[process.id] = process.turns
             elif (
-                isinstance(event, Received)
+                isinstance(event, MessageReceived)
                 and isinstance(event.message, bus.HeartbeatReply)
                 # A reply in the same turn as `ProcessStalled` belongs to a heartbeat before the
                 # gap.
@@ -120,7 +120,7 @@ class ClusterObserver:
             if not process.died_in_turn:
                 check_fetch_sessions(process.core)
             if any(isinstance(event, RetentionDue) and not event.rest for event in events):
-                self._check_disk(process, process.core)
+                self._check_segment_deletion(process, process.core)
 
     def _on_process_exit(self, process: SimProcess, reason: str) -> None:
         self.ledger.running.pop(process.id, None)
@@ -177,7 +177,7 @@ class ClusterObserver:
             self._forget_deleted_replicas(id, core, stamps)
         self._check_image(process, core.image)
 
-    def _check_disk(self, process: SimProcess, core: Any) -> None:
+    def _check_segment_deletion(self, process: SimProcess, core: Any) -> None:
         """Check the segments on disk after a broker has started a retention check."""
         if not core.has_image or core.state.is_closing or process.died_in_turn:
             return
@@ -204,13 +204,13 @@ class ClusterObserver:
         clocks: Iterator[ClusterClock] = (image.clock for image in images if image is not None)
         return max(clocks, key=lambda clock: clock.ahead_ms)
 
-    def _check_log_start(self, process: SimProcess, seen: ObservedReplica) -> None:
-        truth = self.ledger.partition(seen.topic_id, seen.tp)
+    def _check_log_start(self, process: SimProcess, observed: ObservedReplica) -> None:
+        truth = self.ledger.partition(observed.topic_id, observed.tp)
         state = truth.state
         self.deletions.check_log_start(
-            seen, truth.committed, process.wall_ms,
-            is_counted_on=state is not None and process.id in (*state.isr, *state.elr),
-            has_lost=process.restart == "lossy" or process.was_damaged,
+            observed, truth.committed, process.wall_ms,
+            is_in_isr_or_elr=state is not None and process.id in (*state.isr, *state.elr),
+            has_lost_data=process.restart == "lossy" or process.was_damaged,
             clock=self._newest_clock(),
         )  # fmt: skip
 
@@ -248,7 +248,7 @@ class ClusterObserver:
 
     # --- for other parts of the simulator -------------------------------------------------
 
-    def state(self, tp: TopicPartition) -> r.PartitionChanged | None:
+    def partition_state(self, tp: TopicPartition) -> r.PartitionChanged | None:
         """The state of a partition after the controller's last turn."""
         return self._states.get(tp)
 
@@ -289,17 +289,17 @@ class ClusterObserver:
         replica = self.cluster.processes[self._at].replica(tp)
         return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
 
-    def _check_response(self, request: Message, response: Any, which: Asked) -> None:
+    def _check_response(self, request: Message, response: Any, request_id: Asked) -> None:
         """Check a response that a simulated broker has just sent to a client, and pass it to the
         response hooks."""
-        self._turn_checks.check_response(self._at, request, response, which)
+        self._turn_checks.check_response(self._at, request, response, request_id)
         for hook in self.response_hooks:
             hook(self._at, request, response)
         if isinstance(request, ProduceRequest):
             for tp, id, records, result in partition_responses(request, response):
                 if result.error_code != ErrorCode.NONE or records is None:
                     continue
-                self._check_membership(which)
+                self._check_serving_after_stall(request_id)
                 if request.acks == -1 and result.base_offset >= 0:
                     count = sum(header.record_count for _, header in iter_batches(records))
                     topic_id = self._resolve_topic_id(tp, id)
@@ -309,7 +309,7 @@ class ClusterObserver:
             tp = TopicPartition(wanted.topic, wanted.partitions[0].partition)
             result = response.responses[0].partitions[0]
             if result.error_code == ErrorCode.NONE and result.records:
-                self._check_membership(which)
+                self._check_serving_after_stall(request_id)
                 is_committed = request.isolation_level == READ_COMMITTED
                 topic_id = self._resolve_topic_id(tp, wanted.topic_id)
                 truth = self.ledger.find_partition(tp, topic_id)
@@ -318,11 +318,11 @@ class ClusterObserver:
                 aborted = aborted_filter_of(result) if is_committed else None
                 self.ledger.check_fetch_response(tp, list(batches), topic_id, aborted)
 
-    def _check_membership(self, which: Asked) -> None:
+    def _check_serving_after_stall(self, request_id: Asked) -> None:
         """Check that a broker which was stalled does not serve a new request before the controller
         has confirmed that it is still registered (INV-19). A request from before the stall may get
         a response at once, because that response was true while the request was under way."""
-        is_new = which in self.cluster.processes[self._at].asked_since_gap
+        is_new = request_id in self.cluster.processes[self._at].asked_since_gap
         require(
             self._at not in self._unsure or not is_new, "INV-19",
             "a broker that was stalled asks the controller before it serves clients",
@@ -404,12 +404,12 @@ def deletable_segments(log: Any) -> list[int]:
     return segments_below_start(log.log_start_offset, log.log_end_offset, bases)
 
 
-def _replica_positions(me: int, leader: Any) -> tuple[ObservedPosition, ...]:
+def _replica_positions(leader_id: int, leader: Any) -> tuple[ObservedPosition, ...]:
     followers = [
         ObservedPosition(id, follower.incarnation, follower.log_end, follower.stream is not None)
         for id, follower in leader.followers.items()
     ]
-    return ObservedPosition(me, 0, leader.position, True), *followers
+    return ObservedPosition(leader_id, 0, leader.position, True), *followers
 
 
 def _producer_state_end(log: Any) -> int:
@@ -428,10 +428,10 @@ def _producer_states(log: Any) -> dict[int, ObservedProducer]:
     }
 
 
-def batch_reader(log: Any, seen: ObservedReplica) -> Read:
+def batch_reader(log: Any, observed: ObservedReplica) -> Read:
     """Return a function that reads the batches of a replica, with their records if it is
     compacted."""
-    return lambda start, end: read_log_batches(log, start, end, has_keys=seen.is_compacted)
+    return lambda start, end: read_log_batches(log, start, end, has_keys=observed.is_compacted)
 
 
 def read_log_batches(
@@ -468,20 +468,20 @@ def summarize_batches(data: bytes | memoryview, has_keys: bool) -> Iterator[Obse
 
 
 @functools.lru_cache(maxsize=BATCHES_KEPT)
-def _summarize_batch(whole: bytes, has_keys: bool) -> ObservedBatch:
-    header = read_header(whole)
+def _summarize_batch(batch_bytes: bytes, has_keys: bool) -> ObservedBatch:
+    header = read_header(batch_bytes)
     return ObservedBatch(
         header.base_offset,
         header.last_offset,
         header.leader_epoch,
-        zlib.crc32(whole),
+        zlib.crc32(batch_bytes),
         header.producer_id,
         header.producer_epoch,
         header.base_sequence,
         header.max_timestamp,
-        tuple(summarize_record(record) for record in read_records(whole)) if has_keys else (),
+        tuple(summarize_record(record) for record in read_records(batch_bytes)) if has_keys else (),
         header.attributes,
-        read_marker(whole) if header.is_control else None,
+        read_marker(batch_bytes) if header.is_control else None,
     )
 
 

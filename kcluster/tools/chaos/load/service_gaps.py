@@ -44,7 +44,7 @@ class OutageSummary(msgspec.Struct, frozen=True):
     """The longest periods without service, in order of time."""
 
 
-class GapCollector:
+class ServiceGapCollector:
     """Collects and merges periods without service. They are added roughly in the order of their
     ends."""
 
@@ -65,7 +65,7 @@ class GapCollector:
             self._further += 1
             self._further_ms += end_ms - begin_ms
 
-    def outage(self) -> OutageSummary:
+    def summary(self) -> OutageSummary:
         longest = sorted(self._waits, key=lambda wait: wait.ms, reverse=True)
         return OutageSummary(
             sum(wait.ms for wait in longest) + self._further_ms,
@@ -90,7 +90,7 @@ class ReaderGapTracker:
     """Measures the periods in which acknowledged records did not reach the readers."""
 
     def __init__(self, partitions: int) -> None:
-        self.waits = GapCollector()
+        self.waits = ServiceGapCollector()
         self._partitions = [_PartitionProgress() for _ in range(partitions)]
 
     def on_acknowledged(self, partition: int, end_offset: int, now_ms: int) -> None:

@@ -21,7 +21,7 @@ from kcluster.client.security import key_stores
 from kcluster.client.security.settings import PEM, ClientSecurity
 from kcluster.client_core.authentication import SaslExchange, UnsupportedMechanism, choose_mechanism
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
-from kcluster.client_core.mechanisms import SaslRefused
+from kcluster.client_core.sasl_mechanisms import SaslRefused
 from kcluster.errors import (
     AuthenticationFailed,
     ConnectionOptions,
@@ -131,11 +131,11 @@ class ConnectionSecurity:
     def user(self) -> str:
         return self._security.user
 
-    def wrap_socket(self, opened: socket.socket, host: str) -> ssl.SSLSocket:
+    def wrap_socket(self, sock: socket.socket, host: str) -> ssl.SSLSocket:
         """Wrap the socket with TLS. The caller does the handshake."""
         assert self._context is not None
         return self._context.wrap_socket(
-            opened, server_hostname=host.rstrip("."), do_handshake_on_connect=False
+            sock, server_hostname=host.rstrip("."), do_handshake_on_connect=False
         )
 
     def sasl_exchange(self) -> SaslExchange | None:
@@ -155,11 +155,11 @@ class ConnectionSecurity:
         )
         return SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster")
 
-    def switch_mechanism(self, other: UnsupportedMechanism) -> bool:
+    def switch_mechanism(self, error: UnsupportedMechanism) -> bool:
         """Switch to one of the SASL mechanisms that the broker offers. Return whether that is
         possible."""
-        chosen = choose_mechanism(other.offered, is_encrypted=self.is_encrypted)
-        if self._security.mechanism or chosen in ("", other.wanted):
+        chosen = choose_mechanism(error.offered, is_encrypted=self.is_encrypted)
+        if self._security.mechanism or chosen in ("", error.wanted):
             return False
         self._mechanism = chosen
         return True
@@ -259,19 +259,20 @@ def _raise_missing_password() -> str:
     raise ValueError("the private key is encrypted, and there is no password for it")
 
 
-def read_file_or_pem(given: str, what: str) -> str:
-    """Return `given` itself if it is PEM, and otherwise the text of the file that it names."""
-    if PEM in given:
-        return given
+def read_file_or_pem(path_or_pem: str, what: str) -> str:
+    """Return `path_or_pem` itself if it is PEM, and otherwise the text of the file that it
+    names."""
+    if PEM in path_or_pem:
+        return path_or_pem
     try:
-        return key_stores.decode_text(Path(given).expanduser().read_bytes())
+        return key_stores.decode_text(Path(path_or_pem).expanduser().read_bytes())
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else ""
-        raise InvalidInput(f"cannot read {what} in {given}", why or str(error)) from None
+        raise InvalidInput(f"cannot read {what} in {path_or_pem}", why or str(error)) from None
 
 
-def _unusable_pem_error(given: str, what: str, error: Exception) -> UsageError:
-    where = "the settings have" if PEM in given else f"{given} has"
+def _unusable_pem_error(path_or_pem: str, what: str, error: Exception) -> UsageError:
+    where = "the settings have" if PEM in path_or_pem else f"{path_or_pem} has"
     reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or str(error)
     return InvalidInput(f"{where} no usable {what}", reason, "openssl x509 -text -in FILE")
 
@@ -301,31 +302,31 @@ def open_socket(
 
 
 def secure_socket(
-    opened: socket.socket, host: str, access: ConnectionSecurity, sasl: SaslExchange | None
+    sock: socket.socket, host: str, access: ConnectionSecurity, sasl: SaslExchange | None
 ) -> socket.socket:
     """Do the TLS handshake and the SASL authentication on a blocking socket. An error closes the
     socket."""
     try:
         if access.is_encrypted:
-            opened = encrypted = access.wrap_socket(opened, host)
+            sock = encrypted = access.wrap_socket(sock, host)
             encrypted.do_handshake()
         request = None if sasl is None else sasl.begin()
         while sasl is not None and request is not None:
-            opened.sendall(request)
-            size = int.from_bytes(_receive_exactly(opened, 4), "big")
+            sock.sendall(request)
+            size = int.from_bytes(_receive_exactly(sock, 4), "big")
             if size > FRAME_BYTES_MAX:
                 raise RemoteProtocolError("it does not speak Kafka's protocol at this port")
-            request = sasl.on_response(_receive_exactly(opened, size))
+            request = sasl.on_response(_receive_exactly(sock, size))
     except BaseException:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock
 
 
-def _receive_exactly(opened: socket.socket, size: int) -> bytes:
+def _receive_exactly(sock: socket.socket, size: int) -> bytes:
     parts = []
     while size:
-        part = opened.recv(size)
+        part = sock.recv(size)
         if not part:
             raise RemoteProtocolError("it closed the connection during authentication")
         parts.append(part)

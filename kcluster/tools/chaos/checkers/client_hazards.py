@@ -1,6 +1,6 @@
 """Finds what the brokers can see of a program's mistakes, without knowing what it should do.
 
-    with ClientWatch(cluster) as watch:
+    with ProducerConnectionWatcher(cluster) as watch:
         ...                                  # the program runs
     find_hazards(cluster, watch)
 
@@ -55,7 +55,7 @@ class Hazard(msgspec.Struct, frozen=True):
     text: str
 
 
-class ClientWatch:
+class ProducerConnectionWatcher:
     """Polls the brokers for their producer connections during a `with` block, for `find_hazards`.
     Records and commits that existed when this object was created are ignored."""
 
@@ -92,7 +92,7 @@ class ClientWatch:
                         self.connections[key] = connection
 
 
-def find_hazards(cluster: Cluster, watch: ClientWatch | None = None) -> list[Hazard]:
+def find_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None = None) -> list[Hazard]:
     """Return the risky client behaviour, such as acks=0, that was seen since `watch` was created.
     Without `watch`, look back to the start of the cluster, as far as its running brokers remember
     their connections."""
@@ -107,7 +107,7 @@ def find_hazards(cluster: Cluster, watch: ClientWatch | None = None) -> list[Haz
     return hazards
 
 
-def _iter_hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
+def _iter_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None) -> Iterator[Hazard]:
     since_ms, seen = (watch.since_ms, dict(watch.connections)) if watch else (0, {})
     writers: dict[str, list[tuple[int, ClientConnection]]] = {}
     for (broker, _, at_ms), connection in (seen | cluster.producer_connections()).items():
@@ -165,20 +165,22 @@ def _commits_beyond_the_end(admin: Admin) -> Iterator[Hazard]:
 def _partitions_with_leader(admin: Admin, names: list[str] | None) -> list[TopicPartition]:
     """The partitions of these topics, or of all, that have a leader."""
     topics = admin.topics(names)
-    return admin.led(TopicPartition(it.name, part.index) for it in topics for part in it.partitions)
+    return admin.partitions_with_leader(
+        TopicPartition(it.name, part.index) for it in topics for part in it.partitions
+    )
 
 
 def _key_in_two_partitions(
-    admin: Admin, topic: str, begins: dict[TopicPartition, int], deadline: float
+    admin: Admin, topic: str, start_offsets: dict[TopicPartition, int], deadline: float
 ) -> Iterator[Hazard]:
     """Yield a hazard for the first key that is found in two partitions of the topic. Records before
-    the offsets in `begins` are skipped."""
+    the offsets in `start_offsets` are skipped."""
     partitions = _partitions_with_leader(admin, [topic])
     if len(partitions) < 2:
         return
     homes: dict[int, TopicPartition] = {}  # by the hash of a key, because keys may be long
     for tp, start in admin.offsets(partitions, EARLIEST).items():
-        begin = max(start.offset, begins.get(tp, 0))
+        begin = max(start.offset, start_offsets.get(tp, 0))
         for key in _read_keys(admin, tp, begin, begin + RECORDS_MAX // len(partitions), deadline):
             if (home := homes.setdefault(hash(key), tp)) != tp:
                 text = f"the key {key[:60].decode(errors='replace')!r} is in {home} and in {tp}"
@@ -188,18 +190,18 @@ def _key_in_two_partitions(
 
 
 def _read_keys(
-    admin: Admin, tp: TopicPartition, at: int, end: int, deadline: float
+    admin: Admin, tp: TopicPartition, offset: int, end: int, deadline: float
 ) -> Iterator[bytes]:
-    """Yield the keys of the records from offset `at` to `end` (exclusive). Empty keys are skipped,
-    because librdkafka gives them a random partition."""
+    """Yield the keys of the records from offset `offset` to `end` (exclusive). Empty keys are
+    skipped, because librdkafka gives them a random partition."""
     reader = BatchReader()
-    while at < end and clock.monotonic() < deadline:
-        batches = admin.do(reader.read(FetchPosition(tp, at))).batches
+    while offset < end and clock.monotonic() < deadline:
+        batches = admin.do(reader.read(FetchPosition(tp, offset))).batches
         if not batches:
             return
         for batch in batches:
-            if batch.has_records and at < end:
+            if batch.has_records and offset < end:
                 for record in read_records(batch.data, limit=BATCH_BYTES_MAX):
-                    if record.key and at <= record.offset < end:
+                    if record.key and offset <= record.offset < end:
                         yield record.key
-            at = batch.header.last_offset + 1
+            offset = batch.header.last_offset + 1

@@ -76,9 +76,9 @@ class CheckResult:
     """Expired records that no reader has received. They may have been lost before they expired."""
     _runs: int = 0
 
-    def add(self, name: str, example: str, place: AnomalyLocation = AnomalyLocation()) -> None:  # noqa: B008 - immutable
+    def add(self, name: str, example: str, location: AnomalyLocation = AnomalyLocation()) -> None:  # noqa: B008 - immutable
         self.anomalies.add(name, example)
-        partition, offset, brokers, at_ms, first_copy = place
+        partition, offset, brokers, at_ms, first_copy = location
         runs = self.runs.setdefault((name, partition, brokers), [])
         last = runs[-1] if runs else None
         if last is not None and offset in (last.last_offset + 1, -1):
@@ -89,6 +89,6 @@ class CheckResult:
             self._runs += 1
             runs.append(AnomalyRange(offset, offset, 1, at_ms, at_ms, first_copy))
 
-    def partitions(self, name: str) -> set[int]:
+    def partitions_with_anomaly(self, name: str) -> set[int]:
         """The partitions that have this anomaly."""
         return {partition for anomaly, partition, _ in self.runs if anomaly == name}

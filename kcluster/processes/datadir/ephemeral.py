@@ -19,7 +19,7 @@ from typing import Final
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import (
     MEMORY,
-    ephemeral_bases,
+    ephemeral_parent_dirs,
     is_ephemeral_directory,
     is_same_directory,
     lock_holder_pid,
@@ -67,7 +67,7 @@ def _has_room_in_memory() -> bool:
 
 def remove_left_over_data() -> None:
     """Remove the directories of this user's ephemeral clusters whose supervisors have exited."""
-    for base in ephemeral_bases():
+    for base in ephemeral_parent_dirs():
         with contextlib.suppress(OSError), os.scandir(base) as entries:
             for entry in entries:
                 directory = Path(entry.path)

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterator
 
 from kcluster.cli.framework import connection_options
-from kcluster.cli.reports import waiting
+from kcluster.cli.reports import wait_reasons
 from kcluster.client.runners.driver import Transport
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
@@ -15,34 +15,43 @@ from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 @contextlib.contextmanager
 def open_transport(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
     """Yield a connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
-    with waiting.show_reasons():
+    with wait_reasons.show_reasons():
         target = connection_options.broker_target(cluster, bootstrap)
         with contextlib.closing(target.connect()) as transport:
             yield transport
 
 
 def error_for_code(
-    code: ErrorCode, message: str, topic: str, at: str, *, lacks_topic: bool = False, size: int = 0
+    code: ErrorCode,
+    message: str,
+    topic: str,
+    hint_options: str,
+    *,
+    lacks_topic: bool = False,
+    size: int = 0,
 ) -> UsageError:
-    """Return the error to show for an error code. `at` is the result of `kafka.target_options`.
+    """Return the error to show for an error code. `hint_options` is the result of
+    `admin_access.target_options`.
 
     UNKNOWN_TOPIC_OR_PARTITION is about the whole topic with `lacks_topic`, or without a message.
     `size` is the size of a batch with the refused record, if that is known."""
     match code:
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if message and not lacks_topic:
-            return NotFound(message, code.name, f"kcluster topic describe {topic}{at}")
+            return NotFound(message, code.name, f"kcluster topic describe {topic}{hint_options}")
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION | ErrorCode.LEADER_NOT_AVAILABLE:
             what = f"there is no topic {topic}"
-            return NotFound(what, code.name, f"kcluster topic create {topic}{at}")
+            return NotFound(what, code.name, f"kcluster topic create {topic}{hint_options}")
         case ErrorCode.INVALID_TOPIC_EXCEPTION if topic_name_problem(topic) is None:
             why = "it is internal, or its name is too similar to that of another topic"
-            hint = f"kcluster topic create {topic}{at}, which says what is wrong"
+            hint = f"kcluster topic create {topic}{hint_options}, which says what is wrong"
             return UsageError(f"topic {topic} cannot be used", why, hint)
         case ErrorCode.INVALID_TOPIC_EXCEPTION:
             why = "a name has up to 249 letters, digits, '.', '_' and '-'"
             return InvalidInput(f"{topic!r} is not a valid topic name", why)
         case ErrorCode.MESSAGE_TOO_LARGE | ErrorCode.RECORD_LIST_TOO_LARGE:
-            hint = f"kcluster topic alter {topic} -X max.message.bytes={size or '...'}{at}"
+            hint = (
+                f"kcluster topic alter {topic} -X max.message.bytes={size or '...'}{hint_options}"
+            )
             return UsageError(f"a record is larger than topic {topic} allows", code.name, hint)
         case (
             ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -51,10 +60,12 @@ def error_for_code(
         ):
             what = message.replace(code.name, "access is denied")
             why = f"{code.name}: no ACL allows this to the user, or one denies it"
-            return UsageError(what, why, f"kcluster acl ls{at}")
+            return UsageError(what, why, f"kcluster acl ls{hint_options}")
         case ErrorCode.OFFSET_OUT_OF_RANGE:
-            return UsageError(message, code.name, f"kcluster consume {topic} --from start{at}")
+            return UsageError(
+                message, code.name, f"kcluster consume {topic} --from start{hint_options}"
+            )
         case ErrorCode.NOT_ENOUGH_REPLICAS | ErrorCode.REQUEST_TIMED_OUT:
             what = f"the request to topic {topic} timed out"
-            return UsageError(what, f"{code.name}: {message}", f"kcluster status{at}")
-    return UsageError(message, code.name, f"kcluster status{at}")
+            return UsageError(what, f"{code.name}: {message}", f"kcluster status{hint_options}")
+    return UsageError(message, code.name, f"kcluster status{hint_options}")

@@ -28,17 +28,17 @@ FOREIGN: Final = -3
 VALUE_BYTES_MIN: Final = 40
 
 
-def token_of(stream: int, sequence: int) -> int:
+def pack_token(stream: int, sequence: int) -> int:
     """Pack a record's stream (its producer and key) and its sequence number into one integer, the
     token that identifies the record. It is 0 or higher."""
     return stream << SEQUENCE_BITS | sequence
 
 
-def stream_of(token: int) -> int:
+def stream_of_token(token: int) -> int:
     return token >> SEQUENCE_BITS
 
 
-def sequence_of(token: int) -> int:
+def sequence_of_token(token: int) -> int:
     return token & (1 << SEQUENCE_BITS) - 1
 
 
@@ -58,10 +58,10 @@ class RecordGenerator:
         ]
 
     @property
-    def streams(self) -> int:
+    def stream_count(self) -> int:
         return self.producers * self.partitions
 
-    def stream(self, producer: int, partition: int) -> int:
+    def stream_index(self, producer: int, partition: int) -> int:
         return producer * self.partitions + partition
 
     def partition(self, stream: int) -> int:
@@ -73,7 +73,7 @@ class RecordGenerator:
     def value(self, stream: int, sequence: int) -> bytes:
         return (b"%b%d %d " % (self._head, stream, sequence)).ljust(self.size, b".")
 
-    def token(self, value: bytes | None) -> int:
+    def token_of_value(self, value: bytes | None) -> int:
         """Return the integer that identifies the send of this value, or OTHER or FOREIGN if this
         load did not send it."""
         if value is None or not value.startswith(self._head):
@@ -82,16 +82,17 @@ class RecordGenerator:
         if len(fields) < 4 or not (fields[1].isdigit() and fields[2].isdigit()):
             return FOREIGN
         stream, sequence = int(fields[1]), int(fields[2])
-        is_ours = stream < self.streams and sequence < 1 << SEQUENCE_BITS
+        is_ours = stream < self.stream_count and sequence < 1 << SEQUENCE_BITS
         if not is_ours or value != self.value(stream, sequence):
             return FOREIGN
-        return token_of(stream, sequence)
+        return pack_token(stream, sequence)
 
     def describe(self, token: int) -> str:
         """Return words for the record with this id, such as "record 7 of key K", for use in
         messages."""
         if token >= 0:
-            return f"record {sequence_of(token)} of key {self.key(stream_of(token)).decode()}"
+            key = self.key(stream_of_token(token)).decode()
+            return f"record {sequence_of_token(token)} of key {key}"
         special = {EMPTY: "no record", OTHER: "a record of another program"}
         return special.get(token, "a record that was never sent")
 
