@@ -39,7 +39,7 @@ from kcluster.check.transaction_rules import AbortedFilter, TransactionStateChec
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import CorruptLogError
 
-Read = Callable[[int, int], Iterable[ObservedBatch]]
+BatchReader = Callable[[int, int], Iterable[ObservedBatch]]
 """Reads the batches of a replica's log from an offset up to another (exclusive)."""
 
 
@@ -86,7 +86,7 @@ class InvariantChecker:
 
     # --- replicas -------------------------------------------------------------------------
 
-    def check_replica(self, now: ObservedReplica, read: Read) -> None:
+    def check_replica(self, now: ObservedReplica, read: BatchReader) -> None:
         """Check a replica that an event has changed."""
         self.checks += 1
         truth = self.partition(now.topic_id, now.tp)
@@ -126,7 +126,7 @@ class InvariantChecker:
         truth.transactions.check_replica(now, truth.committed_end)
         self._check_leader_candidates(truth)
 
-    def on_leader_log_failed(self, last: ObservedReplica, read: Read) -> None:
+    def on_leader_log_failed(self, last: ObservedReplica, read: BatchReader) -> None:
         """Record which batches a leader committed just before its log failed. `last` is the
         leader's last state, whose high watermark may have risen. Its ISR at that time is not
         known."""
@@ -167,7 +167,7 @@ class InvariantChecker:
         truth: TrackedPartition,
         known: TrackedReplica,
         before: ObservedReplica | None,
-        read: Read,
+        read: BatchReader,
     ) -> None:
         now = known.seen
         writer = truth.writers.setdefault(now.leader_epoch, (now.broker, now.incarnation))
@@ -252,7 +252,9 @@ class InvariantChecker:
                 f"{leader.log_end_offset}",
             )  # fmt: skip
 
-    def _record_committed(self, truth: TrackedPartition, now: ObservedReplica, read: Read) -> None:
+    def _record_committed(
+        self, truth: TrackedPartition, now: ObservedReplica, read: BatchReader
+    ) -> None:
         where = str(now)
         for batch in read(truth.committed_end, now.high_watermark):
             expected = truth.committed_end
@@ -289,7 +291,7 @@ class InvariantChecker:
         )  # fmt: skip
 
     def _compare_replica(
-        self, truth: TrackedPartition, known: TrackedReplica, upto: int, read: Read
+        self, truth: TrackedPartition, known: TrackedReplica, upto: int, read: BatchReader
     ) -> None:
         """Compare a replica with the committed records, from the end of the last comparison on."""
         upto = min(upto, truth.committed_end)
@@ -305,7 +307,12 @@ class InvariantChecker:
                 raise
 
     def _compare_range(
-        self, truth: TrackedPartition, known: TrackedReplica, start: int, upto: int, read: Read
+        self,
+        truth: TrackedPartition,
+        known: TrackedReplica,
+        start: int,
+        upto: int,
+        read: BatchReader,
     ) -> None:
         where = str(known.seen)
         if truth.compacted is not None:

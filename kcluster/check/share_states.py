@@ -19,7 +19,7 @@ import msgspec
 from kcluster.check.deletions import NEVER, DeletionChecker
 from kcluster.check.observations import require
 from kcluster.check.partition import TrackedPartition
-from kcluster.wire.bus.share_commands import Decision, ShareKey
+from kcluster.wire.bus.share_commands import DecisionPosition, ShareKey
 from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 
 RULES: Final = {
@@ -91,7 +91,7 @@ class ShareState(msgspec.Struct, eq=False):
     decided: int = 0
     """The logical time of the last initialization or deletion of the state, at which leaders lose
     their acquisition locks."""
-    _decision: Decision = (-1, -1)
+    _decision: DecisionPosition = (-1, -1)
     resets: set[int] = set()
     """The start offsets that an administrator has asked for."""
     may_be_deleted: bool = False

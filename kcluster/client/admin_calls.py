@@ -9,7 +9,7 @@ from kcluster.client.arguments import checked
 from kcluster.client.runners.interrupts import uninterrupted
 from kcluster.client.runners.runner import Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import Target, Where
+from kcluster.client.transport.connect import BootstrapServers, Target
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.old_names import OldArguments
@@ -27,7 +27,7 @@ class AdminBase(Runner):
     @checked
     def __init__(
         self,
-        bootstrap_servers: Where | None = None,
+        bootstrap_servers: BootstrapServers | None = None,
         *,
         cluster: str | None = None,
         user: str | None = None,

@@ -23,7 +23,7 @@ from kcluster.client.consumer_session import (
 from kcluster.client.runners.interrupts import public, run_user_callbacks, uninterrupted
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import Target, Where
+from kcluster.client.transport.connect import BootstrapServers, Target
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
 from kcluster.client_core.classic_membership import CLASSIC, MembershipSettings
@@ -70,7 +70,7 @@ class ConsumerBase(Runner):
     @checked
     def __init__(
         self,
-        bootstrap_servers: Where | None = None,
+        bootstrap_servers: BootstrapServers | None = None,
         topics: str | re.Pattern[str] | Iterable[str] = (),
         settings: ConsumerSettings | None = None,
         *,

@@ -16,7 +16,7 @@ from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import run_user_callbacks, uninterrupted
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import Target, Where
+from kcluster.client.transport.connect import BootstrapServers, Target
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.old_names import OldProducerArguments
 from kcluster.client_core.pending_requests import Timeouts
@@ -84,7 +84,7 @@ class ProducerBase(Runner):
     @checked
     def __init__(
         self,
-        bootstrap_servers: Where | None = None,
+        bootstrap_servers: BootstrapServers | None = None,
         settings: ProducerSettings | None = None,
         *,
         cluster: str | None = None,

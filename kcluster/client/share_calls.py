@@ -25,7 +25,7 @@ from kcluster.client.runners.interrupts import (
 )
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import Target, Where
+from kcluster.client.transport.connect import BootstrapServers, Target
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.old_names import OldArguments
 from kcluster.client_core.pending_requests import Timeouts
@@ -49,7 +49,7 @@ class ShareConsumerBase(Runner):
     @checked
     def __init__(
         self,
-        bootstrap_servers: Where | None = None,
+        bootstrap_servers: BootstrapServers | None = None,
         topics: str | re.Pattern[str] | Iterable[str] = (),
         settings: ShareSettings | None = None,
         *,

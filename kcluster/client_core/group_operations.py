@@ -59,7 +59,7 @@ from kcluster.wire.messages import offset_delete as od
 from kcluster.wire.messages import offset_fetch as of
 
 if TYPE_CHECKING:
-    from kcluster.client_core.share_operations import Starts
+    from kcluster.client_core.share_operations import StartOffsets
 
 DEAD: Final = "Dead"
 
@@ -70,7 +70,9 @@ DESCRIBE_ATTEMPTS: Final = 3
 """How often a coordinator may deny that a group exists while it still lists it. After that, the
 listing is used as the description."""
 
-Fetched = dict[TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions]
+FetchedOffsets = dict[
+    TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions
+]
 """The committed offsets of a group with their metadata. A partition may have an error instead."""
 
 
@@ -224,7 +226,7 @@ def committed_offsets_by_group(
     }
 
 
-def fetch_listed_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Fetched]]:
+def fetch_listed_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str, FetchedOffsets]]:
     """Fetch the committed offsets of listed groups, by group name. Share groups are left out, and
     so are groups with an error, such as those that have moved since."""
     names = names_by_coordinator(group for group in listed if group.type != SHARE)
@@ -232,7 +234,7 @@ def fetch_listed_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str
     return (yield from _fetch_offsets_singly(names)) if fetched is None else fetched
 
 
-def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
+def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str, FetchedOffsets]]:
     """Fetch the committed offsets of these groups, with one request for many groups of a
     coordinator (KIP-709, Kafka 3.0)."""
 
@@ -253,7 +255,7 @@ def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str
     }
 
 
-def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
+def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, FetchedOffsets]]:
     """Fetch the committed offsets of these groups, with one request for each group, and at most
     KEYS_PER_REQUEST requests at a time."""
     fetched = {}
@@ -269,7 +271,9 @@ def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str,
     return fetched
 
 
-def _committed_partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
+def _committed_partitions(
+    group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup,
+) -> FetchedOffsets:
     """Return the partitions of an OffsetFetch response that have an offset or an error. A partition
     that does not exist is left out."""
     return {
@@ -280,7 +284,7 @@ def _committed_partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponse
     }
 
 
-def share_start_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
+def share_start_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str, StartOffsets]]:
     """Return the start offsets and the lag of those listed groups that are share groups."""
     wanted = [group for group in listed if group.type == SHARE]
     if not wanted:
@@ -312,7 +316,7 @@ def committed(
     return {tp: part.committed_offset for tp, part in parts.items()}
 
 
-def fetch_group_offsets(group: str) -> Operation[Fetched]:
+def fetch_group_offsets(group: str) -> Operation[FetchedOffsets]:
     """Return the committed offsets of a group, with their metadata. Raises ApiError for an error of
     the whole group."""
     code, parts = yield from _send_offset_fetch(group, None, require_stable=False)
@@ -322,7 +326,7 @@ def fetch_group_offsets(group: str) -> Operation[Fetched]:
 
 def _send_offset_fetch(
     group: str, partitions: list[TopicPartition] | None, *, require_stable: bool
-) -> Operation[tuple[int, Fetched]]:
+) -> Operation[tuple[int, FetchedOffsets]]:
     def error_code_of(response: of.OffsetFetchResponse) -> int:
         part = only_group(response)
         codes = (entry.error_code for entry in _committed_partitions(part).values())
@@ -377,7 +381,7 @@ def _group_offset_rows(
     committed: Mapping[TopicPartition, int | None],
     starts: Mapping[TopicPartition, r.Offset],
     ends: Mapping[TopicPartition, r.Offset],
-    shared: Starts,
+    shared: StartOffsets,
 ) -> list[r.GroupOffset]:
     owners = {tp: holder for holder in group.members for tp in holder.partitions}
     rows = []

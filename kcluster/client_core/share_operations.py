@@ -40,10 +40,10 @@ class ShareStartOffset(NamedTuple):
     (KIP-1226)."""
 
 
-Starts = dict[TopicPartition, ShareStartOffset]
+StartOffsets = dict[TopicPartition, ShareStartOffset]
 
 
-def fetch_start_offsets(group: str) -> Operation[Starts]:
+def fetch_start_offsets(group: str) -> Operation[StartOffsets]:
     """Return the start offsets and the lag of a group, in all partitions for which it has a state.
     Raises ApiError when the coordinator refuses the group or one of the partitions."""
     request = _describe_offsets_request([group])
@@ -58,7 +58,7 @@ def fetch_start_offsets(group: str) -> Operation[Starts]:
     return _parse_start_offsets(result)
 
 
-def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
+def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[str, StartOffsets]]:
     """Return the start offsets and the lag of listed groups by name, with one request for many
     groups of a coordinator. Groups with an error are left out, such as those whose coordinators
     have moved since they were listed."""
@@ -76,7 +76,7 @@ def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[s
     }
 
 
-def known_start_offsets(starts: Starts) -> dict[TopicPartition, int]:
+def known_start_offsets(starts: StartOffsets) -> dict[TopicPartition, int]:
     """Return the start offsets of the partitions that have one."""
     return {tp: start.offset for tp, start in starts.items() if start.offset is not None}
 
@@ -99,7 +99,7 @@ def _partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, 
             yield TopicPartition(topic.topic_name, part.partition_index), part
 
 
-def _parse_start_offsets(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
+def _parse_start_offsets(group: so.DescribeShareGroupOffsetsResponseGroup) -> StartOffsets:
     return {
         tp: ShareStartOffset(
             part.start_offset if part.start_offset >= 0 else None,

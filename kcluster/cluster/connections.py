@@ -13,7 +13,7 @@ from typing import Final
 from kcluster.client.admin import QUOTA_MS, Admin
 from kcluster.client.producer import Producer
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import Where, connect_over_bus
+from kcluster.client.transport.connect import BootstrapServers, connect_over_bus
 from kcluster.client_core.exchange import Timeouts
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.cluster.process_connections import ProcessConnections
@@ -59,5 +59,5 @@ class ThreadConnections(ProcessConnections):
             allow_auto_create_topics=False,
         )
 
-    def _client_target(self) -> Where:
+    def _client_target(self) -> BootstrapServers:
         return self._bootstrap or connect_over_bus(self.control)

@@ -27,7 +27,7 @@ from kcluster.supervisor_client.find import (
 from kcluster.supervisor_client.like_kafka import parse_like_kafka
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
 from kcluster.supervisor_client.option_names import (
-    Reader,
+    FrontEnd,
     check_start_configs,
     option_name,
     option_spelling_for,
@@ -67,7 +67,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     for the default in a new one."""
 
     name: str
-    reader: Reader = "python"
+    reader: FrontEnd = "python"
     """The caller, such as `up` or Python code. Errors name the options as this caller spells
     them."""
     warn: Callable[[str], Any]

@@ -208,7 +208,7 @@ class FileSpan(msgspec.Struct):
     size: int
 
 
-Part = Buffer | FileSpan
+ResponsePart = Buffer | FileSpan
 
 
 class Reply(msgspec.Struct):
@@ -216,7 +216,7 @@ class Reply(msgspec.Struct):
     parts means that the oldest open request is done and gets no response (acks=0)."""
 
     connection: int
-    parts: list[Part]
+    parts: list[ResponsePart]
     mute_ms: int = 0
     """How long the connection is not read any more, because its client is over its quota."""
     is_authenticated: bool = False
@@ -298,7 +298,7 @@ class Turn:
     def send(self, target: int, message: Message, payload: Sequence[Buffer] = ()) -> None:
         self.sends.append(Send(target, message, payload))
 
-    def reply(self, connection: int, parts: list[Part], mute_ms: int = 0) -> None:
+    def reply(self, connection: int, parts: list[ResponsePart], mute_ms: int = 0) -> None:
         self.replies.append(Reply(connection, parts, mute_ms))
 
     def after(self, delay_ms: int, timer: Timer) -> None:

@@ -24,7 +24,11 @@ from kcluster.core.metadata.image import (
 )
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import UsageError
-from kcluster.observe.held_back import Coordinated, find_blocking_transaction, last_stable_offset
+from kcluster.observe.held_back import (
+    TransactionsByProducer,
+    find_blocking_transaction,
+    last_stable_offset,
+)
 from kcluster.observe.problems import PartitionCounts, describe_problems
 from kcluster.observe.shortages import shortage_texts
 from kcluster.observe.snapshot import (
@@ -296,7 +300,11 @@ class PartitionStatusCache:
         }
 
     def _build_status(
-        self, key: Key, reports: dict[int, BrokerReport], transactions: Coordinated, now_ms: int
+        self,
+        key: Key,
+        reports: dict[int, BrokerReport],
+        transactions: TransactionsByProducer,
+        now_ms: int,
     ) -> PartitionStatus:
         state = self._states[key]
         leading = reports.get(state.leader)

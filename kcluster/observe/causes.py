@@ -22,9 +22,9 @@ from kcluster.observe.event_traces import convert_event, trace_of
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, LeadershipTracker
 from kcluster.observe.process_history import (
     UNKNOWN,
-    Clock,
-    Decision,
+    FormatTime,
     ProcessHistories,
+    TurnKey,
     decision_key,
     format_elapsed,
 )
@@ -92,7 +92,7 @@ class PartitionHistory(msgspec.Struct, frozen=True):
 
 
 def empty_history(
-    events: Sequence[ClusterEvent], tp: TopicPartition, clock: Clock
+    events: Sequence[ClusterEvent], tp: TopicPartition, clock: FormatTime
 ) -> PartitionHistory:
     """Return a history of `tp` that has no changes, and only says when the journal begins and which
     processes exited before that. `events` are in journal order."""
@@ -110,7 +110,7 @@ def empty_history(
 
 
 def explain_partition(
-    events: Iterable[ClusterEvent], tp: TopicPartition, clock: Clock
+    events: Iterable[ClusterEvent], tp: TopicPartition, clock: FormatTime
 ) -> PartitionHistory | None:
     """Return the history of `tp` with the cause of each change, or None if no event is about it.
     `events` are in journal order."""
@@ -118,7 +118,7 @@ def explain_partition(
 
 
 def explain_partitions(
-    events: Iterable[ClusterEvent], tps: Iterable[TopicPartition], clock: Clock
+    events: Iterable[ClusterEvent], tps: Iterable[TopicPartition], clock: FormatTime
 ) -> dict[TopicPartition, PartitionHistory]:
     """The histories of several partitions, without those that no event is about."""
     journal, processes = list(events), ProcessHistories(clock)
@@ -198,7 +198,7 @@ class _HistoryBuilder:
         self.changes: list[PartitionChange] = []
         self._tp = tp
         self._processes = processes
-        self._elections: dict[Decision, t.Elected] = {}
+        self._elections: dict[TurnKey, t.Elected] = {}
         self.leaderships = LeadershipTracker()
         self._reset_state()
 

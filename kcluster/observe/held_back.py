@@ -17,7 +17,7 @@ UNREPORTED_MS: Final = 3_000
 """When the last record of an open transaction is older than this, its coordinator should have
 reported the transaction."""
 
-Coordinated = dict[int, monitoring.CoordinatedTransaction]
+TransactionsByProducer = dict[int, monitoring.CoordinatedTransaction]
 """The transactions that the transaction coordinators have reported, by producer id."""
 
 
@@ -43,7 +43,7 @@ def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
 
 
 def find_blocking_transaction(
-    leader: monitoring.ReplicaState | None, coordinated: Coordinated, now_ms: int
+    leader: monitoring.ReplicaState | None, coordinated: TransactionsByProducer, now_ms: int
 ) -> HeldBack | None:
     """Return the open transaction that holds back the partition's last stable offset. Return None
     if there is none or it is still young, because most end within milliseconds."""

@@ -27,7 +27,7 @@ from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 UNKNOWN = "cause not in the journal"
 
-Clock = Callable[[int], str]
+FormatTime = Callable[[int], str]
 """Formats a wall clock time in ms for users."""
 
 CLOCKS_AGREE_MS = 5_000
@@ -35,19 +35,19 @@ CLOCKS_AGREE_MS = 5_000
 result that differs by more than this. The monotonic clock is wrong then: it begins again when the
 machine boots, and stops while it sleeps."""
 
-Decision = tuple[int, int, int]
+TurnKey = tuple[int, int, int]
 """A key that is equal for all events that a process traced in one iteration of its event loop."""
 
 
 class ProcessHistories:
     """The histories of all processes, up to the last event that was applied."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: FormatTime) -> None:
         self._clock = clock
         self._last: dict[tuple[int, type], ClusterEvent] = {}
         """By the id of a process and the class of a trace."""
         self.faults = FaultHistory(clock)
-        self.first_fenced: dict[Decision, int] = {}
+        self.first_fenced: dict[TurnKey, int] = {}
         """The first broker that the controller has fenced in each of its decisions."""
 
     def apply(self, event: ClusterEvent) -> None:
@@ -201,7 +201,7 @@ class ProcessHistories:
         return [f"broker {id} caught up{after}"]
 
 
-def decision_key(event: ClusterEvent) -> Decision:
+def decision_key(event: ClusterEvent) -> TurnKey:
     return event.process, event.incarnation, event.monotonic_ns
 
 

@@ -31,7 +31,7 @@ from kcluster.core.rebalance_texts import (
 )
 from kcluster.observe.causes import PartitionChange, explain_partition
 from kcluster.observe.event_traces import trace_of
-from kcluster.observe.process_history import Clock
+from kcluster.observe.process_history import FormatTime
 from kcluster.observe.redeliveries import ReturnedRecords, returned_records
 from kcluster.wire.bus.events import ClusterEvent, first_event_after_gap
 
@@ -116,7 +116,7 @@ def is_about_group(event: ClusterEvent, group: str) -> bool:
     return event.type in TYPES and event.fields.get("group") in (group, t.shorten_text(group))
 
 
-def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> GroupHistory:
+def explain_group(events: Sequence[ClusterEvent], group: str, clock: FormatTime) -> GroupHistory:
     """Build the history of a group's rebalances, with their causes. `events` are in journal
     order."""
     traced = [(event, trace_of(event)) for event in events if is_about_group(event, group)]
@@ -141,7 +141,7 @@ def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> G
 
 
 class _GroupHistoryBuilder:
-    def __init__(self, topic_events: Sequence[ClusterEvent], clock: Clock) -> None:
+    def __init__(self, topic_events: Sequence[ClusterEvent], clock: FormatTime) -> None:
         self.entries: list[GroupHistoryEntry] = []
         self._topic_events = topic_events
         self._clock = clock

@@ -14,7 +14,7 @@ from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
 from kcluster.wire.bus.monitoring import ClientConnection
 
-Open = dict[tuple[int, int], ClientConnection]
+OpenConnections = dict[tuple[int, int], ClientConnection]
 """Connections by broker id and number."""
 
 
@@ -24,7 +24,7 @@ class SharedCluster:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster: Final = cluster
         self._bootstrap: Final = cluster.bootstrap
-        self._left_open: Open = {}
+        self._left_open: OpenConnections = {}
         """The connections that were open at the end of the last test."""
 
     def reset(self, test: pytest.Item) -> bool:
@@ -70,7 +70,7 @@ class SharedCluster:
             what = f"Kafka clients are still connected after the test: {'; '.join(sorted(new))}"
             test.warn(warning(f"{what}. Close them, because they can disturb the next test."))
 
-    def _open_connections(self) -> Open:
+    def _open_connections(self) -> OpenConnections:
         return {
             (broker, connection.number): connection
             for broker, connections in self.cluster.clients().items()

@@ -22,7 +22,7 @@ from kcluster.registry.formats.schema import (
     import_format_module,
     parse,
 )
-from kcluster.registry.records import Place, SchemaVersion
+from kcluster.registry.records import SchemaVersion, SubjectVersion
 
 REFERENCES_MAX: Final = 1000
 REFERENCED_BYTES_MAX: Final = 8 << 20
@@ -41,8 +41,8 @@ DIGESTS_MAX: Final = 50_000
 PARSERS_MAX: Final = 4
 """How many schemas are parsed at a time. Each may need a process of protoc."""
 
-Form = Callable[[Schema], str]
-Unlocked = Callable[[], AbstractContextManager[object]]
+SchemaFormatter = Callable[[Schema], str]
+ReleaseLock = Callable[[], AbstractContextManager[object]]
 """Releases the lock of the registry's state, which the caller holds, for the time of a block."""
 
 
@@ -52,7 +52,7 @@ class ParsedSchemas:
     have a flaw."""
 
     def __init__(
-        self, version_at: Callable[[Place], SchemaVersion | None], unlocked: Unlocked
+        self, version_at: Callable[[SubjectVersion], SchemaVersion | None], unlocked: ReleaseLock
     ) -> None:
         self._version_at, self._unlocked = version_at, unlocked
         self._schemas = LruCache[Schema](CACHE_BYTES_MAX)
@@ -67,12 +67,12 @@ class ParsedSchemas:
         with self._unlocked():
             return self._parse_with_references(version, needed)
 
-    def text_in_form(self, version: SchemaVersion, form: Form) -> str:
+    def text_in_form(self, version: SchemaVersion, form: SchemaFormatter) -> str:
         schema = self.parse_version(version)
         with self._unlocked():
             return form(schema)
 
-    def has_text(self, version: SchemaVersion, form: Form, text: str) -> bool:
+    def has_text(self, version: SchemaVersion, form: SchemaFormatter, text: str) -> bool:
         """Return whether the schema of a version equals `text` when it is printed with `form`, such
         as normalized. Return False if the version cannot be parsed."""
         try:
@@ -122,8 +122,8 @@ class ParsedSchemas:
         keys = _cache_keys(needed)
         if known := self._schemas.get(_cache_key(root, keys)):
             return known
-        parsed: dict[Place, Schema] = {}
-        sizes: dict[Place, int] = {}
+        parsed: dict[SubjectVersion, Schema] = {}
+        sizes: dict[SubjectVersion, int] = {}
 
         def parse_one(version: SchemaVersion, size: int) -> Schema:
             if version.type not in SchemaType.__members__:
@@ -164,8 +164,8 @@ class ParsedSchemas:
         """Return all versions to which `root` refers, directly or indirectly, each after those to
         which it refers itself."""
         needed: list[SchemaVersion] = []
-        depths: dict[Place, int] = {}
-        path: list[Place] = []
+        depths: dict[SubjectVersion, int] = {}
+        path: list[SubjectVersion] = []
 
         def depth_below(version: SchemaVersion) -> int:
             depth = 0
@@ -194,23 +194,23 @@ class ParsedSchemas:
         return needed
 
 
-def _cache_keys(versions: list[SchemaVersion]) -> dict[Place, bytes]:
+def _cache_keys(versions: list[SchemaVersion]) -> dict[SubjectVersion, bytes]:
     """Return the cache key of each version. In `versions`, each must come after those that it
     refers to."""
-    keys: dict[Place, bytes] = {}
+    keys: dict[SubjectVersion, bytes] = {}
     for version in versions:
         keys[version.subject_version] = _cache_key(version, keys)
     return keys
 
 
-def _cache_key(version: SchemaVersion, keys: dict[Place, bytes]) -> bytes:
+def _cache_key(version: SchemaVersion, keys: dict[SubjectVersion, bytes]) -> bytes:
     """Return a hash of the type, the text and the references of a version. `keys` has the keys of
     its references."""
     references = [(ref.name, keys[ref.subject_version]) for ref in version.references or ()]
     return _digest(f"{version.type!r} {references} {version.schema}")
 
 
-def describe_version(place: Place) -> str:
+def describe_version(place: SubjectVersion) -> str:
     subject, number = place
     return f"version {number} of the subject '{subject}'"
 

@@ -18,7 +18,7 @@ NUMBER_MAX: Final = (1 << 31) - 1
 
 Number = Annotated[int, msgspec.Meta(ge=-1, le=NUMBER_MAX)]
 
-Place = tuple[str, int]
+SubjectVersion = tuple[str, int]
 """A subject and the number of one of its versions."""
 
 HIGHEST_ID_KEY: Final = b'{"keytype":"NOOP", "magic":0}'
@@ -50,7 +50,7 @@ class StoredReference(msgspec.Struct, frozen=True, gc=False):
     version: Number
 
     @property
-    def subject_version(self) -> Place:
+    def subject_version(self) -> SubjectVersion:
         return self.subject, self.version
 
 
@@ -74,7 +74,7 @@ class SchemaVersion(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
         return self.schema_type or "AVRO"
 
     @property
-    def subject_version(self) -> Place:
+    def subject_version(self) -> SubjectVersion:
         return self.subject, self.version
 
     def global_id(self) -> str:

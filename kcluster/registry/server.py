@@ -46,7 +46,7 @@ SMALL_BODY_BYTES: Final = 64 << 10
 LARGE_BODIES_MAX: Final = 4
 """How many bodies above SMALL_BODY_BYTES are in memory at a time. Other requests wait."""
 
-Check = Callable[[str | None, bool, socket.socket], None]
+AuthenticateRequest = Callable[[str | None, bool, socket.socket], None]
 Tls = Callable[[], ssl.SSLContext]
 
 _log = logging.getLogger("kcluster.registry")
@@ -57,7 +57,7 @@ def serve(
     connect: Callable[[], Target],
     *,
     tls: Tls | None = None,
-    check: Check | None = None,
+    check: AuthenticateRequest | None = None,
     names: Collection[str] = (),
     on_ready: Callable[[], object] = lambda: None,
 ) -> NoReturn:
@@ -98,7 +98,11 @@ class RegistryServer:
     share."""
 
     def __init__(
-        self, store: SchemaStore, tls: Tls | None, check: Check | None, names: Collection[str] = ()
+        self,
+        store: SchemaStore,
+        tls: Tls | None,
+        check: AuthenticateRequest | None,
+        names: Collection[str] = (),
     ) -> None:
         self.store, self.tls, self.check = store, tls, check
         self.names = {name.strip().lower() for name in names}

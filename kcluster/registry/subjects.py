@@ -15,8 +15,8 @@ from msgspec.json import decode
 
 from kcluster.registry import records as r
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
-from kcluster.registry.parsed_schemas import ParsedSchemas, Unlocked
-from kcluster.registry.records import Place, RawRecord, SchemaVersion, SubjectConfig
+from kcluster.registry.parsed_schemas import ParsedSchemas, ReleaseLock
+from kcluster.registry.records import RawRecord, SchemaVersion, SubjectConfig, SubjectVersion
 
 LATEST: Final = -1
 """This number stands for the highest version of a subject."""
@@ -34,7 +34,7 @@ V = TypeVar("V")
 
 
 class Subjects:
-    def __init__(self, unlocked: Unlocked = contextlib.nullcontext) -> None:
+    def __init__(self, unlocked: ReleaseLock = contextlib.nullcontext) -> None:
         self.highest_id = 0
         """The highest id that any record has had, also one that was deleted for good."""
         self.saved_highest_id = 0
@@ -45,9 +45,9 @@ class Subjects:
         self.parsed = ParsedSchemas(self.version_at, unlocked)
         """Other threads can replay records while a method of `parsed` runs."""
         self._subjects: dict[str, dict[int, SchemaVersion]] = {}
-        self._by_id: dict[int, dict[Place, None]] = {}
-        self._by_guid: dict[str, dict[Place, None]] = {}
-        self._referrers: dict[Place, dict[Place, None]] = {}
+        self._by_id: dict[int, dict[SubjectVersion, None]] = {}
+        self._by_guid: dict[str, dict[SubjectVersion, None]] = {}
+        self._referrers: dict[SubjectVersion, dict[SubjectVersion, None]] = {}
         """The values of `_by_id`, `_by_guid` and `_referrers` are dicts that serve as ordered
         sets."""
         self._spellings: dict[bytes, set[bytes]] = {}
@@ -134,7 +134,7 @@ class Subjects:
         self._subjects.setdefault(new.subject, {})[new.version] = new
         self.highest_id = max(self.highest_id, new.id)
 
-    def _remove_version(self, place: Place) -> None:
+    def _remove_version(self, place: SubjectVersion) -> None:
         old = self.version_at(place)
         if old is None:
             return
@@ -176,7 +176,7 @@ class Subjects:
             return versions[-1]
         raise RegistryError(RegistryErrorCode.NO_VERSION, f"Version {number} not found.")
 
-    def version_at(self, place: Place) -> SchemaVersion | None:
+    def version_at(self, place: SubjectVersion) -> SchemaVersion | None:
         subject, number = place
         return self._subjects.get(subject, {}).get(number)
 
@@ -193,7 +193,7 @@ class Subjects:
     def referrers(self, version: SchemaVersion, *, deleted: bool = False) -> list[SchemaVersion]:
         return self._versions_at(self._referrers.get(version.subject_version, ()), deleted)
 
-    def _versions_at(self, places: Iterable[Place], deleted: bool) -> list[SchemaVersion]:
+    def _versions_at(self, places: Iterable[SubjectVersion], deleted: bool) -> list[SchemaVersion]:
         versions = (self._subjects[subject][number] for subject, number in sorted(places))
         return [v for v in versions if deleted or not v.deleted]
 

@@ -61,7 +61,7 @@ class CoreArguments:
     follows_silent_end: bool = False
 
 
-Make = Callable[[CoreArguments], Core]
+CoreFactory = Callable[[CoreArguments], Core]
 
 
 class ClientEndpoint(Protocol):
@@ -90,8 +90,8 @@ class SimCluster:
         self,
         seed: int | str,
         *,
-        make_broker: Make,
-        make_controller: Make,
+        make_broker: CoreFactory,
+        make_controller: CoreFactory,
         brokers: int = 3,
         settings: dict[str, str] | None = None,
         steps_max: int = 3_000_000,

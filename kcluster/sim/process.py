@@ -45,11 +45,11 @@ class ClientFrame(msgspec.Struct, frozen=True, gc=False):
 
 Arrival = Event | EncodedMessage | ClientFrame
 
-Asked = tuple[int, int]
+RequestId = tuple[int, int]
 """Identifies a request: (connection, correlation id)."""
 
 
-def identify_request(connection: int, request: bytes) -> Asked:
+def identify_request(connection: int, request: bytes) -> RequestId:
     """Return the (connection, correlation id) of a request frame that has no length prefix."""
     return connection, int.from_bytes(request[4:8], "big")
 
@@ -100,7 +100,7 @@ class SimProcess:
     turns: int = 0
     died_in_turn: bool = False
     """Whether the process was killed during its last turn, so that its state is incomplete."""
-    asked_since_gap: set[Asked] = field(default_factory=set)
+    asked_since_gap: set[RequestId] = field(default_factory=set)
     """The requests that arrived since the last pause longer than a session."""
     paused_us: int = 0
     """When the last pause began."""

@@ -71,11 +71,11 @@ DEPOSED_WITHIN_MS: Final = 2500
 FULL_WITHIN_MS: Final = 3000
 WRITES_WITHIN_MS: Final = 800
 
-Wait = Generator[int, None, None]
+FaultSteps = Generator[int, None, None]
 """A sequence of faults. It yields how many ms to wait before the next step."""
 
 
-def _wait_until(condition: Callable[[], bool], within_ms: int) -> Wait:
+def _wait_until(condition: Callable[[], bool], within_ms: int) -> FaultSteps:
     """Wait until the condition holds, or until `within_ms` have passed."""
     for _ in range(within_ms // POLL_MS):
         if condition():
@@ -102,12 +102,12 @@ class RoleFaults(msgspec.Struct, eq=False):
         elif (tp := self._random_partition(random)) is not None:
             self._run_sequence(self._fault_sequence(kind, random, tp))
 
-    def _run_sequence(self, sequence: Wait) -> None:
+    def _run_sequence(self, sequence: FaultSteps) -> None:
         delay_ms = next(sequence, None)
         if delay_ms is not None:
             self._later(delay_ms, lambda: self._run_sequence(sequence))
 
-    def _fault_sequence(self, kind: str, random: Random, tp: TopicPartition) -> Wait:
+    def _fault_sequence(self, kind: str, random: Random, tp: TopicPartition) -> FaultSteps:
         match kind:
             case "lost acks":
                 yield from self._lose_acks(random, tp)
@@ -166,7 +166,7 @@ class RoleFaults(msgspec.Struct, eq=False):
         replica = self.cluster.processes[broker].replica(tp)
         return replica.log.written_end if replica is not None and replica.log is not None else 0
 
-    def _await_log_growth(self, tp: TopicPartition, broker: int, end: int) -> Wait:
+    def _await_log_growth(self, tp: TopicPartition, broker: int, end: int) -> FaultSteps:
         """Wait until a broker's log is longer than `end`, or until WRITES_WITHIN_MS have passed."""
         return _wait_until(lambda: self._log_end_offset(tp, broker) > end, WRITES_WITHIN_MS)
 
@@ -207,7 +207,7 @@ class RoleFaults(msgspec.Struct, eq=False):
         loss = self._start_message_loss((kind,), source, target, late_us)
         self._later(back_ms, lambda: self._end_message_losses([loss]))
 
-    def _lose_acks(self, random: Random, tp: TopicPartition) -> Wait:
+    def _lose_acks(self, random: Random, tp: TopicPartition) -> FaultSteps:
         _, leader = self._epoch_and_leader(tp)
         losses = [self._start_message_loss(("Ack",), None, leader)]
         if random.random() < 0.5:
@@ -232,7 +232,9 @@ class RoleFaults(msgspec.Struct, eq=False):
             SimRequest(elector.random_broker(), request, 2, 2000), lambda response: None
         )
 
-    def _replace_leaders(self, random: Random, tp: TopicPartition, *, is_replicated: bool) -> Wait:
+    def _replace_leaders(
+        self, random: Random, tp: TopicPartition, *, is_replicated: bool
+    ) -> FaultSteps:
         """Force several leader changes of a partition in a row. Unless `is_replicated`, some
         followers do not get the records of each leader."""
         losses: list[MessageLoss] = []
@@ -249,7 +251,7 @@ class RoleFaults(msgspec.Struct, eq=False):
 
     def _rotate_leaders(
         self, random: Random, tp: TopicPartition, ways: Sequence[str], *, is_replicated: bool
-    ) -> Wait:
+    ) -> FaultSteps:
         """Replace leaders quickly. Followers that got the records of one leader do not get those of
         the next (KIP-279)."""
         losses: list[MessageLoss] = []
@@ -277,7 +279,7 @@ class RoleFaults(msgspec.Struct, eq=False):
 
     def _restore_first_leader(
         self, random: Random, tp: TopicPartition, ways: Sequence[str], *, is_replicated: bool
-    ) -> Wait:
+    ) -> FaultSteps:
         """Let the first leader lead again after a second one, whose records reached no other broker
         (KAFKA-7164)."""
         for number in range(random.choice([2, 2, 3])):
@@ -300,7 +302,7 @@ class RoleFaults(msgspec.Struct, eq=False):
             undo()
             yield from _wait_until(lambda: self._has_full_isr(tp), FULL_WITHIN_MS)
 
-    def _await_new_leader(self, tp: TopicPartition, epoch: int) -> Wait:
+    def _await_new_leader(self, tp: TopicPartition, epoch: int) -> FaultSteps:
         """Wait until a broker leads in a newer epoch than `epoch`."""
         return _wait_until(lambda: self._epoch_and_leader(tp)[0] > epoch, DEPOSED_WITHIN_MS)
 
@@ -327,7 +329,7 @@ class RoleFaults(msgspec.Struct, eq=False):
 
     # --- restarts -------------------------------------------------------------------------
 
-    def _restart_follower_twice(self, random: Random, tp: TopicPartition) -> Wait:
+    def _restart_follower_twice(self, random: Random, tp: TopicPartition) -> FaultSteps:
         """Restart a follower twice, so that its leader's request to add it to the ISR arrives when
         another incarnation runs (KIP-903)."""
         cluster = self.cluster

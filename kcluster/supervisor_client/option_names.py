@@ -25,9 +25,9 @@ from kcluster.errors import UsageError
 if TYPE_CHECKING:
     from kcluster.config.startup_settings import StartupSettings
 
-Reader = Literal["up", "run", "python"]
+FrontEnd = Literal["up", "run", "python"]
 
-_reader: Final = ContextVar[Reader]("reader", default="up")
+_reader: Final = ContextVar[FrontEnd]("reader", default="up")
 
 
 class OptionSpelling(msgspec.Struct, frozen=True):
@@ -84,7 +84,7 @@ CONFIG_EXAMPLE: Final = OptionSpelling(
 
 
 @contextmanager
-def option_spelling_for(front_end: Reader) -> Iterator[None]:
+def option_spelling_for(front_end: FrontEnd) -> Iterator[None]:
     """Make errors in the block spell options as `up`, `run` or Python does. Outside of such a
     block, they are spelled for `kcluster up`."""
     before = _reader.set(front_end)

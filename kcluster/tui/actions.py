@@ -179,11 +179,11 @@ def restart_or_start(view: View) -> Action:
     )
 
 
-Do = Callable[[Action], object]
+PerformAction = Callable[[Action], object]
 """A callback that performs the action that was chosen in a menu."""
 
 
-def kill_menu(view: View, perform_action: Do) -> Menu:
+def kill_menu(view: View, perform_action: PerformAction) -> Menu:
     ids = [view.selected]
     choices = [
         MenuChoice(
@@ -211,7 +211,9 @@ def _select_by_key(view: View, key: str) -> bool:
     return len(key) == 1 and key in "0123456789" and view.select(int(key))
 
 
-def faults_menu(view: View, partition: PartitionStatus | None, perform_action: Do) -> Menu:
+def faults_menu(
+    view: View, partition: PartitionStatus | None, perform_action: PerformAction
+) -> Menu:
     """Return the menu of faults for the selected process and for the leader of `partition`."""
     id, name = view.selected, view.selected_name
     seconds, restart_s = PAUSE_MS // 1000, RESTART_AFTER_MS // 1000

@@ -21,7 +21,7 @@ SIZED = b"Content-Length: %d\r\n\r\n%s" % (len(BODY), BODY)
 LIST = b"GET /subjects HTTP/1.1\r\n\r\n"
 
 
-def talk(sent: bytes, check: server.Check | None = None) -> list[tuple[int, object]]:
+def talk(sent: bytes, check: server.AuthenticateRequest | None = None) -> list[tuple[int, object]]:
     """The status and the body of each response; of an error, its code."""
     ours, theirs = socket.socketpair()
     with ours, ThreadPoolExecutor(1) as pool, ours.makefile("rb") as stream:

@@ -20,8 +20,8 @@ from kcluster.wire.records.batches import (
 )
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.walk import (
+    RecordLocation,
     RecordWalker,
-    Walked,
     empty_batch,
     has_empty_batch_before,
     rebuild_batch,
@@ -30,7 +30,7 @@ from kcluster.wire.records.walk import (
 from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
 
-def walk(batch: bytes | bytearray) -> tuple[bytes, list[Walked]]:
+def walk(batch: bytes | bytearray) -> tuple[bytes, list[RecordLocation]]:
     [part] = RecordWalker(HEADER.unpack_from(batch), batch)
     return part
 

@@ -64,7 +64,7 @@ _NOT_WITH_MASK = {
     "--isolation-level read_uncommitted": "like a copy, it takes only committed records",
 }
 
-Change = Callable[[Sequence[ConsumerRecord]], Sequence[ConsumerRecord]]
+RecordTransform = Callable[[Sequence[ConsumerRecord]], Sequence[ConsumerRecord]]
 
 
 class ConsumeFormat(enum.StrEnum):
@@ -210,7 +210,7 @@ def consume(
         grep = GrepSearch(text, search_decoder, ignores_case=ignores_case)
     line = _record_formatter(fields, decoder, is_json=output_format is ConsumeFormat.JSONL)
 
-    masking: AbstractContextManager[Change] = nullcontext(lambda taken: taken)
+    masking: AbstractContextManager[RecordTransform] = nullcontext(lambda taken: taken)
     if mask is not None:
         from kcluster.cli.records import consume_masked
         from kcluster.tools.copy.request import CopyEndpoint

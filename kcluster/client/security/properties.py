@@ -215,11 +215,11 @@ def parse_security(properties: Mapping[str, str], file_name: str) -> ClientSecur
     return result
 
 
-Refuse = Callable[..., NoReturn]
+RefuseSetting = Callable[..., NoReturn]
 """Called with the name of a setting, why it cannot be applied, and what to do."""
 
 
-def _check_supported(properties: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
+def _check_supported(properties: Mapping[str, str], protocol: str, refuse: RefuseSetting) -> None:
     """Refuse unsupported security settings, and log which other settings have no effect."""
     unused = tuple(f"{layer.lower()}." for layer in ("SSL", "SASL") if layer not in protocol)
     others = []
@@ -243,7 +243,7 @@ def _check_supported(properties: Mapping[str, str], protocol: str, refuse: Refus
 
 
 def _parse_tls_settings(
-    properties: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
+    properties: Mapping[str, str], refuse: RefuseSetting, warn: key_stores.Warn
 ) -> ClientSecurity:
     algorithm = properties.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("https", ""):
@@ -258,7 +258,9 @@ def _parse_tls_settings(
     )
 
 
-def _tls_version(properties: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> str:
+def _tls_version(
+    properties: Mapping[str, str], refuse: RefuseSetting, warn: key_stores.Warn
+) -> str:
     """Return the only TLS version that the settings allow, or "" if they allow both."""
     known = {version.lower(): version for version in ("SSLv2Hello", *OLD_TLS, *TLS_VERSIONS)}
     listed = properties.get("ssl.enabled.protocols", "").replace(",", " ").split() or TLS_VERSIONS
@@ -282,7 +284,7 @@ def _tls_version(properties: Mapping[str, str], refuse: Refuse, warn: key_stores
 
 
 def _with_sasl(
-    tls: ClientSecurity, properties: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
+    tls: ClientSecurity, properties: Mapping[str, str], refuse: RefuseSetting, warn: key_stores.Warn
 ) -> ClientSecurity:
 
     mechanism = properties.get("sasl.mechanism", "").strip().upper()

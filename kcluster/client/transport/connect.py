@@ -22,7 +22,7 @@ from kcluster.supervisor_client.find import connect, running_cluster
 if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
 
-Where = str | Sequence[str] | Transport
+BootstrapServers = str | Sequence[str] | Transport
 """Bootstrap addresses, as one string or a list, or a transport that is open already."""
 
 
@@ -30,7 +30,7 @@ Where = str | Sequence[str] | Transport
 class Target:
     """The cluster to which a client connects, and how it authenticates there."""
 
-    where: Where | None = None
+    where: BootstrapServers | None = None
     cluster: str | None = None
     security: ClientSecurity | str | None = None
     """The security settings, or the name of a properties file. The file also supplies the addresses
@@ -66,7 +66,7 @@ class Target:
             transport.is_read_only = True
         return transport
 
-    def _resolve_settings(self) -> tuple[Where | None, ClientSecurity | None]:
+    def _resolve_settings(self) -> tuple[BootstrapServers | None, ClientSecurity | None]:
         """Return the TCP addresses and their security settings, or (None, None) for ZeroMQ."""
         where, security = self.where, self.security
         if isinstance(security, str):
@@ -94,7 +94,7 @@ class Target:
         return local_security(self.cluster, self.user)
 
 
-def _require_address_or_name(where: Where | None, cluster: str | None) -> None:
+def _require_address_or_name(where: BootstrapServers | None, cluster: str | None) -> None:
     if (where is None) == (cluster is None):
         raise InvalidInput(
             "a client needs either bootstrap addresses or the name of a cluster",

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from kcluster.cluster.project import broker_configs
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.origin import ClusterOrigin
-from kcluster.cluster.project.plan import Note, ProjectPlan
+from kcluster.cluster.project.plan import OnNote, ProjectPlan
 from kcluster.cluster.project.seed_records import fingerprint
 from kcluster.config.startup_settings import parse_settings
 from kcluster.errors import Unhealthy, UsageError
@@ -150,14 +150,14 @@ class InitialContent(msgspec.Struct):
                 project.warnings.append(f"{place}: this table takes effect at the next start")
 
     def plan_for_empty_cluster(
-        self, cluster_file: ClusterFile, warn: Note = lambda _: None
+        self, cluster_file: ClusterFile, warn: OnNote = lambda _: None
     ) -> ProjectPlan:
         """Return the changes that an empty cluster with the brokers and settings of `cluster_file`
         would need. Raises UsageError for what the cluster would refuse."""
         return ProjectPlan(self.projects, cluster_file, {}, warn)
 
     @contextmanager
-    def open_plan(self, cluster: ClientMethods, warn: Note) -> Iterator[ProjectPlan]:
+    def open_plan(self, cluster: ClientMethods, warn: OnNote) -> Iterator[ProjectPlan]:
         """Yield the changes that a running cluster needs to match this content. They can be applied
         in the `with` block. Afterwards, raise Unhealthy if a difference remains."""
         recorded = cluster._read_cluster_file()
@@ -173,7 +173,9 @@ class InitialContent(msgspec.Struct):
             yield plan
         plan.check_differences()
 
-    def apply(self, cluster: ClientMethods, warn: Note, on_change: Note = lambda _: None) -> None:
+    def apply(
+        self, cluster: ClientMethods, warn: OnNote, on_change: OnNote = lambda _: None
+    ) -> None:
         """Create what the cluster lacks, and store its origin. Raises UsageError when the
         cluster refuses a change, and Unhealthy, after all else is done, if a difference remains."""
         try:

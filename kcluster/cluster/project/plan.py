@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
     from kcluster.registry.formats.schema import Schema
 
-Note = Callable[[str], None]
+OnNote = Callable[[str], None]
 
 LIMITS: Final = (
     "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms",
@@ -64,7 +64,7 @@ class ProjectPlan:
         projects: Sequence[Project],
         recorded: ClusterFile,
         fingerprints: dict[str, str],
-        warn: Note,
+        warn: OnNote,
         cluster: ClientMethods | None = None,
         registry: RegistryClient | None = None,
     ) -> None:
@@ -90,7 +90,7 @@ class ProjectPlan:
         for project in sorted(projects, key=lambda project: project.path is None):
             self._plan_topics(project)
 
-    def apply_changes(self, on_change: Note) -> None:
+    def apply_changes(self, on_change: OnNote) -> None:
         """Apply the changes, and describe each to `on_change`. Raises UsageError if the cluster
         refuses one."""
         for verb, what, carry_out in self.changes:

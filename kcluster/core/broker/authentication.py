@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import ClientConnections
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.turn import Part, Turn
+    from kcluster.core.turn import ResponsePart, Turn
 
 _SCRAM: Final = {mechanism.title: mechanism for mechanism in ScramMechanism}
 
@@ -69,10 +69,10 @@ AGAIN_MS: Final = 1000
 """The least time between two authentications of a connection, as in `KafkaChannel`."""
 
 
-Reply = Callable[["Turn", bytes, int], None]
+SendToken = Callable[["Turn", bytes, int], None]
 """Sends a token and the length of the session in ms."""
 
-Refuse = Callable[["Turn", str], None]
+SendError = Callable[["Turn", str], None]
 """Sends the error. The text is for the client; empty for the usual one."""
 
 
@@ -149,7 +149,7 @@ class HeaderlessToken:
     def __init__(self, authentication: Authentication) -> None:
         self._connections = authentication.shared.connections
         self.connection = authentication.connection
-        self.parts: list[Part] | None = None
+        self.parts: list[ResponsePart] | None = None
         self.connection.calls.append(self)
 
     def respond(self, turn: Turn, token: bytes) -> None:
@@ -163,8 +163,8 @@ class PasswordCheckJob(msgspec.Struct, Timer, eq=False):
 
     _authentication: Authentication
     _check: SlowCheck
-    reply: Reply
-    refuse: Refuse
+    reply: SendToken
+    refuse: SendError
     result: AuthSuccess | AuthFailure | None = None
 
     def run(self) -> None:
@@ -325,7 +325,7 @@ class Authentication(msgspec.Struct, eq=False):
             self.shared.serve(connection, frame, turn)
 
     def _handle_step_result(
-        self, result: StepResult, turn: Turn, reply: Reply, refuse: Refuse
+        self, result: StepResult, turn: Turn, reply: SendToken, refuse: SendError
     ) -> None:
         """Act on the result of one SASL step: send a challenge, accept or reject the client, or
         start a password check."""
@@ -368,7 +368,7 @@ class Authentication(msgspec.Struct, eq=False):
             limits.append(max(accepted.ends_ms - turn.real_ms, 0))
         return min(limits, default=None)
 
-    def _reject_client(self, turn: Turn, refuse: Refuse, refused: AuthFailure) -> None:
+    def _reject_client(self, turn: Turn, refuse: SendError, refused: AuthFailure) -> None:
         """Reject the client and report its failed authentication. The error is sent and the
         connection is closed only after a delay, which slows down password guessing (KIP-306)."""
         self._stage = SaslStage.FAILED

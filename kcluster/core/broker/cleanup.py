@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog
     from kcluster.core.replication.replica import Replica
 
-Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
+ApplyRetention = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 """Deletes old segments of some of these logs, and returns the others."""
 
 
@@ -31,7 +31,7 @@ def clean_up(
     message: CleanUp,
     state: BrokerState,
     compactions: Compactions,
-    apply_retention: Retain,
+    apply_retention: ApplyRetention,
     turn: Turn,
 ) -> CleanedUp:
     replicas = [

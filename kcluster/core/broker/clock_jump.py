@@ -24,14 +24,14 @@ if TYPE_CHECKING:
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.coordinators.shard import Shard
 
-Retain = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
+ApplyRetention = Callable[[list[TopicPartition], Turn], list[TopicPartition]]
 """Deletes old segments of some of these logs, and returns the others."""
 
 
 class ClockJumpTasks(msgspec.Struct, eq=False, dict=True):
     _context: BrokerContext
     _compactions: Compactions
-    _retain: Retain
+    _retain: ApplyRetention
     _expire_producers: Callable[[Turn], None]
     _expired: dict[Shard, int] = {}
     """For each shard of groups, the end of its log when its offsets had expired."""

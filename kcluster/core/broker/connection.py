@@ -13,7 +13,7 @@ from kcluster.wire.security import ANONYMOUS
 if TYPE_CHECKING:
     from kcluster.core.broker.fast_path.fetch_template import FetchTemplate
     from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
-    from kcluster.core.turn import Part, RequestOrigin, Turn
+    from kcluster.core.turn import RequestOrigin, ResponsePart, Turn
 
 OTHER_BROKER: Final = -1
 """The number of all connections of other brokers."""
@@ -29,7 +29,7 @@ class OpenRequest(Protocol):
     def connection(self) -> Connection: ...
 
     @property
-    def parts(self) -> list[Part] | None:
+    def parts(self) -> list[ResponsePart] | None:
         """The response frame. None while there is no response, empty when there will be none."""
 
     @property

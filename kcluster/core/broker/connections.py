@@ -23,7 +23,15 @@ import msgspec
 from kcluster.basics.model import format_ip_like_java
 from kcluster.core.broker import client_usage
 from kcluster.core.broker.connection import AuthenticationGate, Connection, OpenRequest
-from kcluster.core.turn import ON_THE_BUS, Buffer, Files, FileSpan, Part, RequestOrigin, Turn
+from kcluster.core.turn import (
+    ON_THE_BUS,
+    Buffer,
+    Files,
+    FileSpan,
+    RequestOrigin,
+    ResponsePart,
+    Turn,
+)
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
@@ -58,7 +66,7 @@ class Call(msgspec.Struct, eq=False):
     body: memoryview
     """The encoded request without its header. Only the handler may use it: it is cleared
     afterwards, so that waiting requests do not keep their frames in memory."""
-    parts: list[Part] | None = None
+    parts: list[ResponsePart] | None = None
     """The response frame. None while there is no response, empty when there will be none."""
     when_next: Callable[[], None] | None = None
     """Called when all earlier requests of the connection have their responses."""
@@ -138,7 +146,7 @@ class Call(msgspec.Struct, eq=False):
             response = self.metered.throttle(self, response, turn.now_ms)
         self.respond_encoded(turn, encode_parts(response, version))
 
-    def respond_encoded(self, turn: Turn, body: list[Part]) -> None:
+    def respond_encoded(self, turn: Turn, body: list[ResponsePart]) -> None:
         """Respond with an encoded body."""
         header = self.header
         self.parts = response_frame(header.api_key, header.api_version, header.correlation_id, body)
@@ -274,7 +282,7 @@ class ClientConnections:
             connection.calls.clear()
         return connection
 
-    def _join_frame(self, parts: list[Part]) -> bytes:
+    def _join_frame(self, parts: list[ResponsePart]) -> bytes:
         buffers: list[Buffer] = []
         for part in parts:
             if isinstance(part, FileSpan):

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.transactional_produce import TransactionalProduce
     from kcluster.core.broker.transactional_requests import TransactionalRequests
     from kcluster.core.broker.transactions import TransactionCoordinator
-    from kcluster.core.coordinators.groups.consumer.patterns import Sees
+    from kcluster.core.coordinators.groups.consumer.patterns import MaySeeTopic
     from kcluster.core.purgatory import Deadlines
     from kcluster.core.turn import Turn
 
@@ -63,7 +63,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     used_shares: SharePartitions | None = None
     """None until this broker has something to do for a share group: see `shares`."""
 
-    def describe_filter(self, connection: Connection) -> Sees:
+    def describe_filter(self, connection: Connection) -> MaySeeTopic:
         """Return a function that tells whether ACLs let the client describe a topic, or None if it
         may describe all topics."""
         authorization = self.authorization

@@ -18,7 +18,7 @@ import msgspec
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.placement import partition_of
-from kcluster.core.coordinators.shard import Done, Shard, ShardLog, ShardPhase
+from kcluster.core.coordinators.shard import OnAppended, Shard, ShardLog, ShardPhase
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.create_topics import (
@@ -53,7 +53,7 @@ class LoadShard(Timer, msgspec.Struct):
 class _CommitCallback(msgspec.Struct, eq=False):
     """Calls a shard's callback when the high watermark has reached an offset."""
 
-    _done: Done
+    _done: OnAppended
 
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         self._done(turn, error)
@@ -114,7 +114,7 @@ class ReplicaShardLog:
         )
         return appended.base_offset
 
-    def when_committed(self, turn: Turn, offset: int, done: Done) -> None:
+    def when_committed(self, turn: Turn, offset: int, done: OnAppended) -> None:
         if self._replica.leader is not self.leader:
             done(turn, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         elif offset <= self.high_watermark:

@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from kcluster.wire.codec.message import Message
 
 Condition = Callable[[], bool]
-Then = Callable[[Turn], None]
+SendResponse = Callable[[Turn], None]
 
 
 class DelayedResponse(Waiter):
     responses: DelayedResponses
     condition: Condition
-    then: Then
+    then: SendResponse
 
     def expire(self, turn: Turn) -> None:
         self.responses.drop(self)
@@ -36,7 +36,7 @@ class DelayedResponses:
         self._deadlines = deadlines
         self._responses: dict[DelayedResponse, None] = {}
 
-    def add(self, turn: Turn, wait_ms: int, condition: Condition, respond: Then) -> None:
+    def add(self, turn: Turn, wait_ms: int, condition: Condition, respond: SendResponse) -> None:
         """Call `respond` once: as soon as `condition()` is true, or after `wait_ms`. It is called
         at once when the condition is true already, or when too many requests wait."""
         if condition() or self._deadlines.is_full:

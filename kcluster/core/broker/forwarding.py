@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.state import BrokerState
 
-Done = Callable[[Turn, int, memoryview | None], None]
+OnResponse = Callable[[Turn, int, memoryview | None], None]
 """(turn, error, response body). There is a body only when the error is 0."""
 
 GRACE_MS: Final = 1500
@@ -75,7 +75,7 @@ class ForwardedRequest(Waiter):
     forwards: RequestForwarder
     message: Forward
     body: bytes
-    done: Done
+    done: OnResponse
     sent_ms: int = 0
 
     def expire(self, turn: Turn) -> None:
@@ -101,7 +101,7 @@ class RequestForwarder:
         body: Buffer,
         client_id: str | None,
         timeout_ms: int,
-        done: Done,
+        done: OnResponse,
     ) -> None:
         """Forward a request. `done` is called once, in a later turn."""
         correlation = self._next

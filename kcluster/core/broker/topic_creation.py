@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 VERSION: Final = 7
 
-Then = Callable[["Turn", ErrorCode, list[CreatableTopicResult]], None]
+OnCreated = Callable[["Turn", ErrorCode, list[CreatableTopicResult]], None]
 """(turn, error, results). There is a result for each topic only when the error is NONE."""
 
 
@@ -33,7 +33,7 @@ def create_topics(
     turn: Turn,
     topics: list[CreatableTopic],
     timeout_ms: int,
-    on_result: Then,
+    on_result: OnCreated,
     client_id: str | None = None,
 ) -> None:
     """Have the controller create topics, and call `on_result` with its response in a later turn."""

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from kcluster.core.log.unfinished_transactions import VerificationGuard
     from kcluster.core.turn import Turn
 
-Verified = Callable[["Turn", dict[TopicPartition, ErrorCode]], None]
+OnVerified = Callable[["Turn", dict[TopicPartition, ErrorCode]], None]
 """(turn, errors): the result for those partitions that are not in the transaction, or about which
 the coordinator cannot tell. Batches may be appended to the others from now on."""
 
@@ -75,7 +75,7 @@ class TransactionVerifier(msgspec.Struct, eq=False):
         id: str,
         producer: ProducerIdAndEpoch,
         partitions: Collection[TopicPartition],
-        done: Verified,
+        done: OnVerified,
         *,
         adds: bool,
     ) -> None:

@@ -61,7 +61,7 @@ class PendingProduce(msgspec.Struct, eq=False):
     adds: bool
     errors: dict[TopicPartition, ErrorCode] = {}
     """The errors of the partitions that could not be verified. See
-    `transaction_verification.Verified`."""
+    `transaction_verification.OnVerified`."""
     size: int = 0
 
     def copy_batches(self) -> None:

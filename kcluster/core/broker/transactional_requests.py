@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 BUSY_MS: Final = 1_000
 
 Respond = Callable[["Turn", ErrorCode, "ProducerIdAndEpoch | None"], None]
-Act = Callable[["Turn", "TransactionShard", "TransactionalRequest"], None]
+ShardHandler = Callable[["Turn", "TransactionShard", "TransactionalRequest"], None]
 """(turn, shard, request): tries to carry out the request, and calls `request.on_result` with the
 result. It may raise ApiError instead."""
 
@@ -55,7 +55,7 @@ class TransactionalRequest(Waiter):
     _id: str
     _queue: deque[TransactionalRequest]
     """All requests for this id that have no response yet."""
-    _act: Act
+    _act: ShardHandler
     _respond: Respond
     _until_ms: int
     _has_responded: bool = False
@@ -123,7 +123,7 @@ class TransactionalRequests:
         turn: Turn,
         id: str,
         fenced_version: int,
-        handler: Act,
+        handler: ShardHandler,
         respond: Respond,
         *,
         is_from_client: bool = True,

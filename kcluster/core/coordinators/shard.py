@@ -45,7 +45,7 @@ LOAD_WAIT_MS: Final = 2000
 """How long a request waits while its shard is loaded. This is longer than loading usually takes,
 and shorter than clients wait for a response."""
 
-Done = Callable[[Turn, ErrorCode], None]
+OnAppended = Callable[[Turn, ErrorCode], None]
 """Called once with the result of an append: NONE when it is committed."""
 
 _ERRORS: Final = {
@@ -78,7 +78,7 @@ class ShardLog(LoadableLog, Protocol):
         Raises ApiError when nothing was appended."""
         ...
 
-    def when_committed(self, turn: Turn, offset: int, done: Done) -> None:
+    def when_committed(self, turn: Turn, offset: int, done: OnAppended) -> None:
         """Call `done` when the high watermark has reached `offset`, which may be now. `done` gets
         an error if this broker stops leading the partition before that."""
         ...
@@ -105,7 +105,7 @@ class RequestAwaitingLoad(Waiter):
 class CommitTimeout(Waiter):
     """Limits how long a response waits until its records are committed."""
 
-    done: Done | None
+    done: OnAppended | None
 
     def expire(self, turn: Turn) -> None:
         self.complete(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE)
@@ -245,7 +245,7 @@ class Shard(ABC):
         self,
         turn: Turn,
         records: Sequence[Record],
-        done: Done | None,
+        done: OnAppended | None,
         producer: ProducerIdAndEpoch | None = None,
     ) -> int:
         """Append records as one batch. Returns its base offset. `done` is called when the batch is
@@ -275,7 +275,7 @@ class Shard(ABC):
             self.when_committed(turn, base_offset + len(records), done)
         return base_offset
 
-    def when_committed(self, turn: Turn, end_offset: int, done: Done) -> None:
+    def when_committed(self, turn: Turn, end_offset: int, done: OnAppended) -> None:
         """Call `done` when all records below `end_offset` are committed, which may be now, or with
         an error after the commit timeout."""
         if end_offset <= self.log.high_watermark:

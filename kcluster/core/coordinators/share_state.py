@@ -25,7 +25,7 @@ from kcluster.core.coordinators.shard import Shard, ShardLog, ShardPhase
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import (
     Command,
-    Decision,
+    DecisionPosition,
     Delete,
     Initialize,
     Read,
@@ -61,7 +61,7 @@ class ShareStateShard(Shard):
         self._write_timeout_ms = write_timeout_ms
         self._image = image
         self.states: dict[ShareKey, ShareSnapshotValue] = {}
-        self._deleted: OrderedDict[ShareKey, Decision] = OrderedDict()
+        self._deleted: OrderedDict[ShareKey, DecisionPosition] = OrderedDict()
         """The latest deletions, so that a late `Initialize` does not bring a state back (SHR-8)."""
 
     @property
@@ -190,7 +190,7 @@ class ShareStateShard(Shard):
                 return
 
 
-def _state_version(snapshot: ShareSnapshotValue) -> Decision:
+def _state_version(snapshot: ShareSnapshotValue) -> DecisionPosition:
     return snapshot.state_epoch, snapshot.decision_offset
 
 

@@ -48,7 +48,7 @@ _REMAINING: Final = (DAYS - 1) * _DAY - datetime.timedelta(seconds=1)
 """The time until a new certificate expires. It is valid from a day before it is created, and its
 last second counts, too (RFC 5280, section 4.1.2.5)."""
 
-Issued = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
+CertificateAndKey = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
 """A certificate and its private key."""
 
 
@@ -102,7 +102,7 @@ def issue_for_client(directory: Path, user: str, path: Path) -> str:
     return subject_of(certificate.public_bytes(Encoding.DER))
 
 
-def _load_or_create_ca(directory: Path) -> Issued:
+def _load_or_create_ca(directory: Path) -> CertificateAndKey:
     with contextlib.suppress(FileNotFoundError):
         own_key = load_pem_private_key((directory / "ca.key").read_bytes(), None)
         assert isinstance(own_key, ec.EllipticCurvePrivateKey)
@@ -113,7 +113,7 @@ def _load_or_create_ca(directory: Path) -> Issued:
     return certificate, key
 
 
-def _new_ca(name: str) -> Issued:
+def _new_ca(name: str) -> CertificateAndKey:
     key = ec.generate_private_key(ec.SECP256R1())
     # A name has at most 64 characters (RFC 5280, ub-common-name).
     subject = _subject_with_name(name[:64])
@@ -124,12 +124,12 @@ def _new_ca(name: str) -> Issued:
 
 
 def _sign_certificate(
-    ca: Issued,
+    ca: CertificateAndKey,
     subject: x509.Name,
     end: datetime.datetime,
     purpose: x509.ObjectIdentifier,
     *extensions: x509.ExtensionType,
-) -> Issued:
+) -> CertificateAndKey:
     ca_certificate, ca_key = ca
     key = ec.generate_private_key(ec.SECP256R1())
     builder = _certificate_builder(subject, ca_certificate.subject, key, ca_key, end)

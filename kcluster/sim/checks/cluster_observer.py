@@ -21,7 +21,7 @@ from kcluster.basics.model import (
     TopicPartition,
 )
 from kcluster.check.deletions import ANY_SIZE, DeletionChecker, segments_below_start
-from kcluster.check.invariants import InvariantChecker, Read
+from kcluster.check.invariants import BatchReader, InvariantChecker
 from kcluster.check.observations import (
     ObservedBatch,
     ObservedPosition,
@@ -44,7 +44,7 @@ from kcluster.sim.checks.peek import intact_batch_headers, peek_batches
 from kcluster.sim.checks.turns import TurnChecks, partition_states
 from kcluster.sim.clients.sim_client import SimClient
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.process import Asked, SimProcess
+from kcluster.sim.process import RequestId, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.fetch import FetchRequest
@@ -289,7 +289,7 @@ class ClusterObserver:
         replica = self.cluster.processes[self._at].replica(tp)
         return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
 
-    def _check_response(self, request: Message, response: Any, request_id: Asked) -> None:
+    def _check_response(self, request: Message, response: Any, request_id: RequestId) -> None:
         """Check a response that a simulated broker has just sent to a client, and pass it to the
         response hooks."""
         self._turn_checks.check_response(self._at, request, response, request_id)
@@ -318,7 +318,7 @@ class ClusterObserver:
                 aborted = aborted_filter_of(result) if is_committed else None
                 self.ledger.check_fetch_response(tp, list(batches), topic_id, aborted)
 
-    def _check_serving_after_stall(self, request_id: Asked) -> None:
+    def _check_serving_after_stall(self, request_id: RequestId) -> None:
         """Check that a broker which was stalled does not serve a new request before the controller
         has confirmed that it is still registered (INV-19). A request from before the stall may get
         a response at once, because that response was true while the request was under way."""
@@ -428,7 +428,7 @@ def _producer_states(log: Any) -> dict[int, ObservedProducer]:
     }
 
 
-def batch_reader(log: Any, observed: ObservedReplica) -> Read:
+def batch_reader(log: Any, observed: ObservedReplica) -> BatchReader:
     """Return a function that reads the batches of a replica, with their records if it is
     compacted."""
     return lambda start, end: read_log_batches(log, start, end, has_keys=observed.is_compacted)

@@ -18,7 +18,7 @@ from kcluster.wire.records.share_state_records import DeliveryState, ShareSnapsh
 LETTERS: Final = TopicPartition("dlq.shares", 0)
 """The dead-letter topic of a simulation has only this partition."""
 
-Place = tuple[str, str, int, int]
+ShareRecordId = tuple[str, str, int, int]
 """Identifies a record of a share group: (group, topic, partition, offset)."""
 
 
@@ -26,9 +26,9 @@ class DeadLetterChecker:
     def __init__(self, watch: ClusterObserver, rare_state_counts: Counter[str]) -> None:
         self._watch = watch
         self._reached = rare_state_counts
-        self._archiving: set[Place] = set()
-        self._written: set[Place] = set()
-        self._given_up: set[Place] = set()
+        self._archiving: set[ShareRecordId] = set()
+        self._written: set[ShareRecordId] = set()
+        self._given_up: set[ShareRecordId] = set()
         self._failures = 0
         self._batches_read = 0
         watch.cluster.listeners.append(self._on_trace)

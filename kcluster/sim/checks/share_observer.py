@@ -27,7 +27,7 @@ from kcluster.errors import ErrorCode
 from kcluster.sim.checks.cluster_observer import ClusterObserver, summarize_batches
 from kcluster.sim.checks.dead_letters import DeadLetterChecker
 from kcluster.sim.clients.sim_client import SimClient, SimRequest, decode_response, request_key
-from kcluster.sim.process import Asked, SimProcess
+from kcluster.sim.process import RequestId, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.share_commands import ShareKey, decode_results
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType, ShareAcknowledgeRequest
@@ -117,7 +117,7 @@ class ShareGroupObserver:
         self._partitions: dict[ShareKey, DeliveryChecker] = {}
         self._brokers: defaultdict[int, _BrokerObservations] = defaultdict(_BrokerObservations)
         """The observations of each broker, by incarnation."""
-        self._sent: dict[Asked, _SentShareRequest] = {}
+        self._sent: dict[RequestId, _SentShareRequest] = {}
         self._connections: dict[int, _BrokerObservations] = {}
         """The broker of each connection that has had a request of a share session."""
         self._batches_read: Counter[int] = Counter()
@@ -262,7 +262,7 @@ class ShareGroupObserver:
 
     # --- requests and responses -----------------------------------------------------------
 
-    def on_request_sent(self, call: SimRequest, request_id: Asked) -> None:
+    def on_request_sent(self, call: SimRequest, request_id: RequestId) -> None:
         request, connection = call.request, request_id[0]
         if not isinstance(request, ShareFetchRequest | ShareAcknowledgeRequest):
             return
@@ -283,7 +283,7 @@ class ShareGroupObserver:
             self._cluster.log_line(line)
             self.delivery_checker(key).on_acknowledge_request(session, offsets, kind)
 
-    def check_response(self, request_id: Asked, frame: bytes) -> None:
+    def check_response(self, request_id: RequestId, frame: bytes) -> None:
         """Check a response frame that a broker has just sent to a share consumer. `request_id`
         identifies the request by connection and correlation id."""
         sent, now_ms = self._sent.pop(request_id, None), self._cluster.now_ms

@@ -27,7 +27,7 @@ from kcluster.core.turn import Event, MessageReceived, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.peek import peek_batches
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.process import Asked, SimProcess
+from kcluster.sim.process import RequestId, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.create_topics import CreateTopicsRequest
@@ -57,10 +57,10 @@ class TurnChecks:
         """The incarnations that each broker knew to have ended, at the end of its last turn."""
         self._dead_before: dict[int, int] = {}
         """The ended incarnations that the current broker knew when it began to respond."""
-        self._made: dict[int, set[Asked]] = {}
+        self._made: dict[int, set[RequestId]] = {}
         """The replies that each broker had ready at the end of its last turn, and could not send
         yet because earlier requests were still open."""
-        self._made_before: set[Asked] = set()
+        self._made_before: set[RequestId] = set()
         """The replies that the current broker had ready before its turn, from older metadata."""
         self._proposals: dict[tuple[int, TopicPartition], Any] = {}
         """The last checked ISR proposal of each leader."""
@@ -267,7 +267,7 @@ class TurnChecks:
     # --- clients --------------------------------------------------------------------------
 
     def check_response(
-        self, broker: int, request: Message, response: Any, request_id: Asked
+        self, broker: int, request: Message, response: Any, request_id: RequestId
     ) -> None:
         """Check a Fetch, Metadata or CreateTopics response that `broker` has just sent. The
         broker's own checks (`check_broker`) must have run before."""
@@ -366,7 +366,7 @@ def known_dead_incarnations(known: Mapping[int, int], events: Sequence[Event]) -
     return dead
 
 
-def _queued_responses(connections: Any) -> set[Asked]:
+def _queued_responses(connections: Any) -> set[RequestId]:
     """Return the responses that are ready but not sent, because responses are sent in the order of
     requests. Those to repeated Produce requests are left out."""
     if connections is None:

@@ -22,7 +22,7 @@ from kcluster.check.history import FAIL, OK, ClientHistory, SentRecord
 from kcluster.client_core.exchange import ASK_AGAIN, broker_of_connection, metadata_request
 from kcluster.errors import ErrorCode
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.process import Asked
+from kcluster.sim.process import RequestId
 from kcluster.sim.scheduler import MS
 from kcluster.sim.world import WALL_START_MS
 from kcluster.wire.apis import APIS
@@ -77,7 +77,7 @@ class _InFlightRequest:
         return self.decoded[1]
 
 
-def request_key(connection: int, response: bytes) -> Asked:
+def request_key(connection: int, response: bytes) -> RequestId:
     """Identify the request to which a response frame without its length prefix belongs."""
     return connection, int.from_bytes(response[:4], "big")
 
@@ -102,7 +102,7 @@ class SimClient:
         self.is_stopped = False
         self.running = 0
         """The number of tasks that have not ended."""
-        self.leaving: Callable[[Message, Message, Asked], None] | None = None
+        self.leaving: Callable[[Message, Message, RequestId], None] | None = None
         """Called with (request, response, which) when a reply leaves the broker."""
         self.unexpected_errors: list[str] = []
         """Errors that must not happen with the faults of a simulation. Each makes its seed fail."""

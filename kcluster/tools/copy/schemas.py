@@ -32,7 +32,7 @@ from kcluster.registry.client import (
 )
 from kcluster.registry.errors import RegistryErrorCode
 from kcluster.registry.formats.schema import InvalidSchema
-from kcluster.registry.records import Place
+from kcluster.registry.records import SubjectVersion
 
 _RECORD_NAME: Final = re.compile(r"(?!\d)[\w.]+(?<!\.proto)")
 """The full name of a record type, which Confluent's RecordNameStrategy uses as the subject."""
@@ -78,7 +78,7 @@ class SchemaCopy:
         self._source, self._target, self._topics = source, target, topics
         self._lock = threading.Lock()
         self._is_ended: Callable[[], bool] = lambda: False
-        self._entries: dict[Place, SchemaEntry] = {}
+        self._entries: dict[SubjectVersion, SchemaEntry] = {}
         self._notes: dict[str, None] = {}
         self._done: dict[str, _SubjectState] = {}
         """The subjects as the source had them when they were last copied."""
@@ -324,7 +324,7 @@ class SchemaCopy:
         self.conflicts = [printable(text) for text in dict.fromkeys(self._find_conflicts())]
         """Why the target cannot take the schemas with their ids. Then nothing is written."""
 
-    def _is_missing(self, place: Place) -> bool:
+    def _is_missing(self, place: SubjectVersion) -> bool:
         """Whether the target lacks this version. A version that only the target has soft-deleted
         counts as missing."""
         name, number = place
@@ -344,7 +344,7 @@ class SchemaCopy:
                 levels[name] = level
         return levels
 
-    def _sort_by_references(self) -> list[Place]:
+    def _sort_by_references(self) -> list[SubjectVersion]:
         places = [
             (name, number) for name, subject in self._wanted.items() for number in subject.versions
         ]

@@ -42,7 +42,7 @@ INTERMEDIATE: Final = 0.15
 _SEPARATOR: Final = re.compile(r"[\t|,;]")
 """Divides a value that is not JSON, such as a row that a database client prints."""
 
-Mark = frozenset[tuple[str, str]]
+ComparedFields = frozenset[tuple[str, str]]
 """The fields of a result that are compared, with their values."""
 
 
@@ -138,13 +138,13 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
     trends: dict[str, int] = {}
     """The fields of rows that later input changes: 1 for a number that only grows, -1 for one that
     only shrinks, and 0 for other fields. Empty if the results are no rows."""
-    earlier: frozenset[Mark] = frozenset()
+    earlier: frozenset[ComparedFields] = frozenset()
     """Rows that the references had before their end, and that only a loss can bring back."""
     increments: frozenset[tuple[object, str, float]] = frozenset()
     """(row, field, amount) for each number that the single record of a trial changes. A total that
     equals its amount has forgotten all earlier input."""
 
-    def signature(self, result: ResultRecord) -> Mark:
+    def signature(self, result: ResultRecord) -> ComparedFields:
         return frozenset(item for item in result.fields.items() if item[0] in self.stable)
 
     def row_identity(self, result: ResultRecord) -> object:
@@ -188,14 +188,18 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         }
         return replace(output, earlier=frozenset(earlier), increments=frozenset(increments))
 
-    def signatures(self, results: Iterable[ResultRecord]) -> Counter[Mark]:
+    def signatures(self, results: Iterable[ResultRecord]) -> Counter[ComparedFields]:
         return Counter(map(self.signature, results))
 
-    def compared_signatures(self, by_output: Mapping[str, list[ResultRecord]]) -> Counter[Mark]:
+    def compared_signatures(
+        self, by_output: Mapping[str, list[ResultRecord]]
+    ) -> Counter[ComparedFields]:
         """Return the signatures that are compared of the results that a run has in this output."""
         return self.signatures(self.with_results(by_output.get(self.name, [])).results)
 
-    def sequences_by_key(self, results: Iterable[ResultRecord]) -> dict[str | None, list[Mark]]:
+    def sequences_by_key(
+        self, results: Iterable[ResultRecord]
+    ) -> dict[str | None, list[ComparedFields]]:
         return {key: [*map(self.signature, own)] for key, own in _group_by_key(results).items()}
 
     def describe_difference(self, one: ResultRecord, word: str, other: ResultRecord) -> str:

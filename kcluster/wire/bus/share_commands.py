@@ -25,7 +25,7 @@ class ShareKey(NamedTuple):
     partition: int
 
 
-Decision = tuple[int, int]
+DecisionPosition = tuple[int, int]
 """(leader epoch, log end offset) of the group's coordinator. Later decisions are greater."""
 
 
@@ -37,7 +37,7 @@ class Initialize(_Command, frozen=True):
     """Create the state of a share-partition, unless it exists. Leaders that have read it before are
     fenced."""
 
-    decision: Decision
+    decision: DecisionPosition
     start_offset: int
     is_reset: bool
     """Whether a state that exists is replaced."""
@@ -46,7 +46,7 @@ class Initialize(_Command, frozen=True):
 class Delete(_Command, frozen=True):
     """Delete the state of a share-partition."""
 
-    decision: Decision
+    decision: DecisionPosition
 
 
 class Describe(_Command, frozen=True):

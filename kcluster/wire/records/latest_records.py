@@ -27,7 +27,7 @@ from kcluster.wire.records.batches import (
 )
 from kcluster.wire.records.markers import Marker, build_marker, read_marker
 
-Latest = dict[bytes, tuple[int, bytes]]
+LatestByKey = dict[bytes, tuple[int, bytes]]
 """{key: (offset, value)}. Deleted keys are left out."""
 
 _HEAD: Final = struct.Struct(">qi4xb4xh20xq6xi")
@@ -54,10 +54,10 @@ _TWO_BYTES: Final = 1 << 14
 
 class LatestRecords:
     def __init__(self) -> None:
-        self.committed: Latest = {}
+        self.committed: LatestByKey = {}
         """The last committed record of each key. They are in offset order, except for the records
         of transactions."""
-        self.open: dict[int, Latest] = {}
+        self.open: dict[int, LatestByKey] = {}
         """The records of transactions that have no marker yet, by producer id."""
 
     def __iter__(self) -> Iterator[tuple[bytes, bytes, int, int]]:
@@ -98,7 +98,7 @@ class LatestRecords:
                             latest[record.key] = record.offset, record.value
             position += header.size
 
-    def _open_transaction(self, producer_id: int) -> Latest:
+    def _open_transaction(self, producer_id: int) -> LatestByKey:
         return self.open.setdefault(producer_id, {})
 
     def _delete_key(self, key: bytes) -> None:

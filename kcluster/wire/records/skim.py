@@ -41,14 +41,14 @@ HEAD_BYTES: Final = 32
 """More than the size of the fields before a record's key, which are varints and the attributes."""
 
 
-Skimmed = tuple[int, int, bool]
+RecordSummary = tuple[int, int, bool]
 """One record: (offset delta, timestamp, whether it has a key). The timestamp is the producer's, in
 ms since 1970; -1 for none."""
 
 
 def skim_records(
     header: Header, batch: Buffer, *, checks_fields: bool = False
-) -> Iterator[Skimmed]:
+) -> Iterator[RecordSummary]:
     """Yield (offset delta, timestamp, whether it has a key) for each record of a batch. Raise
     RemoteProtocolError unless the offset deltas rise, and with `checks_fields` also unless key,
     value and headers fill each record exactly."""

@@ -40,12 +40,12 @@ from kcluster.wire.records.batches import (
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.streaming_compression import compress_parts, decompress_in_parts
 
-Walked = tuple[int, int, int, int, bytes | None, bool]
+RecordLocation = tuple[int, int, int, int, bytes | None, bool]
 """One record: (start, end, timestamp delta, offset delta, key, whether it has a value). `start` and
 `end` are positions in the decompressed bytes. A plain tuple, because there is one for each record
 of a log."""
 
-Part = tuple[bytes, list[Walked]]
+BatchPart = tuple[bytes, list[RecordLocation]]
 """One part of a batch, as (decompressed bytes, the records in them)."""
 
 NO_TIMESTAMP: Final = -1
@@ -64,10 +64,10 @@ class RecordWalker:
         """`batch` is the whole batch, with its header."""
         self._header = header
         self._batch = batch
-        self._whole: Part | None = None
+        self._whole: BatchPart | None = None
         """The only part, once it has been read."""
 
-    def __iter__(self) -> Iterator[Part]:
+    def __iter__(self) -> Iterator[BatchPart]:
         """Yield the parts of the batch. If records are damaged or do not agree with the header,
         raise RemoteProtocolError after the parts before them."""
         if self._whole is not None:
@@ -88,7 +88,7 @@ class RecordWalker:
 
 def _locate_records(
     header: Header, body: bytes, count: int, previous_delta: int
-) -> Iterator[Walked]:
+) -> Iterator[RecordLocation]:
     """Yield the position and the key of the `count` records in `body`. Their offset deltas must
     rise, from above `previous_delta` to at most that of the batch. Values and record headers are
     skipped.
@@ -208,7 +208,7 @@ def trim_empty_batch(batch: Buffer, offset: int) -> bytes:
 
 
 def rebuild_batch(
-    header: Header, parts: Iterable[tuple[bytes, Sequence[Walked]]], horizon_ms: int | None
+    header: Header, parts: Iterable[tuple[bytes, Sequence[RecordLocation]]], horizon_ms: int | None
 ) -> bytes:
     """Build a batch with only some of its records: `parts` has the decompressed bytes, and the
     records to keep, at least one. Offsets, epoch, producer and codec stay as in `header`.
@@ -259,7 +259,7 @@ def rebuild_batch(
     return _pack_with_crc(sealed, records)
 
 
-def _shift_timestamp(body: bytes, record: Walked, shift: int) -> bytes:
+def _shift_timestamp(body: bytes, record: RecordLocation, shift: int) -> bytes:
     """The bytes of a record, with `shift` added to its timestamp delta."""
     start, end, timestamp, *_ = record
     _, at = varint.read_signed(body, start)

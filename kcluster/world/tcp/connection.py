@@ -23,7 +23,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.turn import FileSpan, Part, Request, RequestOrigin
+from kcluster.core.turn import FileSpan, Request, RequestOrigin, ResponsePart
 from kcluster.world.tcp.large_reads import ITERATION_BYTES
 from kcluster.world.tcp.muting import MuteState
 from kcluster.world.tcp.socket_stream import ByteStream, FileRange, Parts
@@ -365,7 +365,7 @@ class TcpConnection:
 
     # --- out ------------------------------------------------------------------------------
 
-    def respond(self, parts: list[Part]) -> None:
+    def respond(self, parts: list[ResponsePart]) -> None:
         """Queue the response to the oldest open request. `flush` sends it."""
         if self.in_flight:
             self._server.queued_bytes -= self.in_flight.popleft()

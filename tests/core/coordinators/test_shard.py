@@ -10,7 +10,7 @@ import pytest
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators import loading
 from kcluster.core.coordinators import shard as shards
-from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Done, Shard, ShardLog, ShardPhase
+from kcluster.core.coordinators.shard import LOAD_WAIT_MS, OnAppended, Shard, ShardLog, ShardPhase
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.purgatory import Deadlines
 from kcluster.core.traces import Warned
@@ -46,7 +46,12 @@ class Notes(Shard):
         self.notes.clear()
 
     def write(
-        self, turn: Turn, key: bytes, value: bytes, done: Done, producer: ProducerIdAndEpoch | None
+        self,
+        turn: Turn,
+        key: bytes,
+        value: bytes,
+        done: OnAppended,
+        producer: ProducerIdAndEpoch | None,
     ) -> None:
         self.append(turn, [Record(value, key)], done, producer)
         self.notes[key] = value

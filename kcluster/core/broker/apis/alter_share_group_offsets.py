@@ -24,7 +24,7 @@ from kcluster.wire.records.share_state_records import NO_START
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
-    from kcluster.core.coordinators.groups.consumer.member import Part
+    from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
@@ -33,7 +33,7 @@ def handle(
     broker: BrokerContext, call: Call, request: AlterShareGroupOffsetsRequest, turn: Turn
 ) -> None:
     response = AlterShareGroupOffsetsResponse()
-    starts: dict[Part, int] = {}
+    starts: dict[TopicIdPartition, int] = {}
     for asked in request.topics:
         topic = broker.state.image.topics.get(asked.topic_name)
         topic_result = AlterShareGroupOffsetsResponseTopic(topic_name=asked.topic_name)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.groups import Respond
     from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
-    from kcluster.core.coordinators.groups.consumer.member import Part
+    from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
@@ -98,7 +98,7 @@ def _describe_group(group: ConsumerGroup, assignor: str, image: ClusterImage) ->
     )
 
 
-def describe_assignment(parts: Iterable[Part], image: ClusterImage) -> Assignment:
+def describe_assignment(parts: Iterable[TopicIdPartition], image: ClusterImage) -> Assignment:
     """Group the partitions of an assignment by topic and add the topic names. Deleted topics are
     left out."""
     return Assignment(

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.coordinators.groups.shard import GroupShard
-    from kcluster.core.coordinators.shard import Done
+    from kcluster.core.coordinators.shard import OnAppended
     from kcluster.core.turn import Turn
 
 
@@ -38,7 +38,7 @@ def handle(broker: BrokerContext, call: Call, request: DeleteGroupsRequest, turn
     broker.groups.serve_each_group(turn, names, _delete_group, lambda _, error: error, respond)
 
 
-def _delete_group(turn: Turn, shard: GroupShard, group_id: str, done: Done) -> None:
+def _delete_group(turn: Turn, shard: GroupShard, group_id: str, done: OnAppended) -> None:
     if shard.is_share_group(group_id):
         from kcluster.core.coordinators.groups.share import offsets  # noqa: PLC0415 - rarely needed
 

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
-Described = DescribeShareGroupOffsetsResponseGroup
+GroupResult = DescribeShareGroupOffsetsResponseGroup
 Row = DescribeShareGroupOffsetsResponsePartition
 
 _FINAL_RESULTS: Final = (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND)
@@ -51,7 +51,7 @@ def handle(
     broker: BrokerContext, call: Call, request: DescribeShareGroupOffsetsRequest, turn: Turn
 ) -> None:
 
-    def respond(later: Turn, groups: list[Described]) -> None:
+    def respond(later: Turn, groups: list[GroupResult]) -> None:
         call.respond(later, DescribeShareGroupOffsetsResponse(groups=groups))
 
     describe = partial(_describe_group, broker)
@@ -61,8 +61,8 @@ def handle(
     )  # fmt: skip
 
 
-def _group_error(id: str, error: ErrorCode) -> Described:
-    return Described(group_id=id, error_code=error)
+def _group_error(id: str, error: ErrorCode) -> GroupResult:
+    return GroupResult(group_id=id, error_code=error)
 
 
 def _describe_group(
@@ -70,7 +70,7 @@ def _describe_group(
     turn: Turn,
     shard: GroupShard,
     asked: DescribeShareGroupOffsetsRequestGroup,
-    respond: Respond[Described],
+    respond: Respond[GroupResult],
 ) -> None:
     broker.shares.check_enabled()
     image, id = broker.state.image, asked.group_id
@@ -109,7 +109,7 @@ def _describe_group(
     def on_high_watermarks(later: Turn, ends: dict[TopicPartition, int]) -> None:
         for tp, end in ends.items():
             rows[tp].lag = max(end - rows[tp].start_offset - complete[tp], 0)
-        respond(later, Described(group_id=id, topics=list(topics.values())))
+        respond(later, GroupResult(group_id=id, topics=list(topics.values())))
 
     broker.shares.send_commands(turn, [Describe(keys[tp]) for tp in stored], on_states)
 

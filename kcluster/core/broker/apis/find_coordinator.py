@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from kcluster.basics.model import NO_LEADER
 from kcluster.core.broker.addresses import address_for
 from kcluster.core.broker.coordinator_topic import CREATED_MS
-from kcluster.core.broker.delayed_responses import Then
+from kcluster.core.broker.delayed_responses import SendResponse
 from kcluster.core.broker.other_brokers import ELECTION_MS
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.find_coordinator import (
@@ -121,7 +121,11 @@ def _have_coordinators(
 
 
 def _respond_after_probe(
-    broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], turn: Turn, respond: Then
+    broker: BrokerContext,
+    topic: CoordinatorTopic[Any],
+    keys: list[str],
+    turn: Turn,
+    respond: SendResponse,
 ) -> None:
     others = broker.other_brokers
     leaders = {_coordinator_id(broker, topic, key) for key in keys}

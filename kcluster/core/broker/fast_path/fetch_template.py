@@ -21,7 +21,7 @@ from kcluster.wire.messages.fetch import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.turn import FileSpan, Part
+    from kcluster.core.turn import FileSpan, ResponsePart
 
 OFFSET: Final = struct.Struct(">q")
 EXAMPLE_OFFSET: Final = 0x5D1E7C0A93B2F648
@@ -105,7 +105,7 @@ class FetchTemplate:
     def encode_response(
         self, correlation_id: int, session_id: int, offsets: tuple[int, int, int],
         spans: list[FileSpan], size: int,
-    ) -> list[Part]:  # fmt: skip
+    ) -> list[ResponsePart]:  # fmt: skip
         """Encode a Fetch response from this template, and return its parts, beginning with the
         length prefix. `offsets` are the high watermark, last stable offset and log start offset.
         `size` is the number of bytes in `spans`, which hold the records."""
@@ -116,7 +116,7 @@ class FetchTemplate:
             at = _SESSION_ID_AT + self._is_flexible  # A flexible header has one more byte.
             before = before[:at] + SIZE.pack(session_id) + before[at + SIZE.size :]
         head = self._layout.pack(total, correlation_id, before, *offsets, self._after)
-        parts: list[Part] = [head + encoded_size, *spans]
+        parts: list[ResponsePart] = [head + encoded_size, *spans]
         if self._tail:
             parts.append(self._tail)
         return parts

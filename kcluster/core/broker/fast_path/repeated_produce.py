@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.log.partition_log import LogAppendInfo
-    from kcluster.core.turn import Part, Turn
+    from kcluster.core.turn import ResponsePart, Turn
 
 TEMPLATES_MAX: Final = 8
 """How many templates are remembered for each connection."""
@@ -61,7 +61,7 @@ class FastProduce(Waiter):
     template: ProduceTemplate
     correlation_id: int
     appended: LogAppendInfo
-    parts: list[Part] | None = None
+    parts: list[ResponsePart] | None = None
 
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         if self.parts is not None:

@@ -44,7 +44,7 @@ from kcluster.wire.messages.fetch import FetchResponse
 from kcluster.wire.security import ANONYMOUS
 
 if TYPE_CHECKING:
-    from kcluster.core.turn import Part
+    from kcluster.core.turn import ResponsePart
     from kcluster.wire.codec.frame import RequestHeader
 
 PERCENT_PER_NS: Final = 100 / 1e9
@@ -60,7 +60,7 @@ class MeteredCall(Protocol):
     def header(self) -> RequestHeader: ...
 
     @property
-    def parts(self) -> list[Part] | None: ...
+    def parts(self) -> list[ResponsePart] | None: ...
 
     size: int
     """The size of the request's frame, in bytes."""

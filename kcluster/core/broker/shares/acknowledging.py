@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.shares.partition import AcknowledgedRange
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.share_acknowledge import (
     AcknowledgementBatch,
@@ -27,15 +27,15 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.share_fetch import ShareFetchRequest
 
-Results = dict[Part, ApiError | None]
+Results = dict[TopicIdPartition, ApiError | None]
 """The result of the acknowledgements of each partition: None when they are stored."""
 
 
 def batches_by_partition(
     request: ShareFetchRequest | ShareAcknowledgeRequest,
-) -> dict[Part, list[AcknowledgementBatch]]:
+) -> dict[TopicIdPartition, list[AcknowledgementBatch]]:
     """The acknowledgements of each partition that the request names."""
-    batches: dict[Part, list[AcknowledgementBatch]] = {}
+    batches: dict[TopicIdPartition, list[AcknowledgementBatch]] = {}
     for topic in request.topics:
         for partition in topic.partitions:
             part = topic.topic_id, partition.partition_index
@@ -46,7 +46,7 @@ def batches_by_partition(
 def acknowledge(
     shares: SharePartitions,
     session: MemberShareSession,
-    batches: dict[Part, list[AcknowledgementBatch]],
+    batches: dict[TopicIdPartition, list[AcknowledgementBatch]],
     may_read: Callable[[str], bool],
     turn: Turn,
     done: Callable[[Turn, Results], None],
@@ -59,7 +59,9 @@ def acknowledge(
         turn, len(batches), lambda later, got: done(later, dict(zip(batches, got, strict=True)))
     )
 
-    def acknowledge_partition(part: Part, respond: Callable[[Turn, ApiError | None], None]) -> None:
+    def acknowledge_partition(
+        part: TopicIdPartition, respond: Callable[[Turn, ApiError | None], None]
+    ) -> None:
         def on_stored(later: Turn, code: ErrorCode) -> None:
             respond(later, ApiError(code) if code else None)
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from kcluster.core.broker.shares.selection import FetchLimits
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError
 from kcluster.wire.records.batch_header import size_of
@@ -32,13 +32,13 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 
-ReadyPartitions = dict[Part, tuple["SharePartition", list["AvailableRange"]]]
+ReadyPartitions = dict[TopicIdPartition, tuple["SharePartition", list["AvailableRange"]]]
 """The share-partitions that can deliver now, each with its available records."""
 
 
 class ShareFetchResult(NamedTuple):
-    deliveries: dict[Part, ShareDelivery]
-    errors: dict[Part, ApiError]
+    deliveries: dict[TopicIdPartition, ShareDelivery]
+    errors: dict[TopicIdPartition, ApiError]
     acknowledged: Results
 
 
@@ -83,7 +83,7 @@ class DelayedShareFetch(Waiter):
     def retry(self, turn: Turn) -> None:
         if self._is_done:
             return
-        errors: dict[Part, ApiError] = {}
+        errors: dict[TopicIdPartition, ApiError] = {}
         ready, is_confirming = self._find_ready_partitions(turn, errors)
         if is_confirming or self._acknowledged is None:
             return
@@ -99,7 +99,7 @@ class DelayedShareFetch(Waiter):
             self._respond(turn, ShareFetchResult(deliveries, errors, self._acknowledged))
 
     def _find_ready_partitions(
-        self, turn: Turn, errors: dict[Part, ApiError]
+        self, turn: Turn, errors: dict[TopicIdPartition, ApiError]
     ) -> tuple[ReadyPartitions, bool]:
         """Return the partitions that can deliver now, with their available records, and whether the
         fetch has to wait until the share coordinator has confirmed that a partition's state is
@@ -162,8 +162,8 @@ class DelayedShareFetch(Waiter):
         return size >= self._min_bytes or records >= self._wanted.records
 
     def _acquire_records(
-        self, ready: ReadyPartitions, turn: Turn, errors: dict[Part, ApiError]
-    ) -> dict[Part, ShareDelivery]:
+        self, ready: ReadyPartitions, turn: Turn, errors: dict[TopicIdPartition, ApiError]
+    ) -> dict[TopicIdPartition, ShareDelivery]:
         session, wanted = self._session, self._wanted
         deliveries = {}
         for part, (partition, free) in ready.items():

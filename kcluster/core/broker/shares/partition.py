@@ -45,7 +45,7 @@ from kcluster.core.broker.shares.in_flight import (
     RecordLock,
 )
 from kcluster.core.broker.shares.selection import FetchLimits, select_records
-from kcluster.core.coordinators.shard import CommitTimeout, Done
+from kcluster.core.coordinators.shard import CommitTimeout, OnAppended
 from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.log import ages
@@ -304,7 +304,7 @@ class SharePartition:
     # --- acknowledgements and locks -------------------------------------------------------
 
     def acknowledge(
-        self, holder: LockHolder, runs: Sequence[AcknowledgedRange], turn: Turn, done: Done
+        self, holder: LockHolder, runs: Sequence[AcknowledgedRange], turn: Turn, done: OnAppended
     ) -> None:
         """Apply all of a member's acknowledgements, and call `done` when they are stored. Raises
         ApiError when none was applied. Those of records before the start offset are ignored."""

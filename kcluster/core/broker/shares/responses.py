@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.coordinators.groups.consumer.member import Part
+    from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
 T = TypeVar("T")
 
@@ -25,7 +25,7 @@ class PartitionResponses(Generic[T]):
         """The responses by topic id."""
         self._leaders: set[int] = set()
 
-    def add(self, part: Part, response: T, *errors: int) -> LeaderIdAndEpoch:
+    def add(self, part: TopicIdPartition, response: T, *errors: int) -> LeaderIdAndEpoch:
         """Add the response for a partition. Returns its leader if one of the response's `errors`
         says that it has moved, and this broker knows where (KIP-951); otherwise both fields are
         -1."""

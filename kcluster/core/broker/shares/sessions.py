@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Protocol
 
 from kcluster.core.broker.shares.in_flight import LockHolder
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class MemberShareSession(LockHolder):
         """The number of the connection that opened it."""
         self.epoch = OPENS
         """The epoch of the last request."""
-        self.partitions: dict[Part, SharePartition | None] = {}
+        self.partitions: dict[TopicIdPartition, SharePartition | None] = {}
         """The partitions of the session, each with its `SharePartition` once that has been looked
         up. Those that have waited longest for a delivery come first."""
         self.fetch: WaitingFetch | None = None

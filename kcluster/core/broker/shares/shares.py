@@ -14,7 +14,7 @@ from kcluster.core.broker.shares.in_flight import InFlightRecords
 from kcluster.core.broker.shares.partition import ShareContext, SharePartition
 from kcluster.core.broker.shares.sessions import OPENS, MemberShareSession
 from kcluster.core.broker.shares.state_topic import ShareStateTopic
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.core.coordinators.groups.share.settings import ShareSettings, settings_of
 from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
@@ -72,7 +72,7 @@ class SharePartitions:
         """By group id and member id."""
         self._session_partitions = 0
         """The number of partitions in all sessions."""
-        self._partitions: dict[Part, dict[str, SharePartition]] = {}
+        self._partitions: dict[TopicIdPartition, dict[str, SharePartition]] = {}
         """By partition and group id."""
         self._settings: dict[str | None, ShareSettings] = {}
         """By group id. All groups without settings of their own share those under None."""
@@ -166,7 +166,7 @@ class SharePartitions:
             self.context.locks.add(turn, wait_ms, session.idleness)
 
     def add_partitions(
-        self, session: MemberShareSession, parts: Iterable[Part], turn: Turn
+        self, session: MemberShareSession, parts: Iterable[TopicIdPartition], turn: Turn
     ) -> None:
         """Add partitions to a session. If there are too many, close it and raise ApiError."""
         before = len(session.partitions)
@@ -178,7 +178,9 @@ class SharePartitions:
             text = "The share sessions of this broker have too many partitions."
             raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, text)
 
-    def remove_partitions(self, session: MemberShareSession, parts: Iterable[Part]) -> None:
+    def remove_partitions(
+        self, session: MemberShareSession, parts: Iterable[TopicIdPartition]
+    ) -> None:
         """Remove partitions from a share session. The member keeps the records that it has acquired
         from them."""
         for part in parts:
@@ -208,11 +210,11 @@ class SharePartitions:
         for by_group in self._partitions.values():
             yield from by_group.values()
 
-    def find_partition(self, group_id: str, part: Part) -> SharePartition | None:
+    def find_partition(self, group_id: str, part: TopicIdPartition) -> SharePartition | None:
         by_group = self._partitions.get(part)
         return by_group.get(group_id) if by_group is not None else None
 
-    def require_leader(self, part: Part, may_read: Callable[[str], bool]) -> Replica:
+    def require_leader(self, part: TopicIdPartition, may_read: Callable[[str], bool]) -> Replica:
         """The replica of a partition. Raises ApiError unless this broker leads it, and `may_read`
         allows the client to read its topic."""
         topic_id, index = part
@@ -228,7 +230,7 @@ class SharePartitions:
         return replica
 
     def attach_partition(
-        self, session: MemberShareSession, part: Part, replica: Replica
+        self, session: MemberShareSession, part: TopicIdPartition, replica: Replica
     ) -> SharePartition:
         """Return the share-partition that a session reads, creating it and adding the session as a
         reader if needed. Raise ApiError if it has a newer leader."""

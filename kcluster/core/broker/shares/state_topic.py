@@ -42,7 +42,7 @@ PLACES_MAX: Final = 10_000
 """For how many share-partitions the partition of the topic is remembered."""
 
 OnResult = Callable[["Turn", ShareCommandResult], None]
-Queued = list[tuple[Command, OnResult]]
+QueuedCommands = list[tuple[Command, OnResult]]
 
 
 class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
@@ -59,7 +59,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         self._peers = peers
         self._deadlines = deadlines
         self._bus_requests = bus_requests
-        self._queued: dict[int | None, Queued] = {}
+        self._queued: dict[int | None, QueuedCommands] = {}
         """The commands of this turn, by partition of the topic; None while it does not exist."""
         self._pauses_ms: dict[int | None, int] = {}
         """The next pause for each partition whose last commands have all failed."""
@@ -126,7 +126,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         for place, commands in queued.items():
             self._send_commands(turn, place, commands)
 
-    def _send_commands(self, turn: Turn, partition: int | None, queued: Queued) -> None:
+    def _send_commands(self, turn: Turn, partition: int | None, queued: QueuedCommands) -> None:
         def on_response(later: Turn, payload: memoryview | None) -> None:
             results = [ShareCommandResult(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
             if payload is not None:

@@ -21,7 +21,7 @@ from kcluster.errors import ApiError, ErrorCode
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
     from kcluster.core.coordinators.groups.shard import GroupShard
-    from kcluster.core.coordinators.shard import Done
+    from kcluster.core.coordinators.shard import OnAppended
     from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
     from kcluster.core.turn import Turn
 
@@ -45,7 +45,7 @@ def commit_offsets(
     generation: int,
     entries: dict[TopicAndPartition, OffsetAndMetadata],
     turn: Turn,
-    done: Done,
+    done: OnAppended,
     *,
     missing_group_error: ErrorCode = ErrorCode.ILLEGAL_GENERATION,
     version: int = CONSUMER_VERSION,
@@ -82,7 +82,7 @@ def commit_in_transaction(
     producer: ProducerIdAndEpoch,
     entries: dict[TopicAndPartition, OffsetAndMetadata],
     turn: Turn,
-    done: Done,
+    done: OnAppended,
     *,
     has_exact_errors: bool = False,
 ) -> None:
@@ -234,7 +234,11 @@ def offset_deletion_errors(
 
 
 def delete_offsets(
-    shard: GroupShard, group_id: str, partitions: list[TopicAndPartition], turn: Turn, done: Done
+    shard: GroupShard,
+    group_id: str,
+    partitions: list[TopicAndPartition],
+    turn: Turn,
+    done: OnAppended,
 ) -> None:
     """Delete the offsets of these partitions, and call `done` when that is committed. Partitions
     without an offset are ignored. Raises ApiError."""

@@ -23,7 +23,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups import rebalance, records, tracing
 from kcluster.core.coordinators.groups.consumer import classic_members, conversion
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
-from kcluster.core.coordinators.groups.consumer.patterns import Sees
+from kcluster.core.coordinators.groups.consumer.patterns import MaySeeTopic
 from kcluster.core.coordinators.groups.group import (
     REQUIRES_ID_VERSION,
     ClassicGroup,
@@ -60,7 +60,7 @@ def handle_join(
     client_host: str,
     turn: Turn,
     respond: RespondToJoin,
-    may_see_topic: Sees = None,
+    may_see_topic: MaySeeTopic = None,
 ) -> None:
     """Handle a JoinGroup request. `respond` is called now, or when the rebalance is over. Raises
     ApiError when the request is refused."""

@@ -27,7 +27,7 @@ from kcluster.core.coordinators.groups.group import (
 )
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
-from kcluster.core.coordinators.shard import Done, ShardPhase
+from kcluster.core.coordinators.shard import OnAppended, ShardPhase
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.group_records import encode_records
@@ -141,7 +141,7 @@ class GroupShard(GroupTable):
         turn: Turn,
         group: AnyGroup,
         entries: dict[TopicAndPartition, OffsetAndMetadata],
-        done: Done,
+        done: OnAppended,
         producer: ProducerIdAndEpoch | None = None,
     ) -> None:
         """Commit offsets, or add them to the transaction of a producer. Raises ApiError."""
@@ -167,7 +167,7 @@ class GroupShard(GroupTable):
         turn: Turn,
         group: AnyGroup,
         partitions: Sequence[TopicAndPartition],
-        done: Done | None,
+        done: OnAppended | None,
     ) -> None:
         """Delete offsets. Raises ApiError; if there were very many, some may be deleted already."""
         for first in range(0, len(partitions), TOMBSTONES):
@@ -184,7 +184,7 @@ class GroupShard(GroupTable):
         for index, partition in enumerate(partitions):
             group.offsets.delete(partition, base_offset + index, high_watermark)
 
-    def delete_group(self, turn: Turn, group: AnyGroup, done: Done | None) -> None:
+    def delete_group(self, turn: Turn, group: AnyGroup, done: OnAppended | None) -> None:
         """Delete a group and its offsets, in one batch unless there are very many. Raises ApiError,
         like `delete_offsets`."""
         partitions = group.offsets.partitions()

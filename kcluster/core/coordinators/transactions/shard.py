@@ -22,7 +22,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicPartition
 from kcluster.config.releases import Release
 from kcluster.core import traces
-from kcluster.core.coordinators.shard import Done, Shard, ShardLog, ShardPhase
+from kcluster.core.coordinators.shard import OnAppended, Shard, ShardLog, ShardPhase
 from kcluster.core.coordinators.transactions import records, transaction
 from kcluster.core.coordinators.transactions.markers import RETRY_MS, MarkerSender, Send
 from kcluster.core.coordinators.transactions.transaction import (
@@ -228,7 +228,7 @@ class TransactionShard(Shard):
         id: str,
         producer: ProducerIdAndEpoch,
         partitions: Set[TopicPartition],
-        done: Done,
+        done: OnAppended,
         version: int = 0,
     ) -> None:
         """Add partitions to a producer's transaction, and begin one if none is ongoing. `version`
@@ -258,7 +258,7 @@ class TransactionShard(Shard):
         return current.partitions
 
     def end_transaction(
-        self, turn: Turn, id: str, producer: ProducerIdAndEpoch, done: Done, *, commits: bool
+        self, turn: Turn, id: str, producer: ProducerIdAndEpoch, done: OnAppended, *, commits: bool
     ) -> None:
         """Commit or abort the transaction. `done` is called when the decision is committed. The
         markers follow. Raises ApiError."""
@@ -412,7 +412,7 @@ class TransactionShard(Shard):
         turn: Turn,
         id: str,
         new: TransactionMetadata | None,
-        done: Done | None,
+        done: OnAppended | None,
         *,
         is_end: bool = False,
     ) -> None:

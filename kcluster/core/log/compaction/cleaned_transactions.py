@@ -19,12 +19,12 @@ from collections.abc import Iterable
 from kcluster.wire.records.batch_header import Field, Header
 from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
 
-Aborted = tuple[int, int, int]
+AbortedRange = tuple[int, int, int]
 """(producer id, first offset, offset of the marker)"""
 
 
 class CleanedTransactions:
-    def __init__(self, aborted: Iterable[Aborted]) -> None:
+    def __init__(self, aborted: Iterable[AbortedRange]) -> None:
         self._aborted: dict[int, list[tuple[int, int]]] = defaultdict(list)
         """{producer id: (offset of the marker, first offset) of each aborted transaction}"""
         for producer_id, first_offset, marker_offset in aborted:

@@ -72,7 +72,7 @@ from kcluster.wire.records.batches import (
     HEADER_BYTES,
     TRANSACTIONAL,
 )
-from kcluster.wire.records.walk import RecordWalker, Walked, empty_batch, rebuild_batch
+from kcluster.wire.records.walk import RecordLocation, RecordWalker, empty_batch, rebuild_batch
 
 ENTRY_BYTES: Final = 150
 """Memory for one key beside its own bytes: a dict entry and two objects."""
@@ -312,8 +312,8 @@ class Cleaner:
         return None, 0
 
     def _retained_records(
-        self, header: Header, records: list[Walked], drops_tombstones: bool
-    ) -> list[Walked]:
+        self, header: Header, records: list[RecordLocation], drops_tombstones: bool
+    ) -> list[RecordLocation]:
         """Return the records that compaction keeps. `drops_tombstones` means that the batch's
         tombstones have expired."""
         latest, base_offset, kept = self.latest, header[Field.BASE_OFFSET], []

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from kcluster.core.log.compaction.cleaned_transactions import Aborted
+from kcluster.core.log.compaction.cleaned_transactions import AbortedRange
 from kcluster.core.log.scan import read_file
 from kcluster.core.log.segment import INDEX, LOG, TIME_INDEX, file_name
 from kcluster.core.turn import Files
@@ -57,7 +57,7 @@ class Job(msgspec.Struct, frozen=True):
     """Ids of the producers whose last batches must be kept."""
     epochs: list[tuple[int, int]]
     """The leader epoch cache, as (epoch, start offset)."""
-    aborted: list[Aborted] = []
+    aborted: list[AbortedRange] = []
     """The aborted transactions that overlap the segments."""
 
     @property

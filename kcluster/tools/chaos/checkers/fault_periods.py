@@ -13,7 +13,7 @@ from kcluster.core.traces import ClockAdvanced
 from kcluster.observe import event_traces as e
 from kcluster.observe.causes import sort_by_time
 from kcluster.observe.fault_history import FaultSpan
-from kcluster.observe.process_history import Clock, ProcessHistories
+from kcluster.observe.process_history import FormatTime, ProcessHistories
 from kcluster.wire.bus.events import ClusterEvent
 
 FAULTS_MAX: Final = 2_000
@@ -48,7 +48,7 @@ class FaultPeriod(msgspec.Struct, frozen=True):
 
 
 def faults_during(
-    events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, format_time: Clock
+    events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, format_time: FormatTime
 ) -> list[FaultPeriod]:
     """Return the periods in which processes did not run, and the faults that commands have set.
     `begun_ms` is the beginning of the load by the wall clock, and `until_ms` its end in ms after

@@ -28,7 +28,7 @@ from kcluster.observe.causes import explain_partitions
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import can_delay_messages, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
-from kcluster.observe.process_history import UNKNOWN, Clock
+from kcluster.observe.process_history import UNKNOWN, FormatTime
 from kcluster.tools.chaos.checkers.check_result import AnomalyRange, CheckResult, format_brokers
 from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.wire.bus.events import ClusterEvent
@@ -113,7 +113,7 @@ def explain_anomalies(
     producer: ProducerGuarantees,
     events: Sequence[ClusterEvent],
     begun_ms: int,
-    clock: Clock,
+    clock: FormatTime,
     faults: Sequence[FaultPeriod] = (),
 ) -> list[AnomalyFinding]:
     """Find the cause of each anomaly, and return the findings, those with the most records first.

@@ -11,7 +11,7 @@ from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import Target
-from kcluster.client_core.share_operations import Starts, fetch_start_offsets
+from kcluster.client_core.share_operations import StartOffsets, fetch_start_offsets
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.topic import AGAIN_S, BROKER_MS
@@ -63,7 +63,7 @@ class LoadShareGroup:
                     return int(config.value)
         raise ApiError(ErrorCode.INVALID_CONFIG, f"the brokers do not name group.{LIMIT}")
 
-    def _read_start_offsets(self, admin: Admin) -> Starts:
+    def _read_start_offsets(self, admin: Admin) -> StartOffsets:
         try:
             return admin.do(fetch_start_offsets(self.name))
         except ApiError as error:
@@ -71,7 +71,7 @@ class LoadShareGroup:
                 raise
             return {}
 
-    def _has_reached_ends(self, high_watermarks: Sequence[int], starts: Starts) -> bool:
+    def _has_reached_ends(self, high_watermarks: Sequence[int], starts: StartOffsets) -> bool:
         """Update `start_offsets`, and return whether the group's start offset has reached the high
         watermark in every partition."""
         for tp, end in zip(self._tps, high_watermarks, strict=True):

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
-from kcluster.core.coordinators.shard import Done
+from kcluster.core.coordinators.shard import OnAppended
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
@@ -49,7 +49,7 @@ class FakeShardLog:
         self.failures: list[ErrorCode] = []
         """The results of the next appends; NONE for one that succeeds."""
         self.deposed: ErrorCode = ErrorCode.NONE
-        self._waiting: list[tuple[int, Done]] = []
+        self._waiting: list[tuple[int, OnAppended]] = []
 
     @property
     def log_end_offset(self) -> int:
@@ -75,7 +75,7 @@ class FakeShardLog:
                 self.transactional[record.offset] = header
         return base_offset
 
-    def when_committed(self, turn: Turn, offset: int, done: Done) -> None:
+    def when_committed(self, turn: Turn, offset: int, done: OnAppended) -> None:
         if offset <= self.high_watermark:
             done(turn, ErrorCode.NONE)
         elif self.deposed:

@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.model import TopicId
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
 UNIFORM: Final = "uniform"
 RANGE: Final = "range"
@@ -33,17 +33,17 @@ class MemberSpec(msgspec.Struct, frozen=True):
 
     topics: frozenset[TopicId]
     instance_id: str | None
-    had: frozenset[Part]
+    had: frozenset[TopicIdPartition]
     """The member's previous target assignment."""
 
 
-Target = dict[str, frozenset[Part]]
+TargetAssignment = dict[str, frozenset[TopicIdPartition]]
 """{member id: partitions}, with every member of the group."""
 
 
 def assign_partitions(
     assignor: str, members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
-) -> Target:
+) -> TargetAssignment:
     """Compute the new target assignment of a group. `partitions` has the number of partitions of
     each existing topic that a member subscribes to."""
     if not members:
@@ -59,8 +59,10 @@ def assign_partitions(
 # --- range --------------------------------------------------------------------------------
 
 
-def _assign_ranges(members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]) -> Target:
-    targets: dict[str, set[Part]] = {id: set() for id in members}
+def _assign_ranges(
+    members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+) -> TargetAssignment:
+    targets: dict[str, set[TopicIdPartition]] = {id: set() for id in members}
     # Static members come first, because their order stays the same when they restart.
     ranks = {id: (spec.instance_id is None, spec.instance_id or id) for id, spec in members.items()}
     order = sorted(members, key=lambda member: ranks[member])
@@ -80,7 +82,9 @@ def _assign_ranges(members: Mapping[str, MemberSpec], partitions: Mapping[TopicI
 # --- uniform ------------------------------------------------------------------------------
 
 
-def _retainable_partitions(spec: MemberSpec, partitions: Mapping[TopicId, int]) -> set[Part]:
+def _retainable_partitions(
+    spec: MemberSpec, partitions: Mapping[TopicId, int]
+) -> set[TopicIdPartition]:
     """Return the previous partitions that the member still subscribes to, and that still exist."""
     return {
         (topic, partition)
@@ -91,11 +95,11 @@ def _retainable_partitions(spec: MemberSpec, partitions: Mapping[TopicId, int]) 
 
 def _assign_homogeneous(
     members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
-) -> Target:
+) -> TargetAssignment:
     """Compute the uniform assignment for members that all subscribe to the same topics."""
     targets = {id: _retainable_partitions(spec, partitions) for id, spec in sorted(members.items())}
     quota, extra = divmod(sum(partitions.values()), len(members))
-    taken: set[Part] = set()
+    taken: set[TopicIdPartition] = set()
     room: dict[str, int] = {}
     # The members with the most partitions keep one more than the others, so that fewer move.
     for id in sorted(targets, key=lambda member: (-len(targets[member]), member)):
@@ -115,12 +119,12 @@ def _assign_homogeneous(
 
 def _assign_heterogeneous(
     members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
-) -> Target:
+) -> TargetAssignment:
     subscribers = {
         topic: [id for id in sorted(members) if topic in members[id].topics] for topic in partitions
     }
-    targets: dict[str, set[Part]] = {}
-    taken: set[Part] = set()
+    targets: dict[str, set[TopicIdPartition]] = {}
+    taken: set[TopicIdPartition] = set()
     for id, spec in sorted(members.items()):
         targets[id] = _retainable_partitions(spec, partitions) - taken
         taken |= targets[id]
@@ -141,7 +145,9 @@ def _assign_heterogeneous(
     return {id: frozenset(parts) for id, parts in targets.items()}
 
 
-def _balance_topic(topic: TopicId, subscribers: list[str], targets: dict[str, set[Part]]) -> bool:
+def _balance_topic(
+    topic: TopicId, subscribers: list[str], targets: dict[str, set[TopicIdPartition]]
+) -> bool:
     """Move partitions of one topic from the member with the most partitions to the one with the
     fewest, until they are even. Returns whether any was moved."""
     has_moved = False

@@ -25,7 +25,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     ConsumerMember,
     MemberState,
 )
-from kcluster.core.coordinators.groups.consumer.patterns import Sees
+from kcluster.core.coordinators.groups.consumer.patterns import MaySeeTopic
 from kcluster.core.coordinators.groups.group import (
     REQUIRES_ID_VERSION,
     JoinAttempt,
@@ -49,7 +49,11 @@ if TYPE_CHECKING:
 
 
 def handle_join(
-    shard: GroupShard, group: ConsumerGroup, join: JoinAttempt, turn: Turn, may_see_topic: Sees
+    shard: GroupShard,
+    group: ConsumerGroup,
+    join: JoinAttempt,
+    turn: Turn,
+    may_see_topic: MaySeeTopic,
 ) -> None:
     """Handle JoinGroup. The response is sent when the change is committed. Raises ApiError."""
     request, version, properties, respond = join

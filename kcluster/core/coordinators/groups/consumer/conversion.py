@@ -29,7 +29,11 @@ from kcluster.core.coordinators.groups import records as classic_records
 from kcluster.core.coordinators.groups.consumer import deadlines
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
 from kcluster.core.coordinators.groups.consumer.group_update import GroupUpdate
-from kcluster.core.coordinators.groups.consumer.member import ClassicMetadata, ConsumerMember, Part
+from kcluster.core.coordinators.groups.consumer.member import (
+    ClassicMetadata,
+    ConsumerMember,
+    TopicIdPartition,
+)
 from kcluster.core.coordinators.groups.consumer.records import (
     assignment_entry,
     epoch_entry,
@@ -52,7 +56,7 @@ from kcluster.wire.records.group_records import encode_records
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
-    from kcluster.core.coordinators.shard import Done
+    from kcluster.core.coordinators.shard import OnAppended
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
 
@@ -121,7 +125,7 @@ def _upgrade_error(classic: ClassicGroup, problem: str) -> ApiError:
 def _upgrade_members(draft: GroupUpdate, classic: ClassicGroup, turn: Turn) -> None:
     """Add records for the members of a classic group. Raises ApiError."""
     group, image = draft.group, draft.shard.image()
-    taken: set[Part] = set()
+    taken: set[TopicIdPartition] = set()
     # Members whose first JoinGroup has no response yet have no partitions, and will join again.
     members = [member for member in classic.members.values() if not member.is_new]
     try:
@@ -140,7 +144,7 @@ def _upgrade_members(draft: GroupUpdate, classic: ClassicGroup, turn: Turn) -> N
 
 
 def _to_consumer_member(
-    member: ClassicMember, classic: ClassicGroup, image: ClusterImage, taken: set[Part]
+    member: ClassicMember, classic: ClassicGroup, image: ClusterImage, taken: set[TopicIdPartition]
 ) -> ConsumerMember:
     """Convert a member of a classic group to one of a consumer group. Raises RemoteProtocolError
     when its metadata is malformed, and ApiError when the group depends on the assignor of its
@@ -167,7 +171,9 @@ def _to_consumer_member(
     )
 
 
-def with_topic_ids(partitions: Iterable[TopicPartition], image: ClusterImage) -> set[Part]:
+def with_topic_ids(
+    partitions: Iterable[TopicPartition], image: ClusterImage
+) -> set[TopicIdPartition]:
     """Return the partitions with topic ids instead of names. Deleted topics are left out."""
     existing = (tp for tp in partitions if tp.topic in image.topics)
     return {(TopicId(image.topics[tp.topic].id), tp.partition) for tp in existing}
@@ -208,7 +214,7 @@ def downgrade(
     leaving_ids: Set[str],
     turn: Turn,
     cause: str,
-    done: Done,
+    done: OnAppended,
 ) -> None:
     """Convert a consumer group to a classic group, without the members `leaving_ids`. If there are
     any, the group then rebalances. Raises ApiError when nothing was changed."""
@@ -267,7 +273,11 @@ def _new_classic_group(group: ConsumerGroup, turn: Turn) -> ClassicGroup:
 
 
 def _replace_with_classic(
-    shard: GroupTable, group: ConsumerGroup, classic: ClassicGroup, turn: Turn, done: Done | None
+    shard: GroupTable,
+    group: ConsumerGroup,
+    classic: ClassicGroup,
+    turn: Turn,
+    done: OnAppended | None,
 ) -> None:
     """Put a classic group in the place of a consumer group, in the log and in the shard."""
     assignments = {member.id: member.assignment for member in classic.members.values()}

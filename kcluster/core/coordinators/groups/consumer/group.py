@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Protocol
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, Part
+from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, TopicIdPartition
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
 from kcluster.core.coordinators.groups.rebalance_tracking import RebalanceTracker
@@ -113,9 +113,9 @@ class StoredGroupState(msgspec.Struct):
     """In the order in which they joined."""
     static: dict[str, str] = {}
     """{instance id: member id}"""
-    target: dict[str, frozenset[Part]] = {}
+    target: dict[str, frozenset[TopicIdPartition]] = {}
     """{member id: its target assignment}"""
-    holders: dict[Part, str] = {}
+    holders: dict[TopicIdPartition, str] = {}
     """{partition: the member that has it, or still has to give it up}"""
     patterns: dict[str, ResolvedPattern] = {}
 
@@ -235,14 +235,19 @@ class ConsumerGroup:
     def max_size(self, settings: GroupSettings) -> int:
         return settings.consumer_max_size
 
-    def partitions_of(self, parts: Iterable[Part], image: ClusterImage) -> list[TopicPartition]:
+    def partitions_of(
+        self, parts: Iterable[TopicIdPartition], image: ClusterImage
+    ) -> list[TopicPartition]:
         """Return the named partitions that a member with the assignment `parts` reads, without
         those of deleted topics."""
         names = image.topic_names
         return [TopicPartition(names[id], index) for id, index in sorted(parts) if id in names]
 
     def reconcile_member(
-        self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
+        self,
+        member: ConsumerMember,
+        target: frozenset[TopicIdPartition],
+        owned: Collection[TopicIdPartition] | None,
     ) -> ConsumerMember:
         """Return the member's new state after one step towards its target assignment, in which it
         revokes or gains partitions. See `reconcile`."""
@@ -252,7 +257,7 @@ class ConsumerGroup:
     def mark_topics_current(self) -> None:
         self.is_stale = False
 
-    def is_free(self, part: Part, member_id: str) -> bool:
+    def is_free(self, part: TopicIdPartition, member_id: str) -> bool:
         """Whether no other member has this partition, or still has to give it up."""
         return self.facts.holders.get(part) in (None, member_id)
 
@@ -292,7 +297,7 @@ class ConsumerGroup:
         for part in self._exclusive_parts(member):
             facts.holders[part] = member.id
 
-    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[Part]:
+    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
         """Return the member's partitions (or tasks) that no other member may have at the same
         time."""
         return (*member.assigned, *member.revoking)

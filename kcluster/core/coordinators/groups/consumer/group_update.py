@@ -18,7 +18,7 @@ from kcluster.wire.records.group_records import encode_records
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
-    from kcluster.core.coordinators.shard import Done
+    from kcluster.core.coordinators.shard import OnAppended
     from kcluster.core.turn import Turn
 
 
@@ -57,7 +57,7 @@ class GroupUpdate:
     def has_records(self) -> bool:
         return bool(self._entries or self._before)
 
-    def commit(self, turn: Turn, done: Done) -> None:
+    def commit(self, turn: Turn, done: OnAppended) -> None:
         """Append the records. `done` is called when they and all earlier records of the group are
         committed. Raises ApiError when nothing was changed."""
         shard, group = self.shard, self.group

@@ -27,7 +27,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     LEAVES_FOR_A_WHILE,
     ConsumerMember,
 )
-from kcluster.core.coordinators.groups.consumer.patterns import Sees
+from kcluster.core.coordinators.groups.consumer.patterns import MaySeeTopic
 from kcluster.core.coordinators.groups.consumer.records import (
     flatten_partitions,
     partitions_by_topic,
@@ -59,7 +59,7 @@ def handle_heartbeat(
     client_host: str,
     turn: Turn,
     respond: Respond,
-    may_see_topic: Sees = None,
+    may_see_topic: MaySeeTopic = None,
 ) -> None:
     """Handle a ConsumerGroupHeartbeat request. `respond` is called when the records that the
     response depends on are committed. Raises ApiError."""

@@ -31,10 +31,10 @@ LEAVES_FOR_A_WHILE: Final = -2
 """Special member epochs in a heartbeat. The last one means that a static member leaves and will
 return. It is also the epoch of such a member in the log."""
 
-Part = tuple[TopicId, int]
+TopicIdPartition = tuple[TopicId, int]
 """(topic id, partition index). In a streams group it is a task: see `streams/group.py`."""
 
-Held = Mapping[Part, int]
+AssignmentEpochs = Mapping[TopicIdPartition, int]
 """{partition: the member epoch in which it was assigned} (KIP-1251)."""
 
 
@@ -90,8 +90,8 @@ class ConsumerMember(msgspec.Struct, frozen=True):
     epoch: int = 0
     previous_epoch: int = 0
     state: MemberState = MemberState.STABLE
-    assigned: Held = {}
-    revoking: Held = {}
+    assigned: AssignmentEpochs = {}
+    revoking: AssignmentEpochs = {}
 
     def is_reconciled_to(self, epoch: int) -> bool:
         return self.state is MemberState.STABLE and self.epoch == epoch

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from kcluster.errors import ApiError, ErrorCode
 
-Sees = Callable[[str], bool] | None
+MaySeeTopic = Callable[[str], bool] | None
 """Whether ACLs let a client see the topic with this name. None if it sees all topics."""
 
 PATTERNS_MAX: Final = 100
@@ -36,7 +36,7 @@ def check_pattern(pattern: str, group_patterns: Collection[str]) -> None:
 
 
 def matching_topics(
-    pattern: str, topics: Iterable[str], may_see_topic: Sees = None
+    pattern: str, topics: Iterable[str], may_see_topic: MaySeeTopic = None
 ) -> tuple[str, ...]:
     """Return the sorted names of the topics that match `pattern` and that the client may see.
     Raises ApiError if the pattern is invalid."""

@@ -16,16 +16,20 @@ from collections.abc import Callable, Collection, Iterable
 
 from msgspec.structs import replace
 
-from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
+from kcluster.core.coordinators.groups.consumer.member import (
+    ConsumerMember,
+    MemberState,
+    TopicIdPartition,
+)
 from kcluster.errors import ApiError, ErrorCode
 
 
 def reconcile(
     member: ConsumerMember,
     target_epoch: int,
-    target: frozenset[Part],
-    is_free: Callable[[Part], bool],
-    owned: Collection[Part] | None,
+    target: frozenset[TopicIdPartition],
+    is_free: Callable[[TopicIdPartition], bool],
+    owned: Collection[TopicIdPartition] | None,
 ) -> ConsumerMember:
     """Return the member after one step towards its target assignment. `owned` has the partitions
     that it says it owns, or is None when its request does not say. `is_free` returns whether no
@@ -58,7 +62,9 @@ def reconcile(
     return replace(member, epoch=target_epoch, state=state, assigned=kept, revoking={})
 
 
-def _owns_any(owned: Collection[Part] | None, parts: Iterable[Part]) -> bool:
+def _owns_any(
+    owned: Collection[TopicIdPartition] | None, parts: Iterable[TopicIdPartition]
+) -> bool:
     """Whether the member owns any of `parts`. That is assumed when its request does not say what it
     owns."""
     return owned is None or any(part in owned for part in parts)

@@ -22,11 +22,11 @@ from kcluster.core.coordinators.groups.consumer.group import (
     ResolvedPattern,
 )
 from kcluster.core.coordinators.groups.consumer.member import (
+    AssignmentEpochs,
     ClassicMetadata,
     ConsumerMember,
-    Held,
     MemberState,
-    Part,
+    TopicIdPartition,
 )
 from kcluster.wire.records import consumer_group_records as wire
 
@@ -44,7 +44,9 @@ class GroupRecordCodec(Protocol):
     def epoch_entry(self, shard: Any, group: Any, epoch: int, metadata_hash: int) -> Entry: ...
     def member_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
     def target_epoch_entry(self, group_id: str, epoch: int, wall_ms: int) -> Entry: ...
-    def target_entry(self, group_id: str, member_id: str, target: Iterable[Part]) -> Entry: ...
+    def target_entry(
+        self, group_id: str, member_id: str, target: Iterable[TopicIdPartition]
+    ) -> Entry: ...
     def assignment_entry(self, group_id: str, member: ConsumerMember) -> Entry: ...
     def member_tombstones(self, group_id: str, member_id: str) -> list[Entry]: ...
     def group_tombstones(self, group: Any) -> list[Entry]: ...
@@ -89,7 +91,7 @@ def target_epoch_entry(group_id: str, epoch: int, wall_ms: int) -> Entry:
     return wire.ConsumerGroupTargetAssignmentMetadataKey(group_id), value
 
 
-def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry:
+def target_entry(group_id: str, member_id: str, target: Iterable[TopicIdPartition]) -> Entry:
     topics = [wire.TopicPartition(topic, indexes) for topic, indexes in partitions_by_topic(target)]
     value = wire.ConsumerGroupTargetAssignmentMemberValue(topics)
     return wire.ConsumerGroupTargetAssignmentMemberKey(group_id, member_id), value
@@ -135,7 +137,7 @@ def group_tombstones(group: ConsumerGroup) -> list[Entry]:
     ]
 
 
-def partitions_by_topic(parts: Iterable[Part]) -> Iterator[tuple[TopicId, list[int]]]:
+def partitions_by_topic(parts: Iterable[TopicIdPartition]) -> Iterator[tuple[TopicId, list[int]]]:
     """Yield (topic id, partition indexes) for each topic in `parts`, all sorted."""
     topics: dict[TopicId, list[int]] = {}
     for topic, partition in sorted(parts):
@@ -143,13 +145,13 @@ def partitions_by_topic(parts: Iterable[Part]) -> Iterator[tuple[TopicId, list[i
     yield from topics.items()
 
 
-def flatten_partitions(topics: Iterable[Any]) -> frozenset[Part]:
+def flatten_partitions(topics: Iterable[Any]) -> frozenset[TopicIdPartition]:
     """Return all partitions in the topics of a record or a request, each of which has the fields
     `topic_id` and `partitions`."""
     return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)
 
 
-def _encode_assignment(assignment: Held) -> list[wire.TopicPartitions]:
+def _encode_assignment(assignment: AssignmentEpochs) -> list[wire.TopicPartitions]:
     return [
         wire.TopicPartitions(topic, indexes, [assignment[topic, index] for index in indexes])
         for topic, indexes in partitions_by_topic(assignment)
@@ -226,10 +228,12 @@ def _with_assignment(
     )
 
 
-def _decode_assignment(topics: list[wire.TopicPartitions], epoch: int) -> dict[Part, int]:
+def _decode_assignment(
+    topics: list[wire.TopicPartitions], epoch: int
+) -> dict[TopicIdPartition, int]:
     """Return {partition: the epoch in which it was assigned} from a record. Records of Kafka before
     4.3 have no epochs for partitions, so the member's `epoch` is used instead."""
-    held: dict[Part, int] = {}
+    held: dict[TopicIdPartition, int] = {}
     for topic in topics:
         epochs = topic.assignment_epochs or []
         for at, index in enumerate(topic.partitions):

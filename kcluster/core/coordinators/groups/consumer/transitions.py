@@ -38,7 +38,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     LEAVES_FOR_A_WHILE,
     ConsumerMember,
     MemberState,
-    Part,
+    TopicIdPartition,
 )
 from kcluster.core.coordinators.groups.consumer.records import member_entry, pattern_entry
 from kcluster.core.coordinators.groups.rebalance_tracking import leaving_cause
@@ -68,7 +68,7 @@ def find_member(
     member_id: str,
     instance_id: str | None,
     epoch: int,
-    owned: Collection[Part] | None,
+    owned: Collection[TopicIdPartition] | None,
 ) -> ConsumerMember:
     """Return the member that sends a heartbeat with this epoch, existing or new. Raises ApiError.
 
@@ -130,9 +130,9 @@ def advance_group(
     draft: GroupUpdate,
     before: ConsumerMember,
     updated: ConsumerMember,
-    owned: Collection[Part] | None,
+    owned: Collection[TopicIdPartition] | None,
     turn: Turn,
-    may_see_topic: patterns.Sees = None,
+    may_see_topic: patterns.MaySeeTopic = None,
 ) -> ConsumerMember:
     """Store the member properties that a request has changed, compute a new target assignment if
     needed, and move the member one step towards it. Returns the member's new state. `updated` has
@@ -163,7 +163,11 @@ def advance_group(
 
 
 def step_towards_target(
-    draft: GroupUpdate, before: ConsumerMember, owned: Collection[Part] | None, *, is_new: bool
+    draft: GroupUpdate,
+    before: ConsumerMember,
+    owned: Collection[TopicIdPartition] | None,
+    *,
+    is_new: bool,
 ) -> ConsumerMember:
     """Move a member one step towards its target. `before` is the member before its request."""
     group = draft.group
@@ -176,7 +180,7 @@ def step_towards_target(
     return moved
 
 
-def _resolve_patterns(draft: GroupUpdate, turn: Turn, may_see_topic: patterns.Sees) -> None:
+def _resolve_patterns(draft: GroupUpdate, turn: Turn, may_see_topic: patterns.MaySeeTopic) -> None:
     """Find the topics that match each pattern. Patterns without a subscriber are deleted."""
     group = draft.group
     wanted = {member.pattern for member in group.members.values() if member.pattern}
@@ -223,7 +227,7 @@ def _compute_target(draft: GroupUpdate, turn: Turn) -> None:
 
 
 def set_target(
-    draft: GroupUpdate, target: Mapping[str, frozenset[Part]], assignor: str, turn: Turn
+    draft: GroupUpdate, target: Mapping[str, frozenset[TopicIdPartition]], assignor: str, turn: Turn
 ) -> None:
     """Store the target assignment of each member for the group's epoch."""
     group = draft.group

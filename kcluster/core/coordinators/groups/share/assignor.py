@@ -11,25 +11,25 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from kcluster.basics.model import TopicId
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
 SIMPLE: Final = "simple"
 
 
 def assign_partitions(
-    subscriptions: Mapping[str, Collection[TopicId]], partitions: Collection[Part]
-) -> dict[str, frozenset[Part]]:
+    subscriptions: Mapping[str, Collection[TopicId]], partitions: Collection[TopicIdPartition]
+) -> dict[str, frozenset[TopicIdPartition]]:
     """Compute the partitions of each member of a share group. `subscriptions` has the topics of
     each member by its id."""
     readers: dict[TopicId, tuple[str, ...]] = {}
-    pools: dict[tuple[str, ...], list[Part]] = {}
+    pools: dict[tuple[str, ...], list[TopicIdPartition]] = {}
     for topic, index in sorted(partitions):
         if topic not in readers:
             subscribers = (id for id, topics in subscriptions.items() if topic in topics)
             readers[topic] = tuple(sorted(subscribers))
         pools.setdefault(readers[topic], []).append((topic, index))
     pools.pop((), None)
-    targets: dict[str, set[Part]] = {id: set() for id in subscriptions}
+    targets: dict[str, set[TopicIdPartition]] = {id: set() for id in subscriptions}
     for ids, parts in pools.items():
         # The members that have least so far come first, because they may get one partition more.
         members = sorted(ids, key=lambda member: len(targets[member]))

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroupState
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.core.coordinators.groups.consumer.records import (
     Entry,
     flatten_partitions,
@@ -34,9 +34,9 @@ Subscription = wire.ShareGroupMemberMetadataValue
 class StatePartitionMetadata(NamedTuple):
     """Which partitions of a group have a state in `__share_group_state`."""
 
-    initialized: frozenset[Part] = frozenset()
+    initialized: frozenset[TopicIdPartition] = frozenset()
     """Only these partitions are assigned to members."""
-    initializing: frozenset[Part] = frozenset()
+    initializing: frozenset[TopicIdPartition] = frozenset()
     deleting: frozenset[TopicId] = frozenset()
 
     @property
@@ -66,7 +66,7 @@ class ShareGroup:
         self.id = id
         self.epoch = 0
         self.members: dict[str, Subscription] = {}
-        self.target: dict[str, frozenset[Part]] = {}
+        self.target: dict[str, frozenset[TopicIdPartition]] = {}
         """The partitions of each member, by its id."""
         self.states = StatePartitionMetadata()
 
@@ -96,7 +96,7 @@ class ShareGroup:
     def member_entry(self, member_id: str, subscription: Subscription | None) -> Entry:
         return wire.ShareGroupMemberMetadataKey(self.id, member_id), subscription
 
-    def target_entry(self, member_id: str, parts: Iterable[Part] | None) -> Entry:
+    def target_entry(self, member_id: str, parts: Iterable[TopicIdPartition] | None) -> Entry:
         key = wire.ShareGroupTargetAssignmentMemberKey(self.id, member_id)
         if parts is None:
             return key, None
@@ -107,7 +107,7 @@ class ShareGroup:
         """Return the entry that stores which partitions have a state. `names` has the name of each
         topic by its id. Deleted topics are left out."""
 
-        def topic_infos(parts: Iterable[Part]) -> list[wire.TopicPartitionsInfo]:
+        def topic_infos(parts: Iterable[TopicIdPartition]) -> list[wire.TopicPartitionsInfo]:
             return [
                 wire.TopicPartitionsInfo(topic, names[topic], indexes)
                 for topic, indexes in partitions_by_topic(parts)

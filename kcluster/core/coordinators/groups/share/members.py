@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import TopicId, member_name
 from kcluster.core import traces
-from kcluster.core.coordinators.groups.consumer.member import JOINS, LEAVES, Part
+from kcluster.core.coordinators.groups.consumer.member import JOINS, LEAVES, TopicIdPartition
 from kcluster.core.coordinators.groups.consumer.records import Entry, partitions_by_topic
 from kcluster.core.coordinators.groups.share import offsets
 from kcluster.core.coordinators.groups.share.assignor import assign_partitions
@@ -186,7 +186,9 @@ def _reassign_partitions(
         offsets.apply_state_change(table, group, turn)
 
 
-def _target_entries(group: ShareGroup, target: Mapping[str, frozenset[Part]]) -> list[Entry]:
+def _target_entries(
+    group: ShareGroup, target: Mapping[str, frozenset[TopicIdPartition]]
+) -> list[Entry]:
     """Return the entries that change the group's assignment to `target`."""
     changed = (id for id in {**group.target, **target} if group.target.get(id) != target.get(id))
     return [group.target_entry(id, target.get(id)) for id in changed]

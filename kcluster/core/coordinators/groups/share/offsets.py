@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import TopicId
 from kcluster.core import traces
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.core.coordinators.groups.share.group import ShareGroup, StatePartitionMetadata
-from kcluster.core.coordinators.shard import CommitTimeout, Done
+from kcluster.core.coordinators.shard import CommitTimeout, OnAppended
 from kcluster.core.purgatory import DelayedCall
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import (
@@ -40,7 +40,7 @@ AGAIN_MS: Final = 500
 """A record of the group is tried again after this time when too few replicas are in sync."""
 
 
-def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[Part]:
+def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[TopicIdPartition]:
     """Return all partitions of the given topics. Topics that do not exist are left out."""
     existing = filter(None, map(image.topic_by_id, topics))
     return frozenset((TopicId(topic.id), index) for topic in existing for index in topic.partitions)
@@ -61,7 +61,11 @@ def find_idle_group(table: ShareTable, group_id: str, *, creates: bool = False) 
 
 
 def reset_offsets(
-    table: ShareTable, group: ShareGroup, start_offsets: Mapping[Part, int], turn: Turn, done: Done
+    table: ShareTable,
+    group: ShareGroup,
+    start_offsets: Mapping[TopicIdPartition, int],
+    turn: Turn,
+    done: OnAppended,
 ) -> None:
     """Reset the start offsets of a share group's partitions to `start_offsets`, with no record in
     flight. Raises ApiError."""
@@ -79,7 +83,7 @@ def delete_offsets(
     group: ShareGroup,
     topics: Collection[TopicId],
     turn: Turn,
-    done: Done,
+    done: OnAppended,
     *,
     ends_group: bool = False,
 ) -> None:
@@ -95,7 +99,11 @@ def delete_offsets(
 
 
 def _begin_change(
-    table: ShareTable, group: ShareGroup, states: StatePartitionMetadata, turn: Turn, done: Done
+    table: ShareTable,
+    group: ShareGroup,
+    states: StatePartitionMetadata,
+    turn: Turn,
+    done: OnAppended,
 ) -> None:
     entries = [group.epoch_entry(), group.states_entry(states, table.broker.image.topic_names)]
     table.write(turn, group, entries)
@@ -110,7 +118,7 @@ def apply_state_change(
     table: ShareTable,
     group: ShareGroup,
     turn: Turn,
-    start_offsets: Mapping[Part, int] | None = None,
+    start_offsets: Mapping[TopicIdPartition, int] | None = None,
     *,
     ends_group: bool = False,
 ) -> None:
@@ -139,7 +147,7 @@ def apply_state_change(
 
 
 def _build_commands(
-    table: ShareTable, group: ShareGroup, start_offsets: Mapping[Part, int]
+    table: ShareTable, group: ShareGroup, start_offsets: Mapping[TopicIdPartition, int]
 ) -> list[Command]:
     states = group.states
     decision = (table.shard.log.leader_epoch, group.written_end)

@@ -6,9 +6,9 @@ A task is a subtopology and a partition number. A member has it in a role:
     STANDBY   It keeps a copy of the task's state. Members of several processes may have this role.
     WARMUP    Like STANDBY. No assignor of Kafka 4.4 gives this role, so neither does kcluster.
 
-A task in a role is a `Part` whose first element is the role followed by the subtopology id. So the
-code of consumer groups moves tasks between members as it moves partitions. No process has a task
-twice, because its threads share the directory with the task's state.
+A task in a role is a `TopicIdPartition` whose first element is the role followed by the subtopology
+id. So the code of consumer groups moves tasks between members as it moves partitions. No process
+has a task twice, because its threads share the directory with the task's state.
 
 Based on KIP-1071 and Kafka's StreamsGroup and CurrentAssignmentBuilder.
 """
@@ -27,7 +27,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
     ConsumerGroupState,
     StoredGroupState,
 )
-from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, Part
+from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, TopicIdPartition
 from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
 from kcluster.core.coordinators.groups.streams import topology
 from kcluster.wire.messages import streams_group_heartbeat as wire
@@ -44,15 +44,15 @@ WARMUP: Final = b"W"
 ROLES: Final = (ACTIVE, STANDBY, WARMUP)
 
 
-def task_in_role(role: bytes, task: Task) -> Part:
+def task_in_role(role: bytes, task: Task) -> TopicIdPartition:
     return TopicId(role + task[0].encode()), task[1]
 
 
-def tasks_with_role(parts: Iterable[Part], role: bytes) -> list[Task]:
+def tasks_with_role(parts: Iterable[TopicIdPartition], role: bytes) -> list[Task]:
     return [(name[1:].decode(), index) for name, index in parts if name[:1] == role]
 
 
-def decode_tasks(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
+def decode_tasks(*lists: Iterable[wire.TaskIds]) -> frozenset[TopicIdPartition]:
     """Merge the lists of active, standby and warm-up tasks of a message or a record into one set,
     in which each task is tagged with its role."""
     return frozenset(
@@ -63,7 +63,7 @@ def decode_tasks(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
     )
 
 
-def encode_tasks(parts: Iterable[Part]) -> list[list[wire.TaskIds]]:
+def encode_tasks(parts: Iterable[TopicIdPartition]) -> list[list[wire.TaskIds]]:
     """Split a set of tasks into the active, standby and warm-up lists of a message or a record."""
     lists: dict[bytes, list[wire.TaskIds]] = {role: [] for role in ROLES}
     for name, indexes in partitions_by_topic(parts):
@@ -71,7 +71,7 @@ def encode_tasks(parts: Iterable[Part]) -> list[list[wire.TaskIds]]:
     return list(lists.values())
 
 
-def _with_role(role: bytes, part: Part) -> Part:
+def _with_role(role: bytes, part: TopicIdPartition) -> TopicIdPartition:
     return TopicId(role + part[0][1:]), part[1]
 
 
@@ -157,7 +157,7 @@ class StreamsGroup(ConsumerGroup):
         return AssignmentInputs(self.facts.topology.epoch if is_ready else -1, configs)
 
     def partitions_of(
-        self, parts: Iterable[Part], image: ClusterImage, role: bytes = ACTIVE
+        self, parts: Iterable[TopicIdPartition], image: ClusterImage, role: bytes = ACTIVE
     ) -> list[TopicPartition]:
         """Return the input partitions of the tasks in one role."""
         return [
@@ -196,7 +196,7 @@ class StreamsGroup(ConsumerGroup):
 
     # --- members --------------------------------------------------------------------------
 
-    def is_free(self, part: Part, member_id: str) -> bool:
+    def is_free(self, part: TopicIdPartition, member_id: str) -> bool:
         """Whether no other member has this active task, and no other member of the same process has
         the task in any role."""
         process_id = self.members[member_id].streams.process_id
@@ -209,7 +209,10 @@ class StreamsGroup(ConsumerGroup):
         )
 
     def reconcile_member(
-        self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
+        self,
+        member: ConsumerMember,
+        target: frozenset[TopicIdPartition],
+        owned: Collection[TopicIdPartition] | None,
     ) -> ConsumerMember:
         """Return the member after its next step towards `target`.
 
@@ -231,7 +234,7 @@ class StreamsGroup(ConsumerGroup):
                 assigned[standby] = moved.epoch
         return msgspec.structs.replace(moved, assigned=assigned)
 
-    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[Part]:
+    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
         return [part for part in super()._exclusive_parts(member) if part[0][:1] == ACTIVE]
 
     def drop_member(self, member_id: str) -> None:

@@ -25,8 +25,8 @@ from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
     LEAVES_FOR_A_WHILE,
     ConsumerMember,
-    Part,
     StreamsMetadata,
+    TopicIdPartition,
 )
 from kcluster.core.coordinators.groups.streams import assignor, records, topology
 from kcluster.core.coordinators.groups.streams.group import (
@@ -194,7 +194,7 @@ def _advance_group(
     request: StreamsGroupHeartbeatRequest,
     before: ConsumerMember,
     updated: ConsumerMember,
-    owned: Collection[Part] | None,
+    owned: Collection[TopicIdPartition] | None,
     turn: Turn,
 ) -> ConsumerMember:
     """Store what a member's heartbeat has changed, compute a new target assignment if needed, and
@@ -249,7 +249,7 @@ def _record_task_offsets(
     group: StreamsGroup,
     configured: topology.ConfiguredTopology,
     request: StreamsGroupHeartbeatRequest,
-    unassigned: list[Part],
+    unassigned: list[TopicIdPartition],
 ) -> None:
     """Keep the offsets that a member reports for tasks of the topology. Raises ApiError if it owns
     a task that neither the topology nor the member has."""

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.core.coordinators.groups.consumer.member import (
+    AssignmentEpochs,
     ConsumerMember,
-    Held,
     MemberState,
-    Part,
     StreamsMetadata,
+    TopicIdPartition,
 )
 from kcluster.core.coordinators.groups.consumer.records import Entry, existing_or_new_member
 from kcluster.core.coordinators.groups.streams.group import (
@@ -80,7 +80,7 @@ def target_epoch_entry(group_id: str, epoch: int, wall_ms: int) -> Entry:
     return wire.StreamsGroupTargetAssignmentMetadataKey(group_id), value
 
 
-def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry:
+def target_entry(group_id: str, member_id: str, target: Iterable[TopicIdPartition]) -> Entry:
     value = wire.StreamsGroupTargetAssignmentMemberValue(*encode_tasks(target))
     return wire.StreamsGroupTargetAssignmentMemberKey(group_id, member_id), value
 
@@ -94,7 +94,7 @@ def assignment_entry(group_id: str, member: ConsumerMember) -> Entry:
     return wire.StreamsGroupCurrentMemberAssignmentKey(group_id, member.id), value
 
 
-def _encode_assignment(assignment: Held) -> list[list[wire.HeldTaskIds]]:
+def _encode_assignment(assignment: AssignmentEpochs) -> list[list[wire.HeldTaskIds]]:
     lists = [
         [wire.HeldTaskIds(ids.subtopology_id, ids.partitions) for ids in listed]
         for listed in encode_tasks(assignment)
@@ -179,7 +179,7 @@ def _with_metadata(
 def _with_assignment(
     member: ConsumerMember, value: wire.StreamsGroupCurrentMemberAssignmentValue
 ) -> ConsumerMember:
-    def task_epochs(*lists: list[wire.HeldTaskIds]) -> Held:
+    def task_epochs(*lists: list[wire.HeldTaskIds]) -> AssignmentEpochs:
         # Only active tasks have an epoch of their own.
         epochs = dict.fromkeys(sorted(decode_tasks(*lists)), value.member_epoch)
         for ids in lists[0]:

@@ -11,25 +11,25 @@ from kcluster.core.coordinators.groups.consumer.assignors import (
     RANGE,
     UNIFORM,
     MemberSpec,
-    Target,
+    TargetAssignment,
     assign_partitions,
 )
-from kcluster.core.coordinators.groups.consumer.member import Part
+from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
 T, U = TopicId(b"t" * 16), TopicId(b"u" * 16)
 
 
 def spec(
-    *topics: TopicId, had: Target | None = None, id: str = "", instance: str = ""
+    *topics: TopicId, had: TargetAssignment | None = None, id: str = "", instance: str = ""
 ) -> MemberSpec:
     return MemberSpec(frozenset(topics), instance or None, (had or {}).get(id, frozenset()))
 
 
-def sizes(target: Target) -> dict[str, int]:
+def sizes(target: TargetAssignment) -> dict[str, int]:
     return {id: len(parts) for id, parts in target.items()}
 
 
-def moved(before: Target, after: Target) -> int:
+def moved(before: TargetAssignment, after: TargetAssignment) -> int:
     """The partitions that have moved to another member."""
     owner = {part: id for id, parts in before.items() for part in parts}
     return sum(owner.get(part, id) != id for id, parts in after.items() for part in parts)
@@ -49,7 +49,10 @@ def test_uniform_moves_no_more_than_it_must() -> None:
 
 def test_uniform_lets_a_member_keep_one_partition_more() -> None:
     topics = {T: 5}
-    had: Target = {"b": frozenset((T, i) for i in range(3)), "a": frozenset({(T, 3), (T, 4)})}
+    had: TargetAssignment = {
+        "b": frozenset((T, i) for i in range(3)),
+        "a": frozenset({(T, 3), (T, 4)}),
+    }
     again = {id: spec(T, had=had, id=id) for id in "ab"}
     assert assign_partitions(UNIFORM, again, topics) == had
 
@@ -83,8 +86,8 @@ def assigned(
     assignor: str,
     wanted: dict[str, frozenset[TopicId]],
     partitions: dict[TopicId, int],
-    had: Target,
-) -> Target:
+    had: TargetAssignment,
+) -> TargetAssignment:
     known = {
         id: MemberSpec(frozenset(topics & partitions.keys()), None, had.get(id, frozenset()))
         for id, topics in wanted.items()
@@ -93,7 +96,7 @@ def assigned(
     counted = {topic: count for topic, count in partitions.items() if topic in subscribed}
     target = assign_partitions(assignor, known, counted)
     assert target.keys() == wanted.keys()
-    everything: list[Part] = [part for parts in target.values() for part in parts]
+    everything: list[TopicIdPartition] = [part for parts in target.values() for part in parts]
     assert sorted(everything) == sorted(
         (topic, index) for topic, count in counted.items() for index in range(count)
     )
@@ -126,7 +129,7 @@ def test_each_partition_has_one_owner_that_subscribes_to_it(
 def test_uniform_stays_even_when_members_and_topics_change(
     rounds: list[frozenset[str]], partitions: dict[TopicId, int]
 ) -> None:
-    target: Target = {}
+    target: TargetAssignment = {}
     for members in rounds:
         wanted = dict.fromkeys(sorted(members), frozenset(TOPICS))
         target = assigned(UNIFORM, wanted, partitions, target)

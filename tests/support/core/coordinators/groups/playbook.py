@@ -22,7 +22,7 @@ from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAn
 from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.core.coordinators.groups.settings import GroupSettings
 from kcluster.core.coordinators.groups.shard import GroupShard
-from kcluster.core.coordinators.shard import Done, ShardPhase
+from kcluster.core.coordinators.shard import OnAppended, ShardPhase
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
@@ -428,7 +428,7 @@ class Story:
             offset = self.log.append(self.turn, marker)
             self.shard.end_transaction(event.producer, offset, commits=event.commits)
 
-    def _done(self, name: str) -> Done:
+    def _done(self, name: str) -> OnAppended:
         def done(turn: Turn, error: ErrorCode) -> None:
             self.heard.append(Refused(name, error) if error else Ok(name))
 
