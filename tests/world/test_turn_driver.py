@@ -237,7 +237,7 @@ from kcluster.core.turn import Timer
 class Core:
     def handle(self, event, turn): raise AssertionError("a bug")
     def settle(self, turn): pass
-    def disk_failed(self, turn, operation, errno): pass
+    def on_disk_failure(self, turn, operation, errno): pass
 loop = asyncio.new_event_loop()
 driver = TurnDriver(Core(), RealWorld(sys.argv[1], loop), loop)
 driver.start()
@@ -262,9 +262,9 @@ from kcluster.world.world import RealWorld
 class Core:
     def handle(self, event, turn): print(type(event).__name__, flush=True)
     def settle(self, turn): pass
-    def disk_failed(self, turn, operation, errno): pass
+    def on_disk_failure(self, turn, operation, errno): pass
 loop = asyncio.new_event_loop()
-driver = TurnDriver(Core(), RealWorld(sys.argv[1], loop), loop, stood_still_ms=100)
+driver = TurnDriver(Core(), RealWorld(sys.argv[1], loop), loop, stall_limit_ms=100)
 driver.start()
 print("started", flush=True)
 loop.run_forever()

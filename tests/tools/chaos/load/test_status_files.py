@@ -59,7 +59,7 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
 ) -> None:
     code = (
         "from kcluster.tools.chaos.load.status_files import *\n"
-        f"LoadPublisher('dev', 'a1', '', 't', lambda: ())._write('running', {FIGURES})\n"
+        f"LoadStatusPublisher('dev', 'a1', '', 't', lambda: ())._write('running', {FIGURES})\n"
         "print(flush=True)\n"
         "input()"
     )
