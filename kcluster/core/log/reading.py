@@ -149,8 +149,8 @@ def read_headers(log: LogState, offset: int, upto: int) -> Iterator[Header]:
 
 
 def read_bytes(log: LogState, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:
-    """Read at least one batch from `offset` on, within the limits of `read`. Returns (the bytes,
-    the next offset)."""
+    """Read batches from `offset` on, within the limits of `read`, but at least one if there is one.
+    Returns (the bytes, the next offset)."""
     result = read(log, offset, max_bytes, upto)
     parts = [log.files.read(span.path, span.position, span.size) for span in result.spans]
     data = parts[0] if len(parts) == 1 else b"".join(parts)

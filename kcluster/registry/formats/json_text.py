@@ -14,7 +14,7 @@ _quoted: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
 class ExactNumber(Decimal):
-    """A number with a fraction or an exponent, which messages show as JSON has it."""
+    """A Decimal that error messages print as `1.5`, and not as `Decimal('1.5')`."""
 
     __slots__ = ()
     __repr__ = Decimal.__str__
