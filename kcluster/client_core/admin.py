@@ -1,6 +1,6 @@
 """Runs the operations of the admin client.
 
-    operation --Ask--> AdminCore: exchange --response or None--> operation --return--> result
+    operation --request--> AdminCore: exchange --response or None--> operation --return--> result
 
 An operation is a generator (see `operations.py`, `group_operations.py` and
 `transaction_operations.py`). It yields requests (`SendRequest`) and pauses (`Pause`), and returns

@@ -1,6 +1,6 @@
 """The results of produced records, for each batch and for each record.
 
-    Delivery(batch, index)  --reads-->  ProducerBatch.outcome: None, Delivered or Failed
+    Delivery(batch, index)  --reads-->  ProducerBatch.outcome: None, DeliveredBatch or FailedBatch
 
 Each record has one small object, its `Delivery`. Its offset is computed from that of the batch. A
 batch that a broker refuses as too large is replaced by two smaller ones, its `parts` (KIP-126).

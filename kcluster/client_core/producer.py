@@ -1,7 +1,7 @@
 """The state machine of the producer: batches, sequence numbers and retries.
 
-    send(record) -> open batch -> closed when full or after linger_ms -> in flight -> Delivered
-                                                                                    | Failed
+    send(record) -> open batch -> closed when full or after linger_ms -> in flight -> delivered
+                                                                                    | failed
 
 Each partition has at most one batch in flight, which keeps its records in order. A retry sends the
 same bytes with the same sequence numbers, so that the broker recognises a repeated batch (KIP-98).

@@ -1,6 +1,6 @@
 """Finds the outages in events: the cause of each, its effects, and whether it is over. No I/O.
 
-    events, snapshots --> Outages --> Outage: the steps of each process (Timeline), its events
+    events, snapshots --> OutageTracker --> Outage: steps of each process (Timeline), its events
                                           '-> observe/outage_texts.py: one sentence for users
 
 A kill, a stop, a pause or a fault begins an outage, and so does a process that ends or falls silent

@@ -103,7 +103,7 @@ class KilledProcess:
 
     @property
     def recovered_at_ns(self) -> int:
-        """When the process had recovered. Valid once `is_reached("recovered_at_ns")`."""
+        """When the process had recovered. Valid once `is_reached("recovered")`."""
         if self.id == COORDINATOR:
             return self.served
         return max(self.unfenced, *self.back.values(), *self.led.values(), 0)

@@ -1,6 +1,6 @@
 """Finds the directory and the running supervisor of a cluster by its name.
 
-    name --locate--> directory --read_cluster--> ClusterFile --connect--> ControlClient
+    name --look up--> directory --read_cluster--> ClusterFile --connect--> ControlClient
 
 This module only reads the files of a cluster. `processes/datadir/workdir.py` writes them.
 """

@@ -1,6 +1,6 @@
 """Clients authenticate with SASL. Each mechanism is a state machine without any I/O.
 
-    token of the client --> exchange.evaluate --> Challenge, Accepted, Rejected or SlowCheck
+    token of the client --> exchange.evaluate --> Challenge, AuthSuccess, AuthFailure or SlowCheck
 
 exchange    these results
 scram       SCRAM-SHA-256 and SCRAM-SHA-512

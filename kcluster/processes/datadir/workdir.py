@@ -85,7 +85,7 @@ class Workdir:
 
     claim --> (set up `cluster`) --> commit_start --> release | roll_back_start | purge
       |                                |
-      '---- start refused: abandon <---'
+      '-- start refused: abort_start <-'
     """
 
     def __init__(self, directory: Path, cluster: ClusterFile, lock_fd: int) -> None:

@@ -1,7 +1,7 @@
 """The interface that Avro, JSON Schema and Protobuf schemas have in common.
 
 schema = parse(SchemaType.AVRO, text, references={})
-schema.identity()                 # equal for schemas that are the same
+schema.equivalence_key()          # equal for schemas that are the same
 schema.read_incompatibilities(earlier)       # empty when `schema` is backward compatible
 """
 
@@ -88,7 +88,7 @@ class Schema(abc.ABC):
         return self.text
 
     def resolved_text(self) -> str:
-        """The text for `format=resolved_text`, in which Avro writes out the types of its
+        """The text for `format=resolved`, in which Avro writes out the types of its
         references."""
         return self.text
 

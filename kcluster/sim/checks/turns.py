@@ -1,6 +1,6 @@
 """Checks what a process does in a turn (one batch of events), from those events and its responses.
-These checks complement the checks of replicas in `watch`, and only read the state of the simulated
-processes.
+These checks complement the checks of replicas in `cluster_observer`, and only read the state of the
+simulated processes.
 
     check_received    INV-10: messages of ended incarnations are ignored
     check_broker      INV-7: followers of an older epoch; INV-17: replicas that a whole image does

@@ -1,7 +1,7 @@
 """Finds the cause of each anomaly in the journal of the cluster.
 
-    Verdict.runs: places of anomalies --.
-    journal --> observe/causes.py: -----+--> Finding: "orders-1, offsets 812 to 840 lost", causes
+    CheckResult: places of anomalies ---.
+    journal --> observe/causes.py: -----+--> finding: "orders-1, offsets 812 to 840 lost", causes
                 elections, causes
 
 A record that was acknowledged at an offset is lost when a broker becomes leader whose log ends at
