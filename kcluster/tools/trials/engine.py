@@ -125,8 +125,8 @@ class TrialRunner(msgspec.Struct):
 
     def _divide_input(self, trial: TrialSpec) -> InputPhases:
         """Divide the input into the records before, during and after the fault, so that losing
-        those during the fault would change the results. Raises Inconclusive if this input cannot be
-        divided like that."""
+        those during the fault would change the results. Raises TrialInconclusive if this input
+        cannot be divided like that."""
         portion, reference = self.setup.input_slice, self.reference
         watched, before = trial.watched_outputs(reference), portion(0, FAULT_BEGINS)
         blind = f"would not change {join_with_and(sorted(watched))}, so give it more varied input"
