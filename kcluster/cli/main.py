@@ -130,10 +130,8 @@ def _dispatch(
     from kcluster.cli.framework.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
-    if command in COMMANDS:
-        root = root_cache[command] = root_cache.get(command) or loader.load_commands(command)
-    else:  # No command runs: the result is the help, or an error with suggestions.
-        root = loader.cached_commands()
+    known = command if command in COMMANDS else ""
+    root = root_cache[known] = root_cache.get(known) or loader.load_commands(known)
     if not gc.isenabled():  # only for the first command of `up --attached`
         gc.freeze()
         gc.enable()

@@ -41,10 +41,10 @@ def _check_syntax() -> tuple[int, str]:
 
     from kcluster.cli.framework import loader, parameters
 
-    root = loader.cached_commands()
+    root = loader.load_commands()
     for _, command in parameters.commands_in(root):
         command.invoke = lambda context: None
-    roots = dict.fromkeys(root.commands, root)
+    roots = dict.fromkeys(["", *root.commands], root)
     for words in json.load(sys.stdin):
         if code := main.run(words, roots):
             return code, f"{' '.join(words)}: "
