@@ -77,8 +77,10 @@ def _current_value(context: DecisionContext, resource: int, name: str, setting: 
     overrides = context.image.config_overrides(resource, name)
     if resource == TOPIC_RESOURCE:
         return context.settings.topic_text(setting.name, overrides)
+    if setting.name in overrides:
+        return overrides[setting.name]
     broker_key = setting.synonym if resource == GROUP_RESOURCE else None
-    return overrides.get(setting.name, context.settings.text(broker_key or setting.name))
+    return context.settings.text(broker_key or setting.name)
 
 
 def _split_items(text: str) -> list[str]:
