@@ -47,7 +47,7 @@ from kcluster.tools.trials.reference_runs import (
 )
 from kcluster.tools.trials.report import Report, TrialReport
 from kcluster.tools.trials.results import ResultRecord
-from kcluster.tools.trials.run import CONFIG, ProgramExited, SharedSetup, open_run
+from kcluster.tools.trials.run import CONFIG, POLL_S, ProgramExited, SharedSetup, open_run
 from kcluster.tools.trials.trial_context import FaultNotTriggered, TrialContext, TrialNotApplicable
 from kcluster.tools.trials.trials import NAMES, ROWS, TrialSpec
 from kcluster.world import platform
@@ -324,9 +324,13 @@ def _run_in_parallel(setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs:
     with ThreadPoolExecutor(jobs, "run") as threads:
         try:
             futures = [threads.submit(call) for call in calls]
-            done, _ = wait(futures, return_when=FIRST_EXCEPTION)
-            for future in done:
-                future.result()
+            pending = set(futures)
+            while pending:
+                # The kernel may deliver a signal to any thread. Python runs its handler only when
+                # the main thread wakes up, so this wait needs a timeout.
+                done, pending = wait(pending, POLL_S, FIRST_EXCEPTION)
+                for future in done:
+                    future.result()
         except BaseException:
             setup.stops.set()
             raise

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import signal
+import sys
+import threading
+from concurrent import futures
 from pathlib import Path
+from traceback import walk_stack
 from typing import Any
 
 import pytest
@@ -16,6 +21,7 @@ from kcluster.tools.trials.run import ProgramExited
 from kcluster.tools.trials.trial_context import FaultNotTriggered
 from kcluster.tools.trials.trials import NAMES
 from tests.support.trials import COUNT, Scripted, results, setup_of
+from tests.support.waiting import wait_until
 
 ALL = range(COUNT)
 OPTIONAL = ("deploy", "outage", "evict")
@@ -37,7 +43,8 @@ FINDINGS: dict[FindingKind, tuple[str, list[int], dict[str, Any]]] = {
         {"unfinished": ResultDifference(FindingKind.CRASH_LOOP, "", 0, [])},
     ),
 }
-"""For each kind: a trial that finds it, the results that it leaves, and other fields of `Tried`."""
+"""For each kind: a trial that finds it, the results that it leaves, and other fields of
+`TrialResult`."""
 
 
 def finds(app: Scripted, kind: FindingKind) -> str:
@@ -397,3 +404,22 @@ def test_run_trials_returns_only_if_the_expectation_has_held(app: Scripted) -> N
         kcluster.run_trials(*arguments)
     with pytest.raises(InvalidInput, match="there is no trial"):
         kcluster.run_trials(*arguments, trials=["kill"])
+
+
+def test_a_signal_that_the_thread_of_a_run_receives_stops_the_runs() -> None:
+    setup, main_id = setup_of(), threading.get_ident()
+    setup.stops = threading.Event()
+    was_stopped = []
+
+    def is_main_thread_waiting() -> bool:
+        frames = [frame.f_code for frame, _ in walk_stack(sys._current_frames()[main_id])]
+        return frames[0] is threading.Condition.wait.__code__ and futures.wait.__code__ in frames
+
+    def run() -> None:
+        wait_until(is_main_thread_waiting, "the main thread waits for the runs")
+        signal.pthread_kill(threading.get_ident(), signal.SIGINT)
+        was_stopped.append(setup.stops.wait(10))
+
+    with pytest.raises(KeyboardInterrupt):
+        engine._run_in_parallel(setup, [run], 1)
+    assert was_stopped == [True]
