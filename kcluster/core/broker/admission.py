@@ -1,6 +1,6 @@
 """Decides when a request is served: at once, when the broker is ready, or later if it is large.
 
-    frame -> is the broker ready? -> does it name few topics and partitions? -> Connections
+    frame -> is the broker ready? -> does it name few topics and partitions? -> its handler
                  | no                              | no
                  `-> waits until it is             `-> large: served one at a time, with a pause
                                                        after each one that took long

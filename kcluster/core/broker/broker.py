@@ -3,7 +3,7 @@
     Request, KafkaRequest     --> RequestAdmission --> handlers (one for each API)
     Open, Ack                 --> OutgoingStreams, to the followers of partitions that it leads
     Push, Diverge, Refuse     --> IncomingStreams, from the leaders of partitions that it follows
-    Registered, MetadataDelta --> MetadataUpdates --> Roles: which partitions it leads and follows
+    Registered, MetadataDelta --> MetadataUpdates --> ReplicaRoles: what it leads and follows
     timers                    --> PeriodicTasks: lag, probes, flushes, retention, checkpoints
 
 A turn has two steps. `handle` takes in an event, adds writes to the turn, and marks the replicas
@@ -403,7 +403,8 @@ class BrokerCore:
             self.roles.expand_isr(replica, turn)
 
     def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
-        """A disk operation other than an append failed. Take the log that it belongs to offline."""
+        """A disk operation other than an append failed. Take the log that it belongs to offline,
+        or the logs that depend on it if it wrote a checkpoint."""
         path = operation.source if isinstance(operation, Rename) else operation.path
         cause = f"{errno_name(errno)} on {path}"
         replica = self.replica_set.replica_of_path(path)
@@ -551,8 +552,8 @@ class BrokerCore:
     # --- replication ----------------------------------------------------------------------
 
     def _on_role_change(self, replica: Replica, turn: Turn) -> None:
-        """Start or stop the coordinator for this partition, if it belongs to a coordinator's
-        internal topic."""
+        """Handle a change of a replica's role. Load or unload its coordinator shard if it belongs
+        to an internal topic, and close the share-partitions of its previous leadership."""
         self.groups.on_role_change(replica, turn)
         self.transactions.on_role_change(replica, turn)
         if self.context.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:

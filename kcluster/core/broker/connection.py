@@ -23,7 +23,8 @@ NAME_CHARACTERS: Final = 200
 
 
 class OpenRequest(Protocol):
-    """A request that has no response yet: a `Call` or a `FastProduce`."""
+    """A request in the queue of its connection, until its response is sent in request order: a
+    `Call`, a `FastProduce` or a `HeaderlessToken`."""
 
     @property
     def connection(self) -> Connection: ...
@@ -46,7 +47,8 @@ class AuthenticationGate(Protocol):
     """Decides which requests of a connection may be served while its client has to authenticate."""
 
     def admits(self, frame: memoryview, turn: Turn) -> bool:
-        """Whether this frame is a request that may be served now."""
+        """Return whether the caller may serve this frame now. If not, the gate deals with it: it
+        holds the frame, takes it as a SASL token, or refuses it and closes the connection."""
 
     def handshake(self, call: Any, mechanism: str, turn: Turn) -> Any:
         """Handle a SaslHandshake request for this mechanism. Returns the response, or None
@@ -67,7 +69,7 @@ class Connection(msgspec.Struct, eq=False):
     bus_id: int
     """Where responses are sent on the bus: a control connection, or another broker."""
     calls: deque[OpenRequest] = msgspec.field(default_factory=deque)
-    """The requests that have no response yet, the oldest first."""
+    """The requests whose responses are not sent yet, the oldest first."""
     produce_templates: list[ProduceTemplate] = []
     """The templates of Produce requests that the client may repeat."""
     fetch_templates: list[FetchTemplate] = []

@@ -58,7 +58,7 @@ NO_BODY: Final = memoryview(b"")
 
 
 class Call(msgspec.Struct, eq=False):
-    """One request that has no response yet."""
+    """One request of a client or another broker, from its arrival until its response is sent."""
 
     _connections: ClientConnections
     connection: Connection
@@ -88,8 +88,8 @@ class Call(msgspec.Struct, eq=False):
     spent_ns: int = 0
 
     def apply_quotas(self, meter: QuotaMeter, size: int) -> None:
-        """Apply the client's quotas to this request. Call this before it is handled. `size` is that
-        of the frame in bytes."""
+        """Attach the client's quota meter and start timing this request, before it is handled.
+        The client is throttled later, with the response. `size` is that of the frame in bytes."""
         self.metered = meter
         self.size = size
         meter.start_timing(self)
@@ -170,7 +170,8 @@ class Call(msgspec.Struct, eq=False):
 
 class ResponseModifier(Protocol):
     def apply(self, response: Message) -> Message:
-        """The response to send in place of this one."""
+        """Return a copy of the response without what ACLs hide from the client, and with the
+        errors for the denied parts of its request."""
 
 
 class FaultyResponse(Protocol):

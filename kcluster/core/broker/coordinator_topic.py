@@ -148,7 +148,7 @@ class CoordinatorTopic(ABC, Generic[S]):
         self.is_like_kafka = state.settings.like_kafka is not None
         self.creation: str | None = None
         """The result of creating the topic: None before the first request for it, "" while there is
-        no response, then an error."""
+        no response, then the error message or the name of the error code, which may be NONE."""
         self.shards: dict[int, S] = {}
         """By partition, for the partitions that this broker leads."""
 

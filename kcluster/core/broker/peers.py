@@ -69,7 +69,8 @@ class Peers:
 
     def is_from_running_process(self, event: MessageReceived, turn: Turn) -> bool:
         """Whether a message comes from the current incarnation of its sender, and not from one that
-        has exited since (see `wire/bus/servers.py`)."""
+        has exited since (see `wire/bus/servers.py`). A new incarnation is recorded, and that of the
+        controller is reported to `controller_restarted`."""
         source = event.source
         if source < 0 and source != COORDINATOR:  # the supervisor, or a control connection
             return True

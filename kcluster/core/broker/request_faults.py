@@ -269,7 +269,8 @@ class RequestFaults(msgspec.Struct, eq=False):
         self._deadlines.add(turn, wait_ms, late)
 
     def _triggered_fault(self, call: Call, request: Message) -> int:
-        """Return the number of the fault that this request triggers, or 0 for none."""
+        """Count this request for the faults that match it. Return the number of the first one that
+        it triggers, or 0 for none."""
         for number, fault in self._faults.items():
             if not self._matches_fault(fault, call, request):
                 continue

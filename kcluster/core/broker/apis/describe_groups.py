@@ -3,8 +3,8 @@
 Versions 0-6. Version 3 adds permitted operations, 4 instance ids. For a group that does not exist,
 version 6 returns GROUP_ID_NOT_FOUND (KIP-1043), and earlier versions a group in state Dead. The
 members' subscriptions are included only while the group is stable, as in Kafka
-(ClassicGroupMember.describeNoMetadata). A group of the consumer protocol does not exist for this
-API; ConsumerGroupDescribe describes those.
+(ClassicGroupMember.describeNoMetadata). Consumer, share and streams groups do not exist for this
+API; each type has its own, such as ConsumerGroupDescribe.
 """
 
 from __future__ import annotations

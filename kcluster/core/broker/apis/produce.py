@@ -12,7 +12,7 @@ the outcome is unknown (INV-6). So Kafka's NOT_ENOUGH_REPLICAS_AFTER_APPEND is n
 
 A repeated batch of an idempotent producer waits until the original is committed (REP-5). When
 another broker leads the partition, the response names that broker (KIP-951). Clients may not write
-to internal topics, which belong to the group coordinators: INVALID_TOPIC_EXCEPTION.
+to internal topics, which belong to the coordinators: INVALID_TOPIC_EXCEPTION.
 
 The first batch of a transaction waits until the transaction coordinator has said that the partition
 is in the transaction (TXN-6): see `transactional_produce.py`.

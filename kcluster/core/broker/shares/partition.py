@@ -207,7 +207,8 @@ class SharePartition:
     # --- fetching -------------------------------------------------------------------------
 
     def available_ranges(self, turn: Turn) -> list[AvailableRange]:
-        """The records that a member could acquire now. Raises CorruptLogError."""
+        """Return the records that a member could acquire now. First choose the start offset if
+        there is none, and archive records that the log has deleted. Raises CorruptLogError."""
         if self.flight is None and self._snapshot is not None:
             self._choose_start_offset(turn)
         flight = self.flight

@@ -49,7 +49,7 @@ EXPIRED_PER_TURN: Final = 200
 """How many ids are deleted in one turn. Clients are served between turns."""
 
 OnProducer = Callable[[Turn, ErrorCode, ProducerIdAndEpoch | None], None]
-"""(turn, error, producer). The producer is None if there is an error."""
+"""(turn, error, producer). The producer is only meaningful if there is no error."""
 
 OnEnd = Callable[[Turn, str, int, bool], None]
 """(turn, transactional id, number of partitions, whether it commits). Called when a producer has

@@ -215,7 +215,7 @@ def handle_leave(
     respond: Callable[[Turn, ErrorCode, list[MemberResponse]], None],
 ) -> None:
     """Remove members. `respond` gets the result for each of them when that is committed. Raises
-    ApiError when none was removed."""
+    ApiError when the removal cannot be written."""
     leaving: dict[str, ConsumerMember] = {}
     outcomes: list[MemberResponse] = []
     for identity in identities:

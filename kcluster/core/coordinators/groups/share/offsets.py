@@ -50,8 +50,8 @@ def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[T
 
 
 def find_idle_group(table: ShareTable, group_id: str, *, creates: bool = False) -> ShareGroup:
-    """Return the share group with this id. Raises ApiError when it has members, or is making
-    another change."""
+    """Return the share group with this id, or with `creates` a new one. Raises ApiError when it is
+    missing, has members, or is still initializing or deleting offsets."""
     group = table.find_group(group_id, creates=creates)
     if group.members:
         raise ApiError(ErrorCode.NON_EMPTY_GROUP, "The group is not empty.")
