@@ -63,9 +63,8 @@ def leader_endpoints(
     """Return the endpoints of the new leaders that a response names (KIP-951), in the order of
     their ids. Ids that are not registered are left out."""
     brokers = state.image.brokers
-    return build_endpoints(
-        origin, [brokers[id] for id in sorted(leaders) if id in brokers], endpoint_class
-    )
+    registered = [brokers[id] for id in sorted(leaders) if id in brokers]
+    return build_endpoints(origin, registered, endpoint_class)
 
 
 def advertised_controller(state: BrokerState) -> int:

@@ -262,10 +262,8 @@ class Authentication(msgspec.Struct, eq=False):
                 error_code=ErrorCode.UNSUPPORTED_SASL_MECHANISM, mechanisms=offered
             )
             self._mechanism = ""  # the client has chosen it, so it may be anything
-            why = f"it wants a mechanism other than {', '.join(offered)}"
-            self._reject_client(
-                turn, lambda later, _: call.respond(later, refusal), AuthFailure(why)
-            )
+            failure = AuthFailure(f"it wants a mechanism other than {', '.join(offered)}")
+            self._reject_client(turn, lambda later, _: call.respond(later, refusal), failure)
             return None
         self._mechanism = mechanism
         has_headers = call.header.api_version > 0

@@ -357,8 +357,8 @@ class BrokerCore:
             roles.send_isr_proposals(turn)
         while pending_work.woken:
             woken, pending_work.woken = pending_work.woken, {}
-            for waiter in woken:
-                waiter.retry(turn)
+            for callback in woken:
+                callback(turn)
         if self.context.request_faults is not None:
             self.context.request_faults.report_hits(turn)
         if self.state.is_closing:

@@ -105,11 +105,8 @@ class Call(msgspec.Struct, eq=False):
     def needs_decoded_response(self) -> bool:
         """Whether `respond` has to be called with a decoded response, because a quota, a fault or
         an ACL may change it."""
-        return (
-            self.metered is not None
-            or self.faulty_response is not None
-            or self.restriction is not None
-        )
+        modifiers = self.metered, self.faulty_response, self.restriction
+        return any(modifier is not None for modifier in modifiers)
 
     @property
     def is_next_to_respond(self) -> bool:
@@ -206,10 +203,6 @@ class ClientConnections:
                 connection.gate = self.gate_of(connection)
         return connection
 
-    def create_call(self, connection: Connection, header: RequestHeader) -> Call:
-        """Create a `Call` for a request that was served on the fast path, which has none."""
-        return Call(self, connection, header, NO_BODY)
-
     def send_ready_responses(self, turn: Turn, call: OpenRequest) -> None:
         """Send the response of `call`, and those that waited for it, unless an earlier request has
         no response yet."""
@@ -277,9 +270,8 @@ class ClientConnections:
         if connection is not None:
             if connection.writes_to:
                 is_broken = self.has_client_fault
-                self.closed.append(
-                    client_usage.describe_closed(connection, now_ms, has_client_fault=is_broken)
-                )
+                usage = client_usage.describe_closed(connection, now_ms, has_client_fault=is_broken)
+                self.closed.append(usage)
             connection.calls.clear()
         return connection
 

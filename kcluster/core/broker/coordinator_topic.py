@@ -109,9 +109,8 @@ class ReplicaShardLog:
                 f"{replica.tp.topic} is {replica.log.config.max_message_bytes}",
             )
         appended = replica.log.append_broker_batch(turn, batch, leader.leader_epoch)
-        self._pending_work.on_leader_append(
-            replica, appended.base_offset, appended.last_offset + 1, batch
-        )
+        end_offset = appended.last_offset + 1
+        self._pending_work.on_leader_append(replica, appended.base_offset, end_offset, batch)
         return appended.base_offset
 
     def when_committed(self, turn: Turn, offset: int, done: OnAppended) -> None:

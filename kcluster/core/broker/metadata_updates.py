@@ -97,17 +97,14 @@ class MetadataUpdates(msgspec.Struct, eq=False):
 
         Settings of brokers come first, because they are the defaults of those of topics."""
         state, context = self._state, self._context
-        of_brokers = any(resource == BROKER_RESOURCE for resource, _ in changes.configs)
-        if of_brokers or is_full_image:
+        resources = {resource for resource, _ in changes.configs}
+        affects_all = is_full_image or BROKER_RESOURCE in resources
+        if affects_all:
             state.settings.dynamic = {
                 **state.image.config_overrides(BROKER_RESOURCE, ""),
                 **state.image.config_overrides(BROKER_RESOURCE, str(state.broker_id)),
             }
-        if (
-            of_brokers
-            or is_full_image
-            or any(kind == GROUP_RESOURCE for kind, _ in changes.configs)
-        ):
+        if affects_all or GROUP_RESOURCE in resources:
             context.groups.on_settings_change()
             if context.used_shares is not None:
                 context.used_shares.on_settings_change()
@@ -119,13 +116,13 @@ class MetadataUpdates(msgspec.Struct, eq=False):
                 session.wake_all()
             context.groups.on_acls_change()
         topics = {name for resource, name in changes.configs if resource == TOPIC_RESOURCE}
-        if not (of_brokers or is_full_image or topics):
+        if not (affects_all or topics):
             # There may be thousands of replicas, and changes without settings are frequent.
             return
         configs: dict[str, LogConfig] = {}
         for replica in state.replicas.values():
             topic = replica.tp.topic
-            if of_brokers or is_full_image or topic in topics:
+            if affects_all or topic in topics:
                 if topic not in configs:
                     configs[topic] = self._replica_set.log_config(topic)
                 replica.log.config = configs[topic]

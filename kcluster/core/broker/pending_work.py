@@ -3,7 +3,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 
@@ -13,20 +14,13 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Buffer, Turn
 
 
-class Retryable(Protocol):
-    """Work that runs at the end of a turn when it has been woken, such as a fetch that waits until
-    there is more to read."""
-
-    def retry(self, turn: Turn) -> None: ...
-
-
 class PendingWork:
     def __init__(self, traffic: TrafficCounts) -> None:
         self._traffic = traffic
         self.replicas: list[Replica] = []
         self.with_tail: list[Replica] = []
         """Replicas whose leader has batches in `LeaderState.tail`."""
-        self.woken: dict[Retryable, None] = {}
+        self.woken: dict[Callable[[Turn], None], None] = {}
 
     def mark_dirty(self, replica: Replica) -> None:
         """Have `settle` process this replica in this turn, because its log or its role changed."""
@@ -55,6 +49,6 @@ class PendingWork:
         self.mark_dirty(replica)
         return ApiError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))
 
-    def wake(self, waiter: Retryable) -> None:
-        """Call `waiter.retry` at the end of this turn."""
-        self.woken[waiter] = None
+    def wake(self, callback: Callable[[Turn], None]) -> None:
+        """Call `callback` at the end of this turn. A queued one is not added again."""
+        self.woken[callback] = None

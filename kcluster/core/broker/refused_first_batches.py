@@ -87,10 +87,8 @@ class RefusedFirstBatches:
         epoch, sequence, _ = self.refused.get(key, (-1, 0, 0))
         is_behind = header.producer_epoch == epoch and header.base_sequence > sequence
         if is_behind and not log.producers.knows_sequence(id):
-            raise ApiError(
-                ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
-                f"producer {id} must first send sequence {sequence} again, which was refused",
-            )
+            text = f"producer {id} must first send sequence {sequence} again, which was refused"
+            raise ApiError(ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, text)
         self.refused.pop(key, None)
 
     def on_topics_deleted(self, topics: Collection[tuple[str, bytes]]) -> None:

@@ -204,9 +204,8 @@ class ReplicaRoles(msgspec.Struct, eq=False):
                 self._apply_partition(topic_id, tp.partition, turn)
                 self._open_waiting_streams((topic_id, tp.partition), turn)
             else:
-                turn.trace(
-                    traces.Warned(f"{tp} cannot be created: an old directory could not be renamed")
-                )
+                text = f"{tp} cannot be created: an old directory could not be renamed"
+                turn.trace(traces.Warned(text))
 
     def end_role(self, replica: Replica, turn: Turn) -> None:
         """End the replica's role as a leader or follower."""

@@ -105,9 +105,8 @@ class StatusReporter(msgspec.Struct, eq=False):
         self._sent_counters, self._sent_transactions = counters, transactions
         for source in sources:
             request, number = self._watchers.next_message_number(source)
-            turn.send(
-                source, self._status_message(request, number, changed, gone, counters, transactions)
-            )
+            status = self._status_message(request, number, changed, gone, counters, transactions)
+            turn.send(source, status)
 
     def _changed_replicas(self) -> tuple[list[monitoring.ReplicaState], list[TopicPartition]]:
         """The replicas that have changed since the last call, and those that are gone."""

@@ -201,9 +201,8 @@ class TransactionalProduce:
         if waiting.adds:
             self._check_sequences(waiting)
         if self._state.may_serve:
-            waiting.append(
-                turn, {tp: _verification_error(e, call) for tp, e in waiting.errors.items()}
-            )
+            refused = {tp: _verification_error(code, call) for tp, code in waiting.errors.items()}
+            waiting.append(turn, refused)
         else:
             # Another broker may lead the partitions by now (INV-19). The client tries again.
             call.close(turn)

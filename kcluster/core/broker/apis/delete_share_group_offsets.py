@@ -58,9 +58,8 @@ def _topic_result(
     result = DeleteShareGroupOffsetsResponseTopic(topic_name=name)
     if topic is None or topic.id not in stored_topics:
         result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        result.error_message = (
-            None if topic is None else "There is no offset information to delete."
-        )
+        if topic is not None:
+            result.error_message = "There is no offset information to delete."
     else:
         result.topic_id = TopicId(topic.id)
     return result

@@ -60,10 +60,8 @@ def _check_filter(components: Sequence[ComponentData]) -> None:
         if not kind:
             raise ApiError(ErrorCode.INVALID_REQUEST, "Invalid empty entity type.")
         if kinds.count(kind) > 1:
-            raise ApiError(
-                ErrorCode.INVALID_REQUEST,
-                f"Entity type {kind} cannot appear more than once in the filter.",
-            )
+            problem = f"Entity type {kind} cannot appear more than once in the filter."
+            raise ApiError(ErrorCode.INVALID_REQUEST, problem)
         if kind not in (USER, CLIENT_ID, IP):
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"Unsupported entity type {kind}")
         if component.match_type not in (EXACT, DEFAULT, SPECIFIED):

@@ -114,9 +114,8 @@ def _resource_entries(broker: BrokerContext, kind: int, name: str) -> Iterable[S
         return _group_entries(broker, name)
     if kind == CLIENT_METRICS_RESOURCE:
         if not name:
-            raise ApiError(
-                ErrorCode.INVALID_REQUEST, "Client metrics subscription name must not be empty"
-            )
+            problem = "Client metrics subscription name must not be empty"
+            raise ApiError(ErrorCode.INVALID_REQUEST, problem)
         definitions = CLIENT_METRICS_SETTINGS.values()
         return [SettingEntry(definition, [], definition.default) for definition in definitions]
     raise ApiError(ErrorCode.INVALID_REQUEST, f"Unsupported resource type: {kind}")
@@ -134,15 +133,12 @@ def _check_topic(broker: BrokerContext, name: str) -> None:
 def _check_broker(broker: BrokerContext, name: str) -> None:
     broker_id = broker_id_of_resource(name)
     if broker_id is None:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"Broker id must be an integer, but it is: {name}"
-        )
-    if broker_id != broker.state.broker_id:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST,
-            f"Unexpected broker id, expected {broker.state.broker_id} or empty string, "
-            f"but received {name}",
-        )
+        problem = f"Broker id must be an integer, but it is: {name}"
+        raise ApiError(ErrorCode.INVALID_REQUEST, problem)
+    own_id = broker.state.broker_id
+    if broker_id != own_id:
+        problem = f"Unexpected broker id, expected {own_id} or empty string, but received {name}"
+        raise ApiError(ErrorCode.INVALID_REQUEST, problem)
 
 
 def _topic_entries(broker: BrokerContext, topic: str) -> Iterator[SettingEntry]:
@@ -177,9 +173,8 @@ def _group_entries(broker: BrokerContext, group: str) -> Iterator[SettingEntry]:
 def _cluster_entries(broker: BrokerContext) -> Iterator[SettingEntry]:
     for name, value in _cluster_wide_configs(broker).items():
         definition = definition_to_describe(name)
-        yield SettingEntry(
-            definition, [(name, value, CLUSTER_OVERRIDE)], value, not definition.is_dynamic
-        )
+        synonyms = [(name, value, CLUSTER_OVERRIDE)]
+        yield SettingEntry(definition, synonyms, value, is_read_only=not definition.is_dynamic)
 
 
 def _broker_entries(broker: BrokerContext) -> Iterator[SettingEntry]:

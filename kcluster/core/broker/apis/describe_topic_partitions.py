@@ -55,9 +55,8 @@ def handle(
         states = [state for index, state in sorted(topic.partitions.items()) if index >= start]
         response.topics.append(_describe_topic(image, topic, states[:room]))
         if len(states) > room:
-            response.next_cursor = wire.Cursor(
-                topic_name=name, partition_index=states[room].partition
-            )
+            next_index = states[room].partition
+            response.next_cursor = wire.Cursor(topic_name=name, partition_index=next_index)
             break
         room -= len(states)
     return response

@@ -150,7 +150,7 @@ class DelayedFetch(Waiter):
         return leaders
 
     def wake(self) -> None:
-        self.broker.pending_work.wake(self)
+        self.broker.pending_work.wake(self.retry)
 
     def retry(self, turn: Turn) -> None:
         if self.is_done:

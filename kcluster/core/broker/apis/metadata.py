@@ -196,9 +196,8 @@ def _remove_offline_replicas(broker: BrokerContext, partition: MetadataResponseP
     is_alive = broker.state.image.is_alive
     alive = [id for id in partition.replica_nodes if is_alive(id)]
     isr = [id for id in partition.isr_nodes if is_alive(id)]
-    if not partition.error_code and (
-        len(alive) < len(partition.replica_nodes) or len(isr) < len(partition.isr_nodes)
-    ):
+    has_offline = len(alive) < len(partition.replica_nodes) or len(isr) < len(partition.isr_nodes)
+    if has_offline and not partition.error_code:
         partition.error_code = ErrorCode.REPLICA_NOT_AVAILABLE
     partition.replica_nodes, partition.isr_nodes = alive, isr
 

@@ -86,17 +86,9 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
         call.respond(later, response)
 
     def commit(later: Turn, shard: GroupShard) -> None:
-        group_id = request.group_id
         member = request.member_id, request.group_instance_id, request.generation_id_or_member_epoch
         commits.commit_offsets(
-            shard,
-            group_id,
-            *member,
-            entries,
-            later,
-            respond,
-            missing_group_error=missing,
-            version=version,
+            shard, request.group_id, *member, entries, later, respond, missing, version
         )
 
     broker.groups.serve(turn, request.group_id, commit, respond)

@@ -62,7 +62,7 @@ ADMIN_CLIENT_ID: Final = "__admin_client"
 """The only client id that may write to internal topics, as in Kafka. A record that a group
 coordinator cannot read makes the whole partition of the internal topic unusable."""
 _ZSTD: Final = 4
-_ATTRIBUTES_LOW_BYTE: Final = 22
+_CODEC_AT: Final = 22
 """Position in a record batch of the byte that names the compression."""
 
 
@@ -204,23 +204,15 @@ def _append_batch(
             ErrorCode.KAFKA_STORAGE_ERROR if replica.offline else ErrorCode.NOT_LEADER_OR_FOLLOWER
         )
     if acks == ALL and not leader.accepts_acks_all:
-        raise ApiError(
-            ErrorCode.NOT_ENOUGH_REPLICAS,
-            f"the ISR has {len(leader.isr)} members, but {leader.effective_min_isr} are required",
-        )
+        text = f"the ISR has {len(leader.isr)} members, but {leader.effective_min_isr} are required"
+        raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS, text)
     records = data.records
     if not records:
-        raise ApiError(
-            ErrorCode.INVALID_RECORD, "a partition's data must be exactly one record batch"
-        )
-    if (
-        version < 7
-        and len(records) > _ATTRIBUTES_LOW_BYTE
-        and records[_ATTRIBUTES_LOW_BYTE] & 7 == _ZSTD
-    ):
-        raise ApiError(
-            ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, "zstd requires Produce version 7 or later"
-        )
+        text = "a partition's data must be exactly one record batch"
+        raise ApiError(ErrorCode.INVALID_RECORD, text)
+    if version < 7 and len(records) > _CODEC_AT and records[_CODEC_AT] & 7 == _ZSTD:
+        text = "zstd requires Produce version 7 or later"
+        raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, text)
     appended = replica.log.append_as_leader(turn, records, leader.leader_epoch, is_transactional)
     part.base_offset = appended.base_offset
     part.log_append_time_ms = appended.log_append_time

@@ -10,6 +10,7 @@ COORDINATOR_NOT_AVAILABLE (ShareFetchCollector). Such a partition gets a respons
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.shares import acknowledging
@@ -48,12 +49,8 @@ def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: 
         refusal = ShareFetchResponse(error_code=error.code, error_message=error.message)
         # Clients ask for a session again at once. So that response waits, as in Kafka.
         is_full = error.code == ErrorCode.SHARE_SESSION_LIMIT_REACHED
-        broker.delayed_responses.add(
-            turn,
-            request.max_wait_ms,
-            lambda: not is_full,
-            lambda later: call.respond(later, refusal),
-        )
+        refuse = partial(call.respond, response=refusal)
+        broker.delayed_responses.add(turn, request.max_wait_ms, lambda: not is_full, refuse)
         return
     for topic in request.forgotten_topics_data:
         shares.remove_partitions(session, [(topic.topic_id, index) for index in topic.partitions])

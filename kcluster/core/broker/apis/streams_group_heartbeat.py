@@ -57,9 +57,8 @@ def handle(
         """Record a warning that says why the Streams application fails, because no API reports that
         reason to tools."""
         if broker.groups.streams_warnings.allows(later.now_ms):
-            later.trace(
-                traces.Warned(traces.shorten_text(f"streams group {request.group_id} {text}"))
-            )
+            warning = traces.shorten_text(f"streams group {request.group_id} {text}")
+            later.trace(traces.Warned(warning))
 
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         if message and request.topology is not None:
@@ -76,10 +75,8 @@ def handle(
                 if is_missing and isinstance(group, StreamsGroup):
                     if problem := _create_topics(broker, call, group, when):
                         status.status_detail += f"; {problem}."
-                    else:
-                        response.heartbeat_interval_ms = min(
-                            response.heartbeat_interval_ms, SOON_MS
-                        )
+                    elif response.heartbeat_interval_ms > SOON_MS:
+                        response.heartbeat_interval_ms = SOON_MS
             call.respond(when, response)
 
         version, client_id = call.header.api_version, call.header.client_id or ""

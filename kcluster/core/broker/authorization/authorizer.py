@@ -126,9 +126,8 @@ class Authorization:
                     client.fill_topic_name(thing)
                 refused.add(request, need, denied, rest, version)
                 for thing in entries_at(denied, need.field)[:REPORTED_MAX]:
-                    client.report_denial(
-                        self._refusals, need, client.resource_name(thing) or "", turn
-                    )
+                    name = client.resource_name(thing) or ""
+                    client.report_denial(self._refusals, need, name, turn)
         if refused.responses:
             if refused.is_everything and not needs.is_always_handled:
                 _send_denial(call, request, refused.merge_responses(), turn)
@@ -192,9 +191,8 @@ class DeniedParts:
         api_key = request.KEY
         response: Any = error_response(api_key, denied, need.error, need.message, version)
         if need.is_joint:
-            merge_responses(
-                response, error_response(api_key, rest, ErrorCode.OPERATION_NOT_ATTEMPTED)
-            )
+            not_attempted = error_response(api_key, rest, ErrorCode.OPERATION_NOT_ATTEMPTED)
+            merge_responses(response, not_attempted)
         elif hasattr(response, "error_code"):
             response.error_code = ErrorCode.NONE
         self.responses.append((need, response))

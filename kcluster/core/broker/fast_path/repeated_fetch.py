@@ -150,6 +150,5 @@ def remember_template(
     if frame[start:] == body[:at] + OFFSET.pack(offset) + body[at + OFFSET.size :]:
         max_bytes = broker.state.settings.int("fetch.max.bytes")
         session_at = start + SESSION_AT + 4 * (version <= 14) if request.is_incremental else 0
-        connection.fetch_templates.append(
-            FetchTemplate(frame, session_at, start + at, version, request, max_bytes)
-        )
+        template = FetchTemplate(frame, session_at, start + at, version, request, max_bytes)
+        connection.fetch_templates.append(template)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker import leadership
 from kcluster.core.broker.apis import produce
+from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
@@ -86,7 +87,7 @@ class FastProduce(Waiter):
         if self in calls:
             template = self.template
             header = RequestHeader(ProduceRequest.KEY, template.version, self.correlation_id)
-            call = self.broker.connections.create_call(self.connection, header)
+            call = Call(self.broker.connections, self.connection, header, NO_BODY)
             calls[calls.index(self)] = call
             part = PartitionProduceResponse(index=template.partition.partition)
             produce.set_error(part, error)

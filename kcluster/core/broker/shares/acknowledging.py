@@ -102,9 +102,8 @@ def _parse_ack_ranges(
             raise ApiError(ErrorCode.INVALID_REQUEST, text)
         for kind, same in itertools.groupby(kinds):
             if not 0 <= kind <= last_kind:
-                raise ApiError(
-                    ErrorCode.INVALID_REQUEST, f"The acknowledge type {kind} is invalid."
-                )
+                text = f"The acknowledge type {kind} is invalid."
+                raise ApiError(ErrorCode.INVALID_REQUEST, text)
             count = len(list(same)) if len(kinds) > 1 else end - first
             runs.append(AcknowledgedRange(first, first + count, kind))
             first += count

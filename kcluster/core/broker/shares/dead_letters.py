@@ -78,7 +78,7 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
         """Queue dead letters. The attempt to write them begins at the end of this turn, or when
         fewer bytes are in flight."""
         self._waiting.append(letters)
-        self._context.pending_work.wake(self)
+        self._context.pending_work.wake(self.retry)
 
     def retry(self, turn: Turn) -> None:
         while self._waiting and self._under_way_bytes < UNDER_WAY_BYTES:
@@ -112,9 +112,8 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
                 self._on_attempt_failed(later, letters, letters.runs, error, None)
             else:
                 code = ErrorCode(results[0].error_code or ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-                self._on_attempt_failed(
-                    later, letters, letters.runs, code, results[0].error_message
-                )
+                text = results[0].error_message
+                self._on_attempt_failed(later, letters, letters.runs, code, text)
 
         configs = [
             CreatableTopicConfig(name=ENABLED, value="true"),
@@ -134,9 +133,8 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
                 turn, letters, letters.runs, ErrorCode.NOT_LEADER_OR_FOLLOWER, "no leader"
             )
             return
-        most = min(
-            int(self._topic_setting(topic.name, "max.message.bytes")), LIMITS.unpacked_batch_bytes
-        )
+        topic_max_bytes = int(self._topic_setting(topic.name, "max.message.bytes"))
+        most = min(topic_max_bytes, LIMITS.unpacked_batch_bytes)
         copies = self._context.settings_of(letters.group).copies_dead_letters
         try:
             batch, runs = dead_letter_batch.build_batch(
@@ -150,15 +148,13 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
 
         def on_produce_response(later: Turn, response: produce.ProduceResponse | None) -> None:
             self._under_way_bytes -= size
-            self._context.pending_work.wake(self)
+            self._context.pending_work.wake(self.retry)
             if response is None:
                 self._on_attempt_failed(later, letters, runs, ErrorCode.REQUEST_TIMED_OUT, None)
                 return
             part = response.responses[0].partition_responses[0]
-            if part.error_code:
-                self._on_attempt_failed(
-                    later, letters, runs, ErrorCode(part.error_code), part.error_message
-                )
+            if code := ErrorCode(part.error_code):
+                self._on_attempt_failed(later, letters, runs, code, part.error_message)
             else:
                 self._finish_write(later, letters, runs, "", index, part.base_offset)
 
@@ -183,9 +179,8 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
         if error not in _RETRIED:
             self._finish_write(turn, letters, runs, failure)
         elif letters.failures > len(PAUSES_MS):
-            self._finish_write(
-                turn, letters, letters.runs, f"{letters.failures} attempts failed, {failure}"
-            )
+            failure = f"{letters.failures} attempts failed, {failure}"
+            self._finish_write(turn, letters, letters.runs, failure)
         else:
             again = DelayedCall(lambda _: self.write(letters))
             self._context.deadlines.add(turn, PAUSES_MS[letters.failures - 1], again)

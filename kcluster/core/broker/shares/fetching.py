@@ -78,7 +78,7 @@ class DelayedShareFetch(Waiter):
         self.stop_waiting()
 
     def wake(self) -> None:
-        self._shares.context.pending_work.wake(self)
+        self._shares.context.pending_work.wake(self.retry)
 
     def retry(self, turn: Turn) -> None:
         if self._is_done:
@@ -172,9 +172,8 @@ class DelayedShareFetch(Waiter):
             try:
                 delivery = partition.acquire(session, free, wanted, turn)
             except CorruptLogError as error:
-                errors[part] = self._shares.context.pending_work.fail_corrupt_log(
-                    partition.replica, error
-                )
+                pending_work = self._shares.context.pending_work
+                errors[part] = pending_work.fail_corrupt_log(partition.replica, error)
                 continue
             if delivery.records:
                 deliveries[part] = delivery

@@ -57,10 +57,11 @@ from kcluster.wire.messages.share_fetch import AcquiredRecords
 from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.pending_work import PendingWork, Retryable
+    from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.shares.state_topic import ShareStateTopic
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.purgatory import Deadlines
+    from kcluster.core.replication.leader import FetchWaiter
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import FileSpan, Turn
 
@@ -132,7 +133,7 @@ class SharePartition:
         self.leader = replica.leader
         self.readers: set[LockHolder] = set()
         """The members whose sessions have this partition."""
-        self.fetches: dict[Retryable, None] = {}
+        self.fetches: dict[FetchWaiter, None] = {}
         """The fetches that wait for a change."""
         self._snapshot: ShareSnapshotValue | None = None
         """The state as it was read, with the epoch of the last write; None until it is read."""
@@ -202,7 +203,7 @@ class SharePartition:
 
     def _wake_fetches(self) -> None:
         for fetch in self.fetches:
-            self._context.pending_work.wake(fetch)
+            fetch.wake()
 
     # --- fetching -------------------------------------------------------------------------
 
@@ -267,7 +268,7 @@ class SharePartition:
         """Have the share coordinator confirm, after the sequence number `since`, that this leader's
         state is current. The waiting fetches are woken when it responds."""
         self._awaited = max(self._awaited, since, self._doubted)
-        self._context.pending_work.wake(self)
+        self._context.pending_work.wake(self.retry)
 
     def acquire(
         self, holder: LockHolder, free: Sequence[AvailableRange], limits: FetchLimits, turn: Turn
@@ -472,7 +473,7 @@ class SharePartition:
             self._commits = [entry for entry in self._commits if entry[1].done is not None]
         # A failed read is only repeated for fetches that still wait, and ask for it.
         if self._changed > self._confirmed or (not error and self._awaited > moment):
-            self._context.pending_work.wake(self)
+            self._context.pending_work.wake(self.retry)
         else:
             self._close_if_unused()
         self._wake_fetches()

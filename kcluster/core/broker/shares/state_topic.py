@@ -105,7 +105,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         if place is None and isinstance(command, Initialize):
             self.create(turn)
         self._queued.setdefault(place, []).append((command, done))
-        self._pending_work.wake(self)
+        self._pending_work.wake(self.retry)
 
     def send_commands(
         self,

@@ -46,7 +46,6 @@ def commit_offsets(
     entries: dict[TopicAndPartition, OffsetAndMetadata],
     turn: Turn,
     done: OnAppended,
-    *,
     missing_group_error: ErrorCode = ErrorCode.ILLEGAL_GENERATION,
     version: int = CONSUMER_VERSION,
 ) -> None:

@@ -192,9 +192,8 @@ class GroupShard(GroupTable):
         partitions = partitions[:TOMBSTONES]
         batch = records.offset_tombstones(group.id, partitions, turn.wall_ms)
         if isinstance(group, ConsumerGroup):
-            batch += encode_records(
-                record_codec_of(group.TYPE).group_tombstones(group), turn.wall_ms
-            )
+            tombstones = record_codec_of(group.TYPE).group_tombstones(group)
+            batch += encode_records(tombstones, turn.wall_ms)
         else:
             batch.append(records.group_tombstone(group.id, turn.wall_ms))
         base_offset = self.append(turn, batch, done)

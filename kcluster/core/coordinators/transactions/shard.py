@@ -302,13 +302,11 @@ class TransactionShard(Shard):
         )
         known = new or old
         assert known is not None
-        self._store_state(
-            turn,
-            id,
-            new,
-            lambda later, error: respond(later, error, known.next_producer),
-            is_end=True,
-        )
+
+        def respond_with_next_epoch(later: Turn, error: ErrorCode) -> None:
+            respond(later, error, known.next_producer)
+
+        self._store_state(turn, id, new, respond_with_next_epoch, is_end=True)
 
     def when_idle(self, id: str, callback: Callable[[Turn], None]) -> None:
         """Call `callback` when the id is not busy any more: its last record is committed, and its

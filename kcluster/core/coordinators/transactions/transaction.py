@@ -246,11 +246,8 @@ def end_transaction(
     old = check_producer(old, producer)
     if is_like_kafka and old.state is State.EMPTY:
         raise ApiError(ErrorCode.INVALID_TXN_STATE)
-    abort = (
-        TransactionEvent.ABORT_NEXT
-        if has_begun_next and not is_like_kafka
-        else TransactionEvent.ABORT
-    )
+    aborts_next = has_begun_next and not is_like_kafka
+    abort = TransactionEvent.ABORT_NEXT if aborts_next else TransactionEvent.ABORT
     state = next_state(TransactionEvent.COMMIT if commits else abort, old)
     return _with_state(old, state, wall_ms, version=0)
 

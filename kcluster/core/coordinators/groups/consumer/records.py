@@ -63,9 +63,8 @@ def record_codec_of(group_type: str) -> GroupRecordCodec:
 
 
 def epoch_entry(shard: object, group: ConsumerGroup, epoch: int, metadata_hash: int) -> Entry:
-    return wire.ConsumerGroupMetadataKey(group.id), wire.ConsumerGroupMetadataValue(
-        epoch, metadata_hash
-    )
+    value = wire.ConsumerGroupMetadataValue(epoch, metadata_hash)
+    return wire.ConsumerGroupMetadataKey(group.id), value
 
 
 def member_entry(group_id: str, member: ConsumerMember) -> Entry:

@@ -89,9 +89,8 @@ def delete_offsets(
 ) -> None:
     """Delete the states of these topics, and then the group if `ends_group`. Raises ApiError."""
     kept = frozenset(part for part in group.states.initialized if part[0] not in topics)
-    _begin_change(
-        table, group, StatePartitionMetadata(kept, deleting=frozenset(topics)), turn, done
-    )
+    states = StatePartitionMetadata(kept, deleting=frozenset(topics))
+    _begin_change(table, group, states, turn, done)
     if group.states.is_changing:
         apply_state_change(table, group, turn, ends_group=ends_group)
     else:
