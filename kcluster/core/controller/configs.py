@@ -142,7 +142,7 @@ def alter_resources(
 
 
 def has_stored_min_isr(settings: Settings) -> bool:
-    """Whether min.insync.replicas counts as set for all brokers, although no client has set it."""
+    """Whether the imitated Kafka release always has a cluster-level min.insync.replicas."""
     return is_since(settings.like_kafka, STORES_MIN_ISR)
 
 

@@ -2,7 +2,7 @@
 
     message --> decision: records --replay--> image (the next decision sees it)
                              |
-                             v append                     Synced
+                             v append              SyncCompleted
                        metadata log  ------------------------------> committed
                                                                         |
       metadata changes to the brokers, then the responses that waited <---'

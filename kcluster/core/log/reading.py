@@ -161,7 +161,8 @@ def read_bytes(log: LogState, offset: int, max_bytes: int, upto: int) -> tuple[b
 
 
 def read_records(log: LogState, offset: int, upto: int) -> Iterator[Record]:
-    """Yield the records from `offset` to `upto` (exclusive). One batch is in memory at a time."""
+    """Yield the records from `offset` to `upto` (exclusive). They are read `REPLAY_BYTES` at a
+    time."""
     while offset < min(upto, log.written_end):
         data, following = read_bytes(log, offset, REPLAY_BYTES, upto)
         if following <= offset:

@@ -72,7 +72,7 @@ class AuthorizationResult(msgspec.Struct, frozen=True):
     """The ACL that decides. None when none does."""
     is_super_user: bool = False
     has_acls: bool = True
-    """Whether the resource has any ACL, for any principal. It is False only if that was checked."""
+    """Whether the resource has any ACL, for any principal. Always True for a super user."""
 
 
 class Acls:

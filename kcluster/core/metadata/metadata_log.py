@@ -1,8 +1,8 @@
 """The controller's metadata log. A change is synced to disk before it takes effect (INV-17).
 
     append(records)   adds one batch for each decision of the controller to the turn
-    settle            the batches are written: starts a sync, unless one is running
-    synced            commits what had been written when the sync started; records that were
+    start_sync        the batches are written: starts a sync, unless one is running
+    on_synced         commits what had been written when the sync started; records that were
                       written later share the next sync (group commit)
     load              reads the newest undamaged snapshot, then the records after it
 

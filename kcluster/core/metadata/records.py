@@ -39,8 +39,7 @@ class BrokerRegistered(msgspec.Struct, frozen=True, tag=True):
 
 
 class BrokerFenced(msgspec.Struct, frozen=True, tag=True):
-    """Records that a broker was fenced. A fenced broker leads no partition, is in no ISR and gets
-    no new replicas."""
+    """Records that a broker was fenced. A fenced broker leads no partition and is in no ISR."""
 
     broker_id: int
     broker_epoch: int
@@ -110,7 +109,7 @@ class PartitionChanged(msgspec.Struct, frozen=True, tag=True):
     elr: list[int] = []
     """Eligible leader replicas (KIP-966): not in sync, but known to have all committed records."""
     last_known_leader: int = -1
-    """The last leader; set while `isr` and `elr` are empty."""
+    """The last leader; set while the partition has none, and otherwise -1."""
     recovering: bool = False
     """Whether the leader was elected although records may be missing (shown by `status`)."""
     last_known_elr: list[int] = []

@@ -70,8 +70,8 @@ class IncomingStreams:
         first_stream: int,
     ) -> None:
         """Create the follower's side of replication. `on_replica_changed(replica)` is called when a
-        push has changed a replica, which must then be settled. `on_records_refused(replica, turn,
-        cause)` is called when the log has refused the bytes of a push.
+        push has changed a replica, which the broker must then process after the turn's writes.
+        `on_records_refused(replica, turn, cause)` is called when the log has refused a push.
 
         `first_stream` must be higher than all stream ids of this broker's earlier incarnations,
         because leaders may still send messages about those."""

@@ -106,7 +106,7 @@ String = Annotated[str, STRING]
 Bytes = Annotated[bytes, BYTES]
 Records = Annotated[Any, RECORDS]
 """Record batches, as bytes. A decoded message has a memoryview of its input, without a copy, or
-None. A message to encode has None, a buffer, an object with a `size` in bytes (such as a `Span` of
-a file, which `encode_parts` returns as it is), or a list of these."""
+None. A message to encode has None, a buffer, an object with a `size` in bytes (such as a
+`FileSpan`, which `encode_parts` returns as it is), or a list of these."""
 
 ZERO_UUID: Final = TopicId(bytes(16))

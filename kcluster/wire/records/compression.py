@@ -1,7 +1,7 @@
 """Compresses and decompresses the records of a batch, with the codecs of Kafka.
 
 Decompression does not rely on sizes in the input. The output buffer starts small and grows to four
-times its size, up to the caller's limit. `piecewise` handles batches that are larger.
+times its size, up to the caller's limit. `streaming_compression` handles larger batches.
 
 Snappy has two formats, and both can be read: raw blocks (librdkafka), and the framing of the Xerial
 library (Java), which has a header of 16 bytes and then raw blocks with an INT32 length. The latter

@@ -1,4 +1,4 @@
-"""Tells whether encoded records name a schema, without decoding them.
+"""Tells whether encoded records carry a schema id, without decoding them.
 
 A key or value names a schema if it begins with a zero byte and has at least 5 bytes, or if the
 record has the header `__key_schema_id` or `__value_schema_id`; see `registry/values.py`. A search
