@@ -103,11 +103,8 @@ def _check_replacement(replacement: str, pattern: re.Pattern[str]) -> None:
     """Raise ValueError if a rule's replacement has a `$` that Java fails on. Kafka takes the number
     of a missing group as text, but does that correctly only once, and only if the pattern has a
     group."""
-    missing = [
-        match[0]
-        for match in re.finditer(r"\\?\$([1-9])", replacement)
-        if int(match[1]) > pattern.groups
-    ]
+    references = re.finditer(r"\\?\$([1-9])", replacement)
+    missing = [match[0] for match in references if int(match[1]) > pattern.groups]
     is_escaped = [reference.startswith("\\") for reference in missing]
     is_valid = is_escaped in ([], [False]) if pattern.groups else all(is_escaped)
     if not is_valid or any(

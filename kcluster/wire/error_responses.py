@@ -77,10 +77,8 @@ def _build_error_struct(
     known = {}
     # Only elements of lists have the names of what they are about.
     if isinstance(request_part, Struct) and not issubclass(cls, Message):
-        known = {
-            _SAME.get(name, name): getattr(request_part, name)
-            for name in request_part.__struct_fields__
-        }
+        names = request_part.__struct_fields__
+        known = {_SAME.get(name, name): getattr(request_part, name) for name in names}
     for field in fields_of(cls):
         name = field.name
         value: Any

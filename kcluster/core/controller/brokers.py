@@ -308,9 +308,8 @@ class BrokerSessions:
             self.partitions.forget_log_ends(broker.id)
         self.partitions.on_brokers_fenced(decision, [broker.id for broker in fenced], cause)
         for broker in fenced:
-            session = self.sessions.get(broker.id)
-            if session is not None:
-                session.unfence_offset = decision.next_offset
+            if broker.id in self.sessions:
+                self.sessions[broker.id].unfence_offset = decision.next_offset
 
     def expire_sessions(self, decision: MetadataDecision) -> None:
         """Fence the brokers whose sessions have expired."""

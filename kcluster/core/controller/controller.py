@@ -355,9 +355,8 @@ class ControllerCore:
         first = self.image.next_producer_id
         with self._decision_scope(turn) as decision:
             decision.add(r.ProducerIdsAllocated(first + r.PRODUCER_ID_BLOCK))
-        self.outbox.respond(
-            event.source, bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
-        )
+        block = bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
+        self.outbox.respond(event.source, block)
 
     def _handle_forwarded(self, event: MessageReceived, message: bus.Forward, turn: Turn) -> None:
         number = message.correlation

@@ -242,10 +242,8 @@ class PartitionControl:
             raise ApiError(unknown, f"No such partition as {TopicPartition(topic_name, partition)}")
         preferred = NO_LEADER if is_unclean else state.replicas[0]
         if state.leader != NO_LEADER and (is_unclean or state.leader == preferred):
-            raise ApiError(
-                ErrorCode.ELECTION_NOT_NEEDED,
-                "Leader election not needed for topic partition.",
-            )
+            why = "Leader election not needed for topic partition."
+            raise ApiError(ErrorCode.ELECTION_NOT_NEEDED, why)
         if not self.is_starting:
             self._update_partition(
                 decision, topic, state, state.isr, Cause.REQUESTED,
@@ -257,10 +255,8 @@ class PartitionControl:
                 ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, "None of its replicas can lead it."
             )
         if not is_unclean and leader != preferred:
-            raise ApiError(
-                ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE,
-                f"Broker {preferred} is not in sync, or cannot lead.",
-            )
+            why = f"Broker {preferred} is not in sync, or cannot lead."
+            raise ApiError(ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, why)
 
     def reassign(
         self,

@@ -75,10 +75,8 @@ def check_new_topic_name(context: DecisionContext, name: str) -> None:
         raise ApiError(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{name}' already exists.")
     other = context.names_by_metric_name.get(metric_name(name))
     if other is not None:
-        raise ApiError(
-            ErrorCode.INVALID_TOPIC_EXCEPTION,
-            f"Topic '{name}' collides with '{other}': '.' and '_' count as the same.",
-        )
+        why = f"Topic '{name}' collides with '{other}': '.' and '_' count as the same."
+        raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, why)
     other = context.names_by_lower_case.get(name.lower(), name) if context.ignores_case else name
     if other != name:
         raise ApiError(

@@ -128,9 +128,7 @@ def _retention_causes(log: LogState, turn: Turn) -> list[str]:
 
 def _is_expired(log: LogState, segment: Segment, turn: Turn) -> bool:
     retention_ms = log.config.retention_ms
-    return (
-        retention_ms >= 0 and turn.wall_ms - ages.last_write_ms(log, turn, segment) > retention_ms
-    )
+    return 0 <= retention_ms < turn.wall_ms - ages.last_write_ms(log, turn, segment)
 
 
 def _set_log_start(log: LogState, turn: Turn, offset: int) -> None:

@@ -141,9 +141,8 @@ class ClusterImage:
                     self.partition_count -= len(self.topics.pop(name).partitions)
                     self.configs.pop((TOPIC_RESOURCE, name), None)
             case r.ConfigChanged():
-                _set_or_delete(
-                    self.configs, (record.resource, record.name), record.key, record.value
-                )
+                resource = record.resource, record.name
+                _set_or_delete(self.configs, resource, record.key, record.value)
             case r.QuotaChanged():
                 _set_or_delete(self.quotas, record.entity, record.key, record.value)
             case r.ScramCredentialChanged():

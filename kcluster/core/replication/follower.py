@@ -282,17 +282,10 @@ class IncomingStreams:
             self._replicas[state.stream] = replica
             self._unsettled[replica] = None
             log = replica.log
-            opens.setdefault(state.leader, []).append(
-                OpenEntry(
-                    replica.topic_id,
-                    replica.tp.partition,
-                    state.stream,
-                    replica.leader_epoch,
-                    log.log_end_offset,
-                    log.last_epoch,
-                    log.log_start_offset,
-                )
-            )
+            partition = replica.topic_id, replica.tp.partition
+            position = log.log_end_offset, log.last_epoch, log.log_start_offset
+            entry = OpenEntry(*partition, state.stream, replica.leader_epoch, *position)
+            opens.setdefault(state.leader, []).append(entry)
         for leader, entries in opens.items():
             for first in range(0, len(entries), ENTRIES_PER_OPEN):
                 turn.send(leader, Open(entries[first : first + ENTRIES_PER_OPEN]))

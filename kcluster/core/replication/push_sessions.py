@@ -137,9 +137,8 @@ class OutgoingStreams:
             return _restart_at_log_start(entry.stream, log)
         if entry.last_epoch < 0:
             # An empty log differs from ours only if it lies beyond our end.
-            if log_end > log.log_end_offset:
-                return _restart_at_log_start(entry.stream, log)
-            return None
+            is_ahead = log_end > log.log_end_offset
+            return _restart_at_log_start(entry.stream, log) if is_ahead else None
         # REP-2 (KIP-279): find the largest epoch not above the follower's last, and its end here.
         epoch, end_offset = log.end_offset_for_epoch(entry.last_epoch)
         if epoch < 0:
@@ -308,9 +307,8 @@ class OutgoingStreams:
             except ApiError:
                 # Its position is below the log start now: it begins there (REP-4).
                 self.close(stream)
-                turn.send(
-                    peer.broker_id, Diverge([_restart_at_log_start(stream.id, stream.replica.log)])
-                )
+                restart = _restart_at_log_start(stream.id, stream.replica.log)
+                turn.send(peer.broker_id, Diverge([restart]))
                 continue
             if len(frames) == before and stream.needs_push:
                 entries.append(self._push_entry(stream, stream.pushed_end, 0))

@@ -129,12 +129,8 @@ class Replica(msgspec.Struct, eq=False):
         if log.epochs.latest >= state.leader_epoch:
             # INV-13: this log already has this epoch, so an earlier incarnation of this broker led
             # it, and may have assigned offsets to records that it has lost since.
-            turn.trace(
-                traces.Warned(
-                    f"{self.tp}: this broker does not lead in epoch {state.leader_epoch}, because "
-                    f"its log already has records of that epoch"
-                )
-            )
+            what = f"{self.tp}: this broker does not lead in epoch {state.leader_epoch}"
+            turn.trace(traces.Warned(f"{what}, because its log already has records of that epoch"))
             return
         if log.has_lost_start:
             accept_missing_first_segments(log)

@@ -82,9 +82,8 @@ class Throttles:
             return []
         config, partition = leader.log.config, leader.partition
         buckets = []
-        if self._leader and is_replica_throttled(
-            config.leader_throttled_replicas, partition, leader.me
-        ):
+        throttled_leaders = config.leader_throttled_replicas
+        if self._leader and is_replica_throttled(throttled_leaders, partition, leader.me):
             buckets.append(self._leader)
         bucket = self._followers.get(follower)
         if bucket and is_replica_throttled(config.follower_throttled_replicas, partition, follower):

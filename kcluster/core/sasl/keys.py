@@ -133,11 +133,8 @@ def check_signature(
     named = [key for key in keys if key_id is None or key.id == key_id]
     if not named:
         raise InvalidToken(f"the broker has no key with the id {str(key_id)[:50]!r} (kid)")
-    fitting = [
-        key
-        for key in named
-        if key.kind == algorithm.kind and key.algorithm in (None, algorithm_name)
-    ]
+    of_kind = (key for key in named if key.kind == algorithm.kind)
+    fitting = [key for key in of_kind if key.algorithm in (None, algorithm_name)]
     if not fitting:
         kinds = ", ".join(dict.fromkeys(str(key.algorithm or key.kind) for key in named))
         raise InvalidToken(

@@ -57,12 +57,9 @@ def derive_credential(
     """Derive the SCRAM credential that the metadata stores from a salted password."""
     name = HASHES[mechanism]
     client_key = hmac.digest(salted, b"Client Key", name)
-    return ScramCredential(
-        salt,
-        hashlib.new(name, client_key).digest(),
-        hmac.digest(salted, b"Server Key", name),
-        iterations,
-    )
+    stored_key = hashlib.new(name, client_key).digest()
+    server_key = hmac.digest(salted, b"Server Key", name)
+    return ScramCredential(salt, stored_key, server_key, iterations)
 
 
 def fake_credential(user: str, secret: str, mechanism: ScramMechanism) -> ScramCredential:
@@ -150,9 +147,8 @@ class ScramExchange:
             mac.update(match["unproven"].encode())
         signature, own_signature = (mac.digest() for mac in self._signatures)
         client_key = bytes(a ^ b for a, b in zip(proof, signature, strict=False))
-        is_right = hmac.compare_digest(
-            hashlib.new(name, client_key).digest(), credential.stored_key
-        )
+        stored_key = hashlib.new(name, client_key).digest()
+        is_right = hmac.compare_digest(stored_key, credential.stored_key)
         if not self._is_known:
             return AuthFailure("there is no such user", self._user)
         if not is_right or len(proof) != len(signature):

@@ -129,11 +129,9 @@ _HEAD_2 = _HEAD % 2
 def to_journal_line(event: ClusterEvent, first_id: int) -> bytes:
     """The event as a line of the journal. `first_id` is the first broker id of the cluster."""
     if COORDINATOR in (event.process, event.broker):
-        event = msgspec.structs.replace(
-            event,
-            process=process_output_id(event.process, first_id),
-            broker=process_output_id(event.broker, first_id),
-        )
+        process = process_output_id(event.process, first_id)
+        broker = process_output_id(event.broker, first_id)
+        event = msgspec.structs.replace(event, process=process, broker=broker)
     return (_HEAD_1 if first_id else _HEAD_2) + _encoder.encode(event)[1:] + b"\n"
 
 
@@ -145,9 +143,8 @@ def from_journal_line(line: bytes) -> ClusterEvent:
     except UnicodeDecodeError as error:
         raise msgspec.DecodeError(str(error)) from None
     if OUTPUT_COORDINATOR in (event.process, event.broker) and line.startswith(_HEAD_1):
-        event = msgspec.structs.replace(
-            event, process=_internal_id(event.process), broker=_internal_id(event.broker)
-        )
+        process, broker = _internal_id(event.process), _internal_id(event.broker)
+        event = msgspec.structs.replace(event, process=process, broker=broker)
     return event
 
 

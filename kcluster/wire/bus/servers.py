@@ -555,6 +555,5 @@ def accepts_envelope(
     """
     if envelope.target != id or envelope.target_epoch not in (0, incarnation):
         return False
-    return envelope.source_epoch == 0 or envelope.source_epoch >= latest_incarnations.get(
-        envelope.source, 0
-    )
+    latest = latest_incarnations.get(envelope.source, 0)
+    return envelope.source_epoch == 0 or envelope.source_epoch >= latest

@@ -81,9 +81,8 @@ def build_decoder(cls: type[Message], version: int) -> Decoder:
     generator = _DecoderGenerator(version, version in flexible_versions(cls))
     value = generator.emit_struct(cls, cls.__name__)
     generator.source.line(f"return {value}, p, budget")
-    return generator.source.compile_function(
-        "def decode(b, p, end, budget):", f"<{cls.__name__} {version}>"
-    )
+    head = "def decode(b, p, end, budget):"
+    return generator.source.compile_function(head, f"<{cls.__name__} {version}>")
 
 
 class _DecoderGenerator:
@@ -172,11 +171,7 @@ class _DecoderGenerator:
         source.line(f"budget -= {count}")
         source.line(f"if budget < 0: refuse_budget('tagged fields of {path}', budget)")
         with source.block(f"for _ in range({count}):"):
-            tag, size, stop = (
-                source.fresh_name("tag"),
-                source.fresh_name("size"),
-                source.fresh_name("stop"),
-            )
+            tag, size, stop = map(source.fresh_name, ("tag", "size", "stop"))
             self._emit_varint(tag)
             self._emit_varint(size)
             source.line(f"{stop} = p + {size}")
@@ -249,8 +244,7 @@ class _DecoderGenerator:
             source.line(f"if budget < 0: refuse_budget('{path}', budget)")
             if isinstance(kind, WireType) and kind.code and kind.name != "uuid":
                 layouts = f"layouts_{kind.code}"
-                if layouts not in source.names:
-                    source.names[layouts] = _array_unpackers(kind.code)
+                source.names[layouts] = _array_unpackers(kind.code)
                 source.line(f"if {count} < {SMALL_ARRAY}: {name} = list({layouts}[{count}](b, p))")
                 source.line(f"else: {name} = list(unpack_from(f'>{{{count}}}{kind.code}', b, p))")
                 source.line(f"p += {count} * {kind.size}")

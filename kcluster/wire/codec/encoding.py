@@ -27,6 +27,7 @@ JOINED_RECORDS_BYTES: Final = 4096
 """The records of a message are a buffer of their own. Up to this size, they are copied into the
 buffer of the other fields, because sending a second buffer costs more than the copy."""
 
+_BUFFER_TYPES: Final = (bytes, bytearray, memoryview)
 SMALL_ARRAY: Final = 16
 """For arrays of numbers with fewer elements, there is a prepared `struct.Struct` for each
 length."""
@@ -54,9 +55,7 @@ def _append_records(parts: list[Any], out: list[bytes], records: Any) -> None:
     if isinstance(records, list):
         for part in records:
             _append_records(parts, out, part)
-    elif isinstance(records, (bytes, bytearray, memoryview)) and len(records) <= (
-        JOINED_RECORDS_BYTES
-    ):
+    elif isinstance(records, _BUFFER_TYPES) and len(records) <= JOINED_RECORDS_BYTES:
         out.append(bytes(records))
     else:
         if out:
@@ -313,8 +312,7 @@ class _EncoderGenerator:
         source.line(f"{count} = len({name})")
         prefix, plus = ("B", " + 1") if self.flexible else ("i", "")
         layouts = f"layouts_{codes.replace('?', 'o')}{prefix}_{code}"
-        if layouts not in source.names:
-            source.names[layouts] = _array_packers(codes + prefix, code)
+        source.names[layouts] = _array_packers(codes + prefix, code)
         source.line(
             f"if {count} < {SMALL_ARRAY}: {w}({layouts}[{count}]({values}{count}{plus}, *{name}))"
         )

@@ -199,11 +199,8 @@ def _gzip_pieces(view: memoryview) -> Iterator[Buffer]:
             fed = decoder.unused_data if decoder.eof else decoder.unconsumed_tail
             if piece:
                 yield piece
-    while not decoder.eof:
-        # All input was used, but the last pieces of output are still in the decoder.
-        piece = decoder.decompress(b"", PIECE_BYTES)
-        if not piece:
-            break
+    # All input was used, but the last pieces of output may still be in the decoder.
+    while not decoder.eof and (piece := decoder.decompress(b"", PIECE_BYTES)):
         yield piece
     if not decoder.eof:
         raise _corrupt_batch_error("gzip data is cut short")

@@ -31,10 +31,8 @@ def decide_request(context: DecisionContext, api_key: int, api_version: int, bod
     api = APIS.get(api_key)
     decide = None if api is None else _load_handler(api.module)
     if api is None or decide is None or not api.supports_version(api_version):
-        raise ApiError(
-            ErrorCode.UNSUPPORTED_VERSION,
-            f"version {api_version} of API {api_key} is not supported",
-        )
+        why = f"version {api_version} of API {api_key} is not supported"
+        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, why)
     try:
         request = decode(api.request, body, api_version)
     except RemoteProtocolError as error:

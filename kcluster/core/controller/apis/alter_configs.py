@@ -22,9 +22,8 @@ from kcluster.wire.messages.incremental_alter_configs import AlterConfigsResourc
 def decide(
     context: DecisionContext, request: AlterConfigsRequest, version: int
 ) -> AlterConfigsResponse:
-    return AlterConfigsResponse(
-        responses=alter_resources(context, request, AlterConfigsResourceResponse, _config_changes)
-    )
+    results = alter_resources(context, request, AlterConfigsResourceResponse, _config_changes)
+    return AlterConfigsResponse(responses=results)
 
 
 def _config_changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str, str | None]:

@@ -87,10 +87,8 @@ def _start_reassignment(
     check_replicas(context.image, replicas)
     factor = len(state.target)
     if len(replicas) != factor and not may_change_factor:
-        raise ApiError(
-            ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"The replication factor is changed from {factor} to {len(replicas)}",
-        )
+        why = f"The replication factor is changed from {factor} to {len(replicas)}"
+        raise ApiError(ErrorCode.INVALID_REPLICATION_FACTOR, why)
     assignment = reassignment.begin_reassignment(state, replicas)
     context.partitions.reassign(context.decision, topic, state, assignment)
 

@@ -42,10 +42,8 @@ def decide(
         result = AlterUserScramCredentialsResult(user=change.name, error_message=None)
         with store_error_in(result):
             if times[change.name] > 1:
-                raise ApiError(
-                    ErrorCode.DUPLICATE_RESOURCE,
-                    "A user credential cannot be altered twice in the same request",
-                )
+                why = "A user credential cannot be altered twice in the same request"
+                raise ApiError(ErrorCode.DUPLICATE_RESOURCE, why)
             _alter_credential(context, change)
         results[change.name] = result
     return AlterUserScramCredentialsResponse(results=list(results.values()))
@@ -64,10 +62,8 @@ def _alter_credential(
     present = context.image.credentials
     if isinstance(change, ScramCredentialDeletion):
         if mechanism not in present.get(change.name, {}):
-            raise ApiError(
-                ErrorCode.RESOURCE_NOT_FOUND,
-                "Attempt to delete a user credential that does not exist",
-            )
+            why = "Attempt to delete a user credential that does not exist"
+            raise ApiError(ErrorCode.RESOURCE_NOT_FOUND, why)
         context.decision.add(r.ScramCredentialChanged(change.name, mechanism, None))
         return
     if change.iterations < ITERATIONS.start:

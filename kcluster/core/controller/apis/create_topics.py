@@ -103,10 +103,8 @@ def _validate_configs(context: DecisionContext, topic: CreatableTopic) -> dict[s
     requested = {entry.name: entry.value for entry in topic.configs}
     nulls = [name for name, value in requested.items() if value is None]
     if nulls:
-        raise ApiError(
-            ErrorCode.INVALID_CONFIG,
-            f"Null value not supported for topic configs: {','.join(nulls)}",
-        )
+        why = f"Null value not supported for topic configs: {','.join(nulls)}"
+        raise ApiError(ErrorCode.INVALID_CONFIG, why)
     configs = {
         name: check_config(context.settings, TOPIC_RESOURCE, topic.name, name, value or "")
         for name, value in requested.items()
@@ -122,18 +120,14 @@ def _assign_replicas(context: DecisionContext, topic: CreatableTopic) -> list[li
     if partitions == -1:
         partitions = context.settings.int("num.partitions")
     if partitions < 1:
-        raise ApiError(
-            ErrorCode.INVALID_PARTITIONS,
-            "Number of partitions was set to an invalid non-positive value.",
-        )
+        why = "Number of partitions was set to an invalid non-positive value."
+        raise ApiError(ErrorCode.INVALID_PARTITIONS, why)
     factor = topic.replication_factor
     if factor == -1:
         factor = default_replication_factor(context)
     if factor < 1:
-        raise ApiError(
-            ErrorCode.INVALID_REPLICATION_FACTOR,
-            "Replication factor must be larger than 0, or -1 to use the default value.",
-        )
+        why = "Replication factor must be larger than 0, or -1 to use the default value."
+        raise ApiError(ErrorCode.INVALID_REPLICATION_FACTOR, why)
     check_partition_budget(context.image, partitions)
     return place_replicas(
         context.image, context.random, partitions, factor, load=context.broker_load
@@ -155,10 +149,8 @@ def _manual_assignments(context: DecisionContext, topic: CreatableTopic) -> list
             raise ApiError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, problem)
         by_index[index] = list(entry.broker_ids)
     if sorted(by_index) != list(range(len(topic.assignments))):
-        raise ApiError(
-            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            "partitions should be a consecutive 0-based integer sequence",
-        )
+        why = "partitions should be a consecutive 0-based integer sequence"
+        raise ApiError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, why)
     check_partition_budget(context.image, len(by_index))
     assignments = [by_index[index] for index in range(len(by_index))]
     for replicas in assignments:

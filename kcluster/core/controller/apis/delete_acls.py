@@ -22,9 +22,8 @@ from kcluster.wire.messages.delete_acls import (
 def decide(
     context: DecisionContext, request: DeleteAclsRequest, version: int
 ) -> DeleteAclsResponse:
-    return DeleteAclsResponse(
-        filter_results=[_delete_matching(context, asked) for asked in request.filters]
-    )
+    results = [_delete_matching(context, acl_filter) for acl_filter in request.filters]
+    return DeleteAclsResponse(filter_results=results)
 
 
 def _delete_matching(context: DecisionContext, asked: DeleteAclsFilter) -> DeleteAclsFilterResult:

@@ -32,9 +32,8 @@ _VERBS = {_APPEND: "APPEND", _SUBTRACT: "SUBTRACT"}
 def decide(
     context: DecisionContext, request: IncrementalAlterConfigsRequest, version: int
 ) -> IncrementalAlterConfigsResponse:
-    return IncrementalAlterConfigsResponse(
-        responses=alter_resources(context, request, AlterConfigsResourceResponse, _config_changes)
-    )
+    results = alter_resources(context, request, AlterConfigsResourceResponse, _config_changes)
+    return IncrementalAlterConfigsResponse(responses=results)
 
 
 def _config_changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str, str | None]:
@@ -59,10 +58,8 @@ def _new_value(
         raise invalid_request(f"There is no config operation {operation}.")
     definition = definition_of(context.settings, resource, config.name)
     if definition is None or definition.kind is not Kind.LIST:
-        raise ApiError(
-            ErrorCode.INVALID_CONFIG,
-            f"Can't {_VERBS[operation]} to key {config.name} because its type is not LIST.",
-        )
+        why = f"Can't {_VERBS[operation]} to key {config.name} because its type is not LIST."
+        raise ApiError(ErrorCode.INVALID_CONFIG, why)
     items = _split_items(_current_value(context, resource, name, definition))
     change = _split_items(value)
     if operation == _APPEND:

@@ -7,7 +7,7 @@ refer to a missing broker.
 
 from __future__ import annotations
 
-from kcluster.core.controller.decision import invalid_request
+from kcluster.core.controller.decision import invalid_request, store_error_in
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.errors import ApiError, ErrorCode
@@ -20,11 +20,10 @@ from kcluster.wire.messages.unregister_broker import (
 def decide(
     context: DecisionContext, request: UnregisterBrokerRequest, version: int
 ) -> UnregisterBrokerResponse:
-    try:
+    response = UnregisterBrokerResponse(error_message=None)
+    with store_error_in(response):
         _unregister(context, request.broker_id)
-    except ApiError as error:
-        return UnregisterBrokerResponse(error_code=error.code, error_message=error.message)
-    return UnregisterBrokerResponse(error_message=None)
+    return response
 
 
 def _unregister(context: DecisionContext, id: int) -> None:
@@ -35,11 +34,8 @@ def _unregister(context: DecisionContext, id: int) -> None:
         raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, problem)
     if not broker.is_fenced:
         raise invalid_request(f"Broker {id} is running. Stop it first.")
-    replicas = sum(
-        id in state.replicas
-        for topic in image.topics.values()
-        for state in topic.partitions.values()
-    )
+    states = (state for topic in image.topics.values() for state in topic.partitions.values())
+    replicas = sum(id in state.replicas for state in states)
     if replicas:
         raise invalid_request(
             f"Broker {id} has replicas of {replicas} partition(s). Move them to other brokers"

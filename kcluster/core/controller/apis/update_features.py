@@ -53,10 +53,8 @@ def _check_update(context: DecisionContext, update: FeatureUpdateKey, version: i
     name, level = update.feature, update.max_version_level
     features = supported_features(context.settings.like_kafka)
     if name not in features:
-        raise ApiError(
-            ErrorCode.INVALID_UPDATE_VERSION,
-            f"kcluster does not have the feature {name}; it has {', '.join(sorted(features))}.",
-        )
+        why = f"kcluster does not have the feature {name}; it has {', '.join(sorted(features))}."
+        raise ApiError(ErrorCode.INVALID_UPDATE_VERSION, why)
     low, high = features[name]
     if not low <= level <= high:
         raise ApiError(
@@ -69,7 +67,5 @@ def _check_update(context: DecisionContext, update: FeatureUpdateKey, version: i
         raise invalid_request(f"There is no upgrade type {kind}.")
     present = _feature_level(context, name)
     if level < present and kind == _UPGRADE:
-        raise ApiError(
-            ErrorCode.INVALID_UPDATE_VERSION,
-            f"{name} is at level {present}. Lowering it to {level} requires a downgrade request.",
-        )
+        why = f"{name} is at level {present}. Lowering it to {level} requires a downgrade request."
+        raise ApiError(ErrorCode.INVALID_UPDATE_VERSION, why)
