@@ -24,7 +24,7 @@ docs/guides/python-client.md. The files:
     transactions                              the transactions of both kinds of producers
     arguments                                 validates and converts the arguments of public methods
     positions, trimming                       parses positions; deletes old records
-    offset_reset                              moves the committed offsets of a group
+    offset_reset                              computes the offsets to which a group is reset
     read_only                                 refuses requests that would change a read-only cluster
     generated/                                the methods and coroutines that wait
     runners/                                  runs a state machine in threads or in asyncio

@@ -1,4 +1,4 @@
-"""Resets the offsets of a group of any type, for `kcluster group reset` and the TUI.
+"""Checks a group and computes its new offsets, for `kcluster group reset` and the TUI.
 
 As in Kafka, a group with members cannot be reset: they would commit their own offsets again.
 """
@@ -35,8 +35,8 @@ def compute_reset_offsets(
     """Return the new offset of each partition, between the log start and the high watermark.
 
     `to` is a position, or by how many records to move the committed offsets forward. Partitions
-    that do not exist any more are left out, and in the second case also those without a committed
-    offset."""
+    that do not exist or have no leader are left out, and in the second case also those without a
+    committed offset. Nothing is committed."""
     existing = admin.partitions_with_leader(partitions)
     starts = offsets_at(admin, existing, OffsetSpec(OffsetSpecType.START))
     ends = offsets_at(admin, existing, OffsetSpec(OffsetSpecType.END))

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from kcluster.client.consumer_calls import ConsumerBase
 
 ABORT_MS: Final = 5_000
-"""How long a block that has raised an exception waits until its transaction is aborted. After that,
-the next calls of the producer complete the abort."""
+"""How long `abort`, or a block that has raised an exception, waits until the transaction is
+aborted. The producer completes a slower abort before its next transaction."""
 
 
 def begin_transaction(producer: ProducerBase) -> Waiting[None]:
@@ -96,7 +96,8 @@ def send_offsets(producer: ProducerBase, consumer: ConsumerBase) -> Waiting[None
 
 def end_transaction(producer: ProducerBase, *, commits: bool) -> Waiting[None]:
     """Commit or abort the open transaction, if there is one. If a commit turns into an abort, raise
-    the error that caused it."""
+    the error that caused it. An abort is awaited for at most ABORT_MS; after that this returns
+    without an error, and the abort continues."""
     core = producer._core
     transactions = core.transactions
     if transactions is None or transactions.state is not TransactionPhase.OPEN:

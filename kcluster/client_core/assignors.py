@@ -124,7 +124,7 @@ def _balance_partitions(
                 placed[min(owners)].add(tp)
             else:
                 unowned.append(tp)
-    # Topics with the same subscribers share one heap of these members, ordered by `load`.
+    # Topics with the same subscribers share one heap of these members, ordered by `member_load`.
     heaps: dict[frozenset[str], list[tuple[int, str]]] = {}
 
     def member_load(member: str) -> tuple[int, str]:

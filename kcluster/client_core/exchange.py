@@ -147,7 +147,8 @@ class Exchange(PendingRequests):
         timeout_ms: int | None = None,
         brokers: Iterable[int] | None = None,
     ) -> None:
-        """Send a request that any broker can handle, and that changes nothing.
+        """Send a request that any broker can handle. It must be harmless if several brokers carry
+        it out, unless `brokers` has only one.
 
         A broker that hangs keeps its connections, so only the timeout would end its silence. That
         is why the next broker is asked, too, when there is no response after

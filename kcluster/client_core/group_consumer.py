@@ -2,7 +2,7 @@
 
     membership --assigned--> read committed offsets --> ConsumerCore: fetch --take--> caller
         ^                                                                                |
-        '------- revoke: stop fetching, commit processed records <------- done ----------'
+        '------- revoke: stop fetching, commit processed records <-- mark_processed -----'
 
 Delivery is at least once. Only the offsets of records that the caller has marked with
 `mark_processed` are committed: every `commit_ms`, before a partition is given up, and at the end.

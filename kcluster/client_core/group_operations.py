@@ -256,8 +256,9 @@ def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str
 
 
 def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, FetchedOffsets]]:
-    """Fetch the committed offsets of these groups, with one request for each group, and at most
-    KEYS_PER_REQUEST requests at a time."""
+    """Fetch the committed offsets of these groups, with one request for each group, as brokers
+    before Kafka 3.0 need it. `names` has the groups by coordinator. Groups with an error or without
+    a response are left out."""
     fetched = {}
     for coordinator, some in split_keys(names):
         requests = [offset_fetch_request(name, None, require_stable=False) for name in some]
@@ -495,6 +496,6 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
 
 
 def _first_error_code(response: oc.OffsetCommitResponse) -> int:
-    """Return the first error code of an OffsetCommit response. A coordinator that refuses the whole
-    request gives every partition the same one."""
+    """Return the code of the first partition in an OffsetCommit response, which may be NONE. A
+    coordinator that refuses the whole request gives every partition the same one."""
     return next((part.error_code for topic in response.topics for part in topic.partitions), 0)

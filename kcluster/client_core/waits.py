@@ -57,8 +57,8 @@ class RetryWaits:
         self.open[subject].last_ms = until_ms
 
     def end(self, subject: Subject) -> None:
-        """End the wait for this subject, because a request about it has succeeded. On the hot path,
-        callers check first that `open` is not empty."""
+        """End the wait for this subject, because its request is not retried any more. On the hot
+        path, callers check first that `open` is not empty."""
         self.open.pop(subject, None)
 
     def first_long_wait(self, wait_ms: int, now_ms: int) -> tuple[Subject, RetryWait] | None:

@@ -12,7 +12,7 @@ AsyncCluster has the same methods, as coroutines. The files:
 
     cluster       Cluster: starts and ends it, and brings it back to an earlier state
     spec          the options, the file and the defaults of a start, merged and checked
-    starting      starts and fills the cluster of a description
+    starting      starts and fills the cluster of a spec
     clients       its methods about clients and users
     fault_methods its methods that inject faults and repair it
     copying       its method that copies topics from or to another cluster

@@ -202,7 +202,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
 
     def with_safe_defaults(self, **config: object) -> ClusterSpec:
         """Set these broker configs and `min.insync.replicas`, unless an option or the file has
-        them, and return this description. kcluster's guarantees need two in-sync replicas."""
+        them, and return this spec. kcluster's guarantees need two in-sync replicas."""
         least = {"min.insync.replicas": min(len(self.expected_cluster_file().brokers), 2)}
         self.config = {**stringify_configs(least | config), **(self.config or {})}
         return self

@@ -63,7 +63,7 @@ def read_supervisor_lines(launch: SupervisorProcess) -> Iterator[Line]:
 
 
 def check_same_options(running: Line) -> None:
-    """Raise UsageError if a cluster that was running already differs from its description."""
+    """Raise UsageError if a cluster that was running already differs from its spec."""
     if running["differences"]:
         name = running["name"]
         raise UsageError(

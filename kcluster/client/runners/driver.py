@@ -1,7 +1,7 @@
 """Runs a state machine of `client_core`: sends its requests, and gives it responses and the time.
 
-    core.exchange.outgoing --frames--> transport --responses--> core.exchange.arrived
-                         '-> Negotiation chooses the version of each request
+    core.exchange.outgoing --frames--> transport --responses--> core.exchange.on_response
+                         '-> VersionNegotiator chooses the version of each request
 
 The transport reaches a broker by its id and reports lost connections. ZeroMQ and TCP differ in
 nothing else. A broker may have a second connection, with an id made by `second_connection`.

@@ -139,8 +139,8 @@ class ConnectionSecurity:
         )
 
     def sasl_exchange(self) -> SaslExchange | None:
-        """Return a new SASL exchange, or None if this client has no user. Raises UsageError when
-        the file with its token cannot be read."""
+        """Return a new SASL exchange, or None if this client has neither a user nor a token. Raises
+        UsageError when the file with its token cannot be read."""
         security = self._security
         if not security.signs_in:
             return None

@@ -3,7 +3,7 @@
     Producer("broker:9093", security=ClientSecurity(ca="ca.pem", user="alice", password="..."))
     Producer("broker:9093", security="client.properties")
 
-`access` applies it to connections, and `properties` reads the files of Kafka's own tools.
+`connection_security` applies it to connections, and `properties` reads the files of Kafka's tools.
 """
 
 from __future__ import annotations

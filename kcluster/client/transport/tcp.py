@@ -377,7 +377,7 @@ class TcpTransport:
             )
 
     def _on_tls_detected(self, address: Address) -> None:
-        """Record the error that this address expects TLS. The thread of the TLS probe calls
+        """Record the error that this address expects TLS. The thread of the TLS probe may call
         this."""
         what = f"{format_address(*address)} speaks TLS"
         hint = "--tls --ca FILE; a properties file needs security.protocol=SSL or SASL_SSL"

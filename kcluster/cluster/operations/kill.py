@@ -1,4 +1,4 @@
-"""Kills brokers several times, and measures how long the cluster takes to react each time.
+"""Kills processes once or several times, and measures how long each failover takes.
 
 choose brokers --> kill --> wait for the stage `until` --> wait for the interval --> choose ...
 """

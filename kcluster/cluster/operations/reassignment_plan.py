@@ -1,8 +1,8 @@
 """Plans which brokers get the replicas of partitions. It does no I/O.
 
-    assign_to_brokers   moves partitions to the given brokers
-    balance      distributes replicas evenly over brokers, and then preferred leaders
-    parse_reassignment_file    reads a plan in the format of Kafka's kafka-reassign-partitions
+    assign_to_brokers         moves partitions to the given brokers
+    balance                   distributes replicas evenly over brokers, and then preferred leaders
+    parse_reassignment_file   reads a plan in the format of Kafka's kafka-reassign-partitions
 
 A plan moves as few replicas as possible. A new replica goes to the broker with the fewest replicas.
 It takes the position of the old replica in the partition's list of replicas, and so also becomes

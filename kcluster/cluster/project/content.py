@@ -112,8 +112,8 @@ class InitialContent(msgspec.Struct):
     def for_reset(
         cls, origin: ClusterOrigin, added_file: Path | None, loaded_projects: Sequence[Project] = ()
     ) -> InitialContent:
-        """Return the content that a reset applies, from the files in `origin` and the `added_file`
-        file. The projects in `loaded_projects` are not read again. If two files describe the same
+        """Return the content that a reset applies, from the files in `origin` and `added_file`.
+        The projects in `loaded_projects` are not read again. If two files describe the same
         thing differently, the earlier file wins."""
         known = {project.path: project for project in loaded_projects}
         files = (
