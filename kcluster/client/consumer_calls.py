@@ -361,8 +361,8 @@ class ConsumerBase(Runner):
                 now_s = clock.monotonic()
                 self._taken_s = (self._taken_s or (now_s,))[0], now_s
                 return records
-            if (problem := core.problem) is not None:
-                raise problem
+            if (error := core.take_error()) is not None:
+                raise error
             if deadline.is_over or (stops_at_end and self.is_at_end):
                 return []
             if group is not None:
@@ -516,9 +516,8 @@ class ConsumerBase(Runner):
     ) -> Waiting[dict[TopicPartition, int]]:
         wanted = self.assignment if partitions is None else list(partitions)
         isolation_level = self._core.reader.settings.isolation_level
-        offsets = yield from self._run_operation(
-            operations.offsets(wanted, timestamp, isolation_level)
-        )
+        operation = operations.offsets(wanted, timestamp, isolation_level)
+        offsets = yield from self._run_operation(operation)
         return {tp: result.offset for tp, result in offsets.items()}
 
     def _waiting_leave(self) -> Waiting[None]:

@@ -84,9 +84,8 @@ class ConsumerSession:
         deadlines = [(self.group or self.reader).next_deadline(), self.admin.next_deadline()]
         return min((at for at in deadlines if at is not None), default=None)
 
-    @property
-    def problem(self) -> ApiError | None:
-        """The error that `poll` has to raise, if any.
+    def take_error(self) -> ApiError | None:
+        """Return the next error that `poll` has to raise, if any.
 
         An error of the group is permanent, because the member has left the group. Each error of a
         topic or partition is returned once."""
@@ -102,10 +101,8 @@ class ConsumerSession:
         if self.group is None:
             return ConsumerGroupMetadata(self.group_id)
         member = self.group.membership
-        instance_id = member.settings.instance_id
-        return ConsumerGroupMetadata(
-            self.group_id, member.member_id, member.generation, instance_id
-        )
+        group_id, instance_id = self.group_id, member.settings.instance_id
+        return ConsumerGroupMetadata(group_id, member.member_id, member.generation, instance_id)
 
     def uncommitted_offsets(self) -> dict[TopicPartition, int]:
         """Return the next offset of each partition from which `poll` has returned records since the

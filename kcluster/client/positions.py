@@ -32,11 +32,9 @@ def parse_position(text: str, example: str = "kcluster consume TOPIC --from star
         value = parse_integer(text)
     except ValueError:
         raise _invalid_position_error(text, example) from None
-    return (
-        OffsetSpec(OffsetSpecType.LAST, -value)
-        if text.startswith("-")
-        else OffsetSpec(OffsetSpecType.OFFSET, value)
-    )
+    if text.startswith("-"):
+        return OffsetSpec(OffsetSpecType.LAST, -value)
+    return OffsetSpec(OffsetSpecType.OFFSET, value)
 
 
 def _parse_time_ms(text: str, example: str) -> int:

@@ -89,9 +89,8 @@ def fetch(
     for (broker, is_committed), positions in requests.items():
         has_ids = all(position.topic_id != ZERO_TOPIC_ID for position in positions)
         version = FETCH_VERSION + 1 if has_ids else FETCH_VERSION
-        asks.append(
-            SendRequest(broker, fetch_request(positions, int(is_committed)), version, timeout_ms)
-        )
+        request = fetch_request(positions, int(is_committed))
+        asks.append(SendRequest(broker, request, version, timeout_ms))
     responses = yield asks
     results: dict[TopicPartition, PartitionFetchResult] = {}
     for positions, response in zip(requests.values(), responses, strict=True):

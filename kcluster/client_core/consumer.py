@@ -130,11 +130,9 @@ class ConsumerCore:
         reads partitions that are created later from their start, so that it misses no record."""
         view = self.exchange.topics.get(tp.topic)
         is_newer = view is not None and view.is_added_later(tp.partition)
-        return (
-            OffsetSpec(OffsetSpecType.START)
-            if start.place is OffsetSpecType.END and is_newer
-            else start
-        )
+        if start.place is OffsetSpecType.END and is_newer:
+            return OffsetSpec(OffsetSpecType.START)
+        return start
 
     def add(
         self, tp: TopicPartition, start: OffsetSpec, now_ms: int, start_epoch: int = -1
@@ -370,9 +368,8 @@ class ConsumerCore:
                 for partition in sorted(leaders)[count:]:
                     tp = TopicPartition(topic, partition)
                     if tp not in self._partitions:
-                        self._partitions[tp] = AssignedPartition(
-                            tp, OffsetSpec(OffsetSpecType.START)
-                        )
+                        start = OffsetSpec(OffsetSpecType.START)
+                        self._partitions[tp] = AssignedPartition(tp, start)
 
     def _retry_later(
         self, state: AssignedPartition, now_ms: int, code: ErrorCode = ErrorCode.NONE

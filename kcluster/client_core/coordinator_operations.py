@@ -29,9 +29,7 @@ from kcluster.client_core.partition_requests import partition_results
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
-from kcluster.wire.messages.metadata import (
-    MetadataResponse,
-)
+from kcluster.wire.messages.metadata import MetadataResponse
 
 REPEATED: Final = NOT_YET | {ErrorCode.CONCURRENT_TRANSACTIONS}
 """Errors after which a request is repeated. CONCURRENT_TRANSACTIONS means that the last transaction
@@ -113,9 +111,8 @@ def send_to_coordinator(
     with RetryReason() as reason:
         while True:
             broker = yield from find_coordinator(kind, key)
-            response = yield SendRequest(
-                broker, request, version, timeout_ms if is_read_only else None
-            )
+            request_ms = timeout_ms if is_read_only else None
+            response = yield SendRequest(broker, request, version, request_ms)
             timeout_ms = min(2 * timeout_ms, LAST_TIMEOUT_MS)
             code = ErrorCode.COORDINATOR_NOT_AVAILABLE if response is None else code_of(response)
             if code not in REPEATED:
@@ -227,9 +224,7 @@ def _leaders_are_up_to_date(
     if not leaders:
         return True
     request = metadata_request([kind.topic])
-    responses = yield [
-        SendRequest(broker, request, METADATA_VERSION, timeout_ms) for broker in brokers
-    ]
+    responses = yield [SendRequest(id, request, METADATA_VERSION, timeout_ms) for id in brokers]
     known = {
         broker: {} if response is None else _partition_leaders(response)
         for broker, response in zip(brokers, responses, strict=True)

@@ -266,9 +266,8 @@ class Exchange(PendingRequests):
 
     def is_topic_unusable(self, view: TopicView, now_ms: int) -> bool:
         """Whether this topic has an error that is not retriable, or has been missing for long."""
-        return bool(view.error and view.error not in ASK_AGAIN) or self.is_topic_missing(
-            view, now_ms
-        )
+        is_refused = bool(view.error and view.error not in ASK_AGAIN)
+        return is_refused or self.is_topic_missing(view, now_ms)
 
     def missing_topic_errors(
         self, topics: list[str], reported: set[str], now_ms: int

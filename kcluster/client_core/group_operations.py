@@ -90,9 +90,8 @@ def groups() -> Operation[list[r.GroupListing]]:
     Raises ApiError when the list would be incomplete, because some groups have no coordinator or a
     broker does not respond until the operation times out."""
     responses = yield from send_to_all_coordinators(GROUPS, ls.ListGroupsRequest())
-    by_name = {
-        group.group: group for id, response in responses for group in parse_listings(id, response)
-    }
+    listings = (group for id, response in responses for group in parse_listings(id, response))
+    by_name = {group.group: group for group in listings}
     return sorted(by_name.values(), key=lambda group: group.group)
 
 
@@ -413,8 +412,7 @@ def delete_group(group: str) -> Operation[None]:
     response, _ = yield from send_to_coordinator(
         GROUPS, group, request, lambda reply: reply.results[0].error_code
     )
-    result = response.results[0]
-    raise_for_result(result, f"group {group}")
+    raise_for_result(response.results[0], f"group {group}")
 
 
 def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:

@@ -214,10 +214,7 @@ def _missing_topic_message(topic: m.MetadataResponseTopic) -> str | None:
 
 
 def create_topic(
-    name: str,
-    partitions: int = -1,
-    replicas: int = -1,
-    configs: Mapping[str, str] | None = None,
+    name: str, partitions: int = -1, replicas: int = -1, configs: Mapping[str, str] | None = None
 ) -> Operation[r.CreatedTopic]:
     """Create a topic. -1 stands for the cluster's default.
 

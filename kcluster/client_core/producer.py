@@ -325,9 +325,8 @@ class ProducerCore:
                 partition = topic_state.current
         state = topic_state.partitions.get(partition)
         if state is None:
-            state = topic_state.partitions[partition] = PartitionState(
-                TopicPartition(topic, partition)
-            )
+            tp = TopicPartition(topic, partition)
+            state = topic_state.partitions[partition] = PartitionState(tp)
             self._partitions.append(state)
         batches, limit = state.batches, topic_state.batch_bytes
         batch = batches[-1] if batches else None

@@ -209,9 +209,8 @@ class PartitionRequestBatcher(AdminCore):
     def _refusal_error(self, api: PartitionApi, code: int) -> OperationStopped:
         if code in DENIALS:
             return OperationStopped(f"{self.name} does not let this user {api.action}")
-        return OperationStopped(
-            f"{self.name} responds with {error_name(code)} to a request to {api.action}"
-        )
+        text = f"{self.name} responds with {error_name(code)} to a request to {api.action}"
+        return OperationStopped(text)
 
     def _broker_for(self, entry: _PartitionRequest) -> int:
         if entry.tp.topic not in self._ids:

@@ -11,11 +11,7 @@ from typing import Final
 
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation
-from kcluster.client_core.operations import (
-    collect_errors,
-    raise_for_result,
-    send_with_retries,
-)
+from kcluster.client_core.operations import collect_errors, raise_for_result, send_with_retries
 from kcluster.client_core.sasl_mechanisms import ITERATIONS_MIN, SCRAM
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire import acl as codes

@@ -35,11 +35,7 @@ from kcluster.client_core.share_records import (
     AcquiredBatches,
     AcquiredRecord,
 )
-from kcluster.client_core.share_session import (
-    ResponseParts,
-    SharePartition,
-    ShareSession,
-)
+from kcluster.client_core.share_session import ResponseParts, SharePartition, ShareSession
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.wire.error_responses import error_response

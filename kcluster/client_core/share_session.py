@@ -172,9 +172,7 @@ class ShareSession:
 
         def on_response(response: Any, now_ms: int) -> None:
             self.is_asking = False
-            asked = {
-                (partition.topic_id, partition.tp.partition): partition for partition in partitions
-            }
+            asked = {(entry.topic_id, entry.tp.partition): entry for entry in partitions}
             parts = {
                 asked[key]: data
                 for topic in (response.responses if response is not None else ())
@@ -226,9 +224,8 @@ class ShareSession:
     ) -> None:
         outcome, error = AcknowledgeOutcome.CONFIRMED, None
         if code:
-            outcome = (
-                AcknowledgeOutcome.REFUSED if code in WITHOUT_EFFECT else AcknowledgeOutcome.UNKNOWN
-            )
+            is_refused = code in WITHOUT_EFFECT
+            outcome = AcknowledgeOutcome.REFUSED if is_refused else AcknowledgeOutcome.UNKNOWN
             error = ApiError(code, f"{partition.tp}: {why or code.name}")
         for first, last, kind in ranges:
             self._on_result(AcknowledgeResult(partition.tp, first, last, kind, outcome, error))

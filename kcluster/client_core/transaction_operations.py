@@ -24,12 +24,7 @@ from kcluster.client_core.coordinator_operations import (
     send_to_coordinator,
     split_keys,
 )
-from kcluster.client_core.operations import (
-    RetryReason,
-    raise_for_error,
-    send_to_leaders,
-    topics,
-)
+from kcluster.client_core.operations import RetryReason, raise_for_error, send_to_leaders, topics
 from kcluster.client_core.partition_requests import build_request_topics
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message

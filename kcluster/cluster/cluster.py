@@ -164,9 +164,8 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         UsageError unless `allow_reset` is given.
 
         Raises NotRunning when there is no cluster with this name, or when it is stopped."""
-        return cls._attach_to(
-            running_cluster(name), cluster_directory(name), allow_reset=allow_reset
-        )
+        cluster_file = running_cluster(name)
+        return cls._attach_to(cluster_file, cluster_directory(name), allow_reset=allow_reset)
 
     @classmethod
     def _attach_to(cls, cluster_file: ClusterFile, directory: Path, *, allow_reset: bool) -> Self:

@@ -171,11 +171,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         stored = None if self.is_new else self.previous_cluster_file.options
         configs = dict(self.config or {}) if self.config or self.reader != "up" else None
         self.config = self.content.broker_configs(self.name, configs, stored)
-        if (
-            project.users
-            and not self.expected_cluster_file().security.mechanisms
-            and self.auth is None
-        ):
+        needs_auth = project.users and not self.expected_cluster_file().security.mechanisms
+        if needs_auth and self.auth is None:
             self.auth = "scram"
         if project.acls and self.acls is None:
             self.acls = True
@@ -210,11 +207,9 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     @property
     def data_dir(self) -> Path:
         """The directory that has the cluster's data, if it has any."""
-        return (
-            Path(self.directory).expanduser().resolve()
-            if self.directory
-            else cluster_directory(self.name)
-        )
+        if self.directory:
+            return Path(self.directory).expanduser().resolve()
+        return cluster_directory(self.name)
 
     @property
     def records(self) -> dict[str, list[InputRecord]]:
@@ -236,11 +231,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     def dropped_configs(self) -> dict[str, str]:
         """Return the broker configs of the last start that this start does not have any more."""
         configs = self.expected_cluster_file().options
-        return {
-            name: old
-            for name, old in self.previous_cluster_file.options.items()
-            if name not in configs
-        }
+        previous = self.previous_cluster_file.options
+        return {name: old for name, old in previous.items() if name not in configs}
 
     def expected_cluster_file(self) -> ClusterFile:
         """Return the brokers, configs, security and registry that the cluster has after its start.

@@ -13,12 +13,7 @@ Each method that waits is a generator that yields the longest time to wait:
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import (
-    TYPE_CHECKING,
-    Any,
-    Final,
-    TypeVar,
-)
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound, watch_for_fork

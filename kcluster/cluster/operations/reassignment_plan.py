@@ -166,11 +166,8 @@ def _move_candidates(
         return source in targets[tp] and target not in targets[tp]
 
     def move_priority(tp: TopicPartition) -> tuple[int, int, TopicPartition]:
-        return (
-            topic_replica_counts[tp.topic, target] - topic_replica_counts[tp.topic, source],
-            sizes.get(tp, 0),
-            tp,
-        )
+        surplus = topic_replica_counts[tp.topic, source] - topic_replica_counts[tp.topic, target]
+        return -surplus, sizes.get(tp, 0), tp
 
     largest_first: dict[str, list[TopicPartition]] = {}
     for tp in sorted(filter(can_move, targets), key=move_priority, reverse=True):

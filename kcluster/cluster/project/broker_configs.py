@@ -31,14 +31,11 @@ def merge_configs(
     of_file = project.brokers.config
     if stored is None:
         return merge_settings(of_file, option_configs or {}), []
-    kept = {
-        name: value for name, value in stored.items() if earlier_file_configs.get(name) != value
-    }
-    wanted = (
-        merge_settings(kept, of_file)
-        if option_configs is None
-        else merge_settings(of_file, option_configs)
-    )
+    kept = {name: old for name, old in stored.items() if earlier_file_configs.get(name) != old}
+    if option_configs is None:
+        wanted = merge_settings(kept, of_file)
+    else:
+        wanted = merge_settings(of_file, option_configs)
     before, without_file, after = (
         Settings(parse_settings(configs).options)
         for configs in (stored, stored if option_configs is None else option_configs, wanted)

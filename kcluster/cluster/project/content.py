@@ -56,9 +56,8 @@ class InitialContent(msgspec.Struct):
         if is_file_named:
             files.sort(key=lambda other: other != file)
         others = [other for other in files if other != file]
-        kept = (
-            previous_origin if others else ClusterOrigin()
-        )  # The options of the other projects stay.
+        # The options of the other projects stay.
+        kept = previous_origin if others else ClusterOrigin()
         origin = replace(
             previous_origin.with_files(files),
             topics=[*{topic[0]: topic for topic in (*kept.topics, *topics)}.values()],
@@ -68,9 +67,8 @@ class InitialContent(msgspec.Struct):
         if file is None:
             return content
         content.projects.append(project := Project(file, topics))
-        if (
-            previous_origin.seeds is None and previous_origin.file
-        ):  # An earlier release has kept no fingerprints.
+        if previous_origin.seeds is None and previous_origin.file:
+            # An earlier release has kept no fingerprints.
             seeds = {name: fingerprint(records) for name, records in project.records.items()}
             content.origin = replace(origin, seeds=seeds)
         conflicts, fix = [], f'cluster = "{file.parent.name}" in the first line of {file}'
@@ -116,11 +114,8 @@ class InitialContent(msgspec.Struct):
         The projects in `loaded_projects` are not read again. If two files describe the same
         thing differently, the earlier file wins."""
         known = {project.path: project for project in loaded_projects}
-        files = (
-            origin.files_for_reset(added_file)
-            if added_file or not loaded_projects
-            else origin.files
-        )
+        is_all_loaded = loaded_projects and not added_file
+        files = origin.files if is_all_loaded else origin.files_for_reset(added_file)
         projects = [
             known[file] if file in known else Project(file, origin.topics) for file in files
         ]

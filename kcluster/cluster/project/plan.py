@@ -243,9 +243,8 @@ class ProjectPlan:
 
     def _write_records(self, project: Project, topics: list[str]) -> None:
         seed_records.write_records(project, topics, self._running_cluster, self._registry)
-        self._fingerprints |= {
-            name: seed_records.fingerprint(project.records[name]) for name in topics
-        }
+        for name in topics:
+            self._fingerprints[name] = seed_records.fingerprint(project.records[name])
 
     def _plan_existing_topics(self, project: Project, names: list[str]) -> list[str]:
         """Plan the changes that make these existing topics match their tables in the project file.
@@ -305,9 +304,9 @@ class ProjectPlan:
         if written < len(records):
             had = f"topic {name} has had {pluralize(written, 'record')}, fewer than the file has"
             self.differences.append(f"{project.location_of('topics', name, 'records')}: {had}")
-        elif (
-            is_other := self._fingerprints.get(name) != seed_records.fingerprint(records)
-        ) or deleted:
+            return
+        is_other = self._fingerprints.get(name) != seed_records.fingerprint(records)
+        if is_other or deleted:
             why = " any more, because its oldest ones were deleted"
             if is_other:
                 why = ", because it had others before the file had these"
