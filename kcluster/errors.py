@@ -11,9 +11,11 @@
     |   +-- ArgumentError       a program passed a wrong argument; also a TypeError
     |   +-- AuthenticationFailed  a client and a broker do not accept each other
     +-- RemoteProtocolError     a peer sent bytes that violate the protocol
+    |   +-- TooManyElementsError  a message has more elements than the limit
     +-- CorruptLogError         the content of a file is damaged
     +-- DiskError               a disk operation failed
     +-- ApiError                a response has a Kafka error code
+        +-- InvalidRecords      a batch was refused because of some of its records
         +-- TransactionAborted  run the transaction again, with the same producer
         +-- ProducerFailed      a transactional producer cannot continue: create a new one
             +-- ProducerFenced  its transactional id has another producer, or it was too slow

@@ -1,4 +1,4 @@
-"""Values that all packages use: ids of brokers and topics, and partitions.
+"""Values that all packages use: ids of brokers and topics, partitions, and their texts for users.
 
 Offsets, epochs and sizes are plain ints. Their names say what they are, such as `log_end_offset`,
 `leader_epoch` and `segment_bytes`.

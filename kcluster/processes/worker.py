@@ -84,7 +84,7 @@ class Worker(Generic[T]):
         self._send((function, task, is_needed))
 
     def stop(self) -> None:
-        """Ask the function to stop. The exit of this process has the same effect."""
+        """Ask the function to stop. The exit of the calling process has the same effect."""
         self._send(None)
 
     def _send(self, message: object) -> None:

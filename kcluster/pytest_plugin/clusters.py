@@ -2,7 +2,7 @@
 
     shared    a cluster that runs already and has the wanted arguments, reset; else a new one.
               Under `kcluster run`, the cluster of that command
-    kept      one for the whole session, which is repaired between tests and keeps its data
+    session   one for the whole session, which is repaired between tests and keeps its data
     fresh     a new one, which ends with the test
     factory   starts any number of new ones, which end with the test
 

@@ -2,7 +2,8 @@
 
     name --look up--> directory --read_cluster--> ClusterFile --connect--> ControlClient
 
-This module only reads the files of a cluster. `processes/datadir/workdir.py` writes them.
+This module changes nothing, except that it removes links to deleted ephemeral clusters.
+`processes/datadir/workdir.py` writes the files of a cluster.
 """
 
 from __future__ import annotations

@@ -42,6 +42,7 @@ class OtherListener(msgspec.Struct):
     advertised_port: int = 0
     """The port that clients receive instead of `port`; 0 when it is the same."""
     first_port: int = 0
+    """The port on the first listener that corresponds to `port`; 0 until ports are assigned."""
 
     @property
     def text(self) -> str:

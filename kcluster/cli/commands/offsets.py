@@ -119,7 +119,7 @@ def _max_timestamp_offsets(
 
 @contextmanager
 def _report_offset_errors(topic: str) -> Iterator[None]:
-    """Turn an ApiError in the `with` block into a UsageError."""
+    """Turn an ApiError in the `with` block into the UsageError `Unhealthy`."""
     try:
         yield
     except ApiError as error:

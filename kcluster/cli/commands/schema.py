@@ -1,4 +1,4 @@
-"""`kcluster schema ...`: list, show, register, check and delete the schemas of a registry."""
+"""`kcluster schema ...`: manage the schemas of a registry, and their compatibility levels."""
 
 from __future__ import annotations
 

@@ -261,8 +261,8 @@ class _UpCommand(msgspec.Struct):
         raise UsageError("the supervisor has failed", why, f"kcluster logs supervisor -c {name}")
 
     def _start(self) -> int:
-        """Start the cluster, create its initial content, and serve its metrics. Once the cluster is
-        up, an error does not end the command. It is printed, and its exit code is returned."""
+        """Start the cluster, create its topics, users and so on, and serve its metrics. Once the
+        cluster is up, an error is only printed, and its exit code is returned."""
         code = 0
         for step in (self._start_with_content, self._serve_metrics):
             try:

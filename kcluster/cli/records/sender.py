@@ -230,7 +230,8 @@ class Sender:
         self._count_deliveries(self.producer.take())
 
     def _check_deliveries(self, events: list[DeliveredBatch | FailedBatch]) -> None:
-        """Count acknowledged records. A refused one raises ApiError, which ends the command."""
+        """Count acknowledged records. A refused one raises ApiError, or `_RecordRefused` in a
+        transaction that is to be committed."""
         if refused := self._count_deliveries(events):
             raise _RecordRefused if self._commits else ApiError(refused.code, refused.message)
 

@@ -1,4 +1,4 @@
-"""Prints the settings of a topic or a group, and corrects those that a broker has refused."""
+"""Prints and changes the settings of a topic or a group, and suggests fixes for refused ones."""
 
 from __future__ import annotations
 

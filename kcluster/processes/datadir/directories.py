@@ -113,7 +113,7 @@ def check_directory_usable(name: str, directory: Path) -> None:
 
 def remove_orphaned_cluster(name: str) -> bool:
     """Delete an ephemeral cluster whose supervisor was killed before it could do that. A copy of an
-    ephemeral cluster is kept."""
+    ephemeral cluster is kept. Returns whether the name is free again."""
     directory = cluster_directory(name)
     stored = read_cluster(directory)
     if stored is None and is_ephemeral_directory(directory):

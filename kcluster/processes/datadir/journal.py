@@ -103,8 +103,8 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
 
 
 def groups_in_journal(directory: Path) -> set[str]:
-    """Return the ids of the consumer groups that appear in the journal. Events of other types are
-    not decoded."""
+    """Return the ids of the groups that appear in the journal. Only events about groups are
+    decoded."""
     events = _read_event_files(directory, FILES, b'"type":"group"')
     groups = (event.fields.get("group") for event in events)
     return {name for name in groups if isinstance(name, str)}

@@ -8,7 +8,7 @@
       snapshots/                     see `snapshot_files.py`
       security/                      certificates, keys and passwords; only its owner may read it
 
-`directories.py` decides which directory a cluster uses. `sockets.py` has the sockets.
+`directories.py` decides which directory a cluster uses. `processes/network/` has its sockets.
 """
 
 from __future__ import annotations

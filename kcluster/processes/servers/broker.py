@@ -21,7 +21,7 @@ from kcluster.world.shortages import find_shortages
 from kcluster.world.tcp.kafka_server import KafkaServer
 
 REGISTRATION_POLL_S = 0.1
-"""How often a broker whose machine has failed checks whether it has registered again."""
+"""How often a broker that may have lost records checks whether it has registered again."""
 
 
 def run(arguments: ServerArguments) -> int:

@@ -57,7 +57,7 @@ class ServerArguments(msgspec.Struct, frozen=True):
     """All arguments of a server process."""
 
     id: int
-    """Broker id, or COORDINATOR."""
+    """Broker id, COORDINATOR or REGISTRY. A compactor has the id of its broker."""
     incarnation: int
     data_dir: str
     log_path: str
@@ -247,7 +247,8 @@ def allows_disk_faults(options: Mapping[str, str]) -> bool:
 
 
 def _disk_type(arguments: ServerArguments) -> type[RealDisk]:
-    """Return `FaultyDisk`, or `RealDisk` if the cluster has `fault.injection.enable=false`."""
+    """Return `FaultyDisk`. With `fault.injection.enable=false`, return `RealDisk`, and delete the
+    file with the synced sizes."""
     if allows_disk_faults(arguments.options):
         return FaultyDisk
     # This process will not keep the file, so a later one must not use it.

@@ -3,7 +3,7 @@
     traces of server processes --.
     starts, ends, commands ------+--> EventRecorder --> journal on disk, and following clients
 
-An `EventRecorder` only records. Nothing in the cluster depends on it.
+No server depends on these events. The supervisor learns from them which logs have failed.
 """
 
 from __future__ import annotations

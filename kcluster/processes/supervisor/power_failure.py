@@ -1,8 +1,9 @@
 """Simulates a power failure on the files of a server process that has exited.
 
-Everything that was synced stays. Of everything else, any part may be lost or damaged, page by page.
-The next process finds out from the boot id that this has happened (`shutdown_marker`). The sizes
-that were synced are known if the process had a `FaultyDisk`; otherwise nothing is lost.
+Everything that was synced stays. In a .log file, the unsynced bytes among the last 16 MiB may be
+lost or damaged, page by page. Any other file with unsynced bytes may be emptied. The next process
+finds out from the boot id that this has happened (`shutdown_marker`). The sizes that were synced
+are known if the process had a `FaultyDisk`; otherwise nothing is lost.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from kcluster.world.synced_sizes import SYNCED_FILE, SyncedSizes
 PAGE_BYTES: Final = 4096
 
 LOST_BYTES_MAX: Final = 16 << 20
-"""How much a file loses at most. Operating systems do not let older data wait for its sync."""
+"""The most that a .log file loses. Operating systems do not let older data wait for its sync."""
 
 
 def lose_power(data_dir: Path, random: Random) -> list[str]:

@@ -33,7 +33,7 @@ CRASHES = frozenset({signal.SIGABRT, signal.SIGBUS, signal.SIGILL, signal.SIGSEG
 
 
 class ServerProcess(msgspec.Struct):
-    """A broker or the coordinator (id COORDINATOR), with the state of its current process."""
+    """A broker, the coordinator or the schema registry, with the state of its current process."""
 
     id: int
     state: str = "stopped"
