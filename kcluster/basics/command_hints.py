@@ -163,10 +163,8 @@ def unused_project_file_note() -> str:
     """
     with contextlib.suppress(OSError):  # The working directory may be deleted.
         for directory in [] if Path(PROJECT_FILE).is_file() else Path.cwd().parents:
-            if (directory / PROJECT_FILE).is_file():
-                return (
-                    f"{directory / PROJECT_FILE} is not used, because it is not in this directory"
-                )
+            if (file := directory / PROJECT_FILE).is_file():
+                return f"{file} is not used, because it is not in this directory"
     return ""
 
 
@@ -327,9 +325,8 @@ def program_name() -> str:
     beside = Path(sys.executable).parent / "kcluster"
     script = Path(sys.argv[0]) if Path(sys.argv[0]).name == "kcluster" else beside
     if os.access(script, os.X_OK):
-        on_path = (
-            None if "UV" in os.environ else _find_on_path("kcluster")
-        )  # `uv run` changes the PATH
+        # `uv run` changes the PATH.
+        on_path = None if "UV" in os.environ else _find_on_path("kcluster")
         if on_path is not None and any(_is_same_file(on_path, path) for path in (script, beside)):
             return "kcluster"
         return _shortest_path(script)

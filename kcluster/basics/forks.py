@@ -82,11 +82,9 @@ os.register_at_fork(after_in_child=_after_fork_in_child)
 def used_after_fork_error(object: Any) -> UsageError:
     """Build the error for using an object of the parent in a forked child process."""
     kind = type(object).__name__
-    return InvalidInput(
-        f"this {kind} belongs to the parent of this process",
-        "a fork has copied it, and both processes cannot use its connections",
-        f"create a {kind} in this process",
-    )  # fmt: skip
+    what = f"this {kind} belongs to the parent of this process"
+    why = "a fork has copied it, and both processes cannot use its connections"
+    return InvalidInput(what, why, f"create a {kind} in this process")
 
 
 class ProcessBound:
@@ -106,8 +104,6 @@ class ProcessBound:
 
     def __reduce_ex__(self, protocol: Any) -> NoReturn:
         kind = type(self).__name__
-        raise ArgumentError(
-            f"{kind} objects cannot be copied or sent to another process",
-            "their connections belong to this process",
-            f"create the {kind} in the other process",
-        )
+        what = f"{kind} objects cannot be copied or sent to another process"
+        why = "their connections belong to this process"
+        raise ArgumentError(what, why, f"create the {kind} in the other process")

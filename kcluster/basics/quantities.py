@@ -94,9 +94,8 @@ def parse_duration_ms(text: str) -> int:
         # A number without a unit is valid only if it is the whole text: "90", but not "1m30".
         is_bare = part is not None and not part[2] and part.end() - at < len(stripped)
         if part is None or factor is None or is_bare:
-            raise InvalidInput(
-                f"{text!r} is not a time", "valid times are 500ms, 5s, 1m30s, 2h, 7d or 1w", "5s"
-            ).about(text)
+            why = "valid times are 500ms, 5s, 1m30s, 2h, 7d or 1w"
+            raise InvalidInput(f"{text!r} is not a time", why, "5s").about(text)
         total_ms += float(part[1].replace("_", "")) * factor
         at = part.end()
     if total_ms >= 1e15:

@@ -313,12 +313,10 @@ def _as_keyword_arguments(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Arg
 def _merge_arguments(*argument_sets: Arguments) -> Arguments:
     """Merge arguments of `Cluster`. Later ones replace earlier ones, and broker configs are merged
     by name."""
-    config = {
-        name: value for args in argument_sets for name, value in (args.get("config") or {}).items()
-    }
-    combined = {name: value for args in argument_sets for name, value in args.items()} | {
-        "config": config
-    }
+    combined: Arguments = {"config": {}}
+    for arguments in argument_sets:
+        config = {**combined["config"], **(arguments.get("config") or {})}
+        combined |= {**arguments, "config": config}
     if combined.get("schema_registry") is False:
         combined.pop("schemas", None)
     return combined

@@ -258,11 +258,9 @@ class ControlClient(ZmqClient):
             raise SupervisorEnded(what, "its supervisor has exited", f"kcluster up -c {self.name}")
 
     def _command_timeout_error(self, timeout_ms: int) -> ControlTimeout:
-        return ControlTimeout(
-            f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms",
-            "it responds, but the command takes longer",
-            f"kcluster status -c {self.name}",
-        )
+        what = f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms"
+        why = "it responds, but the command takes longer"
+        return ControlTimeout(what, why, f"kcluster status -c {self.name}")
 
 
 def no_response_error(name: str, supervisor_pid: int) -> ControlTimeout:

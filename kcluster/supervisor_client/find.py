@@ -210,11 +210,9 @@ def require_local_name(name: str) -> None:
     """Raise UsageError if this is the saved name of a cluster that kcluster does not run. Call this
     before work that needs a local cluster."""
     if is_saved_name(name):
-        raise InvalidInput(
-            f"{name} is the saved name of a cluster that kcluster does not run",
-            "this needs the processes or files of a cluster on this machine",
-            "kcluster ls",
-        )
+        what = f"{name} is the saved name of a cluster that kcluster does not run"
+        why = "this needs the processes or files of a cluster on this machine"
+        raise InvalidInput(what, why, "kcluster ls")
 
 
 def read_cluster(directory: Path) -> ClusterFile | None:

@@ -186,11 +186,7 @@ def _create_acls(admin: Admin, rules: Sequence[Acl], hint_options: str) -> None:
             # invalid ACL.
             is_invalid = error.code is ErrorCode.INVALID_REQUEST
             is_full = is_invalid and len(admin.describe_acls()) >= LIMITS.acls
-            hint = (
-                f"kcluster acl rm --topic NAME{hint_options}"
-                if is_full
-                else f"kcluster acl ls{hint_options}"
-            )
+            hint = ("kcluster acl rm --topic NAME" if is_full else "kcluster acl ls") + hint_options
             raise to_usage_error(f"the ACL was not created: {_format_acl(rule)}", error, hint)
         output.success(_format_acl(rule))
 
@@ -319,9 +315,8 @@ def why(
     reason = _explain_decision(verdict, client)
     may = "may" if verdict.is_allowed else "may not"
     subject = "the cluster" if kind == Resource.CLUSTER else f"{enum_word(kind)} {name}"
-    view = partial(
-        output.print_buffered_line, f"{client.user} {may} {enum_word(wanted)} {subject}: {reason}"
-    )
+    text = f"{client.user} {may} {enum_word(wanted)} {subject}: {reason}"
+    view = partial(output.print_buffered_line, text)
     deciding = None if verdict.acl is None else _acl_fields(verdict.acl)
     display(output_format, view, allowed=verdict.is_allowed, acl=deciding, reason=reason)
 

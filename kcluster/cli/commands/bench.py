@@ -106,9 +106,8 @@ def _print_outcomes(outcomes: list[ClusterResult]) -> None:
     output.table(columns, [_outcome_row(outcome) for outcome in outcomes], numbers=columns[1:])
     if len(outcomes) == 2:
         first, second = (outcome.target.name for outcome in outcomes)
-        output.print_line(
-            f"{first} has {throughput_ratio(outcomes):.2f} times the MB/s of {second}"
-        )
+        ratio = throughput_ratio(outcomes)
+        output.print_line(f"{first} has {ratio:.2f} times the MB/s of {second}")
         output.note("the figures are medians; the ratio differs from machine to machine")
 
 

@@ -116,9 +116,8 @@ def show(
         kind, hosts, expires_ms = info.kind, info.hosts, info.expires_s * 1000
 
     def print_text() -> None:
-        output.print_line(
-            f"brokers   show {certificates.KINDS[kind] if info else 'one of your own'}"
-        )
+        certificate = certificates.KINDS[kind] if info else "one of your own"
+        output.print_line(f"brokers   show {certificate}")
         if info is not None:
             output.print_line(f"hosts     {', '.join(info.hosts)}")
             output.print_line(f"expires   {output.format_time(expires_ms)}")

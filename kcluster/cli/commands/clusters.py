@@ -164,9 +164,8 @@ def forget(
     if missing:
         names = [name for name, _ in list_recorded_clusters() if is_data_missing(name)]
         for name in names:
-            output.success(
-                f"cluster {name} is no longer listed; it was in {cluster_directory(name)}"
-            )
+            directory = cluster_directory(name)
+            output.success(f"cluster {name} is no longer listed; it was in {directory}")
             remove_link(name)
         if not names:
             output.note("no directory of a cluster is missing")

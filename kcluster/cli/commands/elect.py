@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from kcluster.cli.framework import admin_access
+from kcluster.cli.framework.admin_access import find_partitions, open_local_admin
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -49,10 +49,8 @@ def elect_leaders(
     kcluster elect-leaders orders
     """
     timeout_ms = parse_duration_ms(timeout)
-    with admin_access.open_local_admin(
-        cluster, "no leader was elected", "kcluster status"
-    ) as admin:
-        partitions = admin_access.find_partitions(admin, names) if names else None
+    with open_local_admin(cluster, "no leader was elected", "kcluster status") as admin:
+        partitions = find_partitions(admin, names) if names else None
         election = operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
         elections = admin.do(election, timeout_ms + RESPONSE_MS)
     rows = []

@@ -81,10 +81,9 @@ def env(
     from kcluster.supervisor_client.client_settings import UnknownPassword, client_settings
     from kcluster.supervisor_client.find import cluster_directory, data_home, running_cluster
 
+    directory = cluster_directory(cluster).absolute()
     try:
-        settings = client_settings(
-            cluster_directory(cluster).absolute(), running_cluster(cluster), user
-        )
+        settings = client_settings(directory, running_cluster(cluster), user)
     except UnknownPassword as error:
         from kcluster.cli.commands.user import user_exists
         from kcluster.supervisor_client.passwords import ADMIN
@@ -101,10 +100,8 @@ def env(
 
         output.print_document(getattr(settings_snippets, client.value)(settings))
         return
-    variables = settings.environment | {
-        "KCLUSTER_CLUSTER": cluster,
-        "KCLUSTER_DIRECTORY": str(cluster_directory(cluster).absolute()),
-    }
+    of_kcluster = {"KCLUSTER_CLUSTER": cluster, "KCLUSTER_DIRECTORY": str(directory)}
+    variables = settings.environment | of_kcluster
     if "KCLUSTER_HOME" in os.environ:
         variables["KCLUSTER_HOME"] = str(data_home().absolute())
     is_fish = (shell or Path(os.environ.get("SHELL", "")).name) == EnvShell.FISH

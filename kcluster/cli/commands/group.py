@@ -139,9 +139,8 @@ def describe(
         if group.type == SHARE and connection_options.is_local(bootstrap):
             from kcluster.cli.reports import share_group
 
-            states = share_group.request_in_flight_records(cluster, group.group).get(
-                group.group, {}
-            )
+            by_group = share_group.request_in_flight_records(cluster, group.group)
+            states = by_group.get(group.group, {})
             letters = share_group.dead_letters(cluster, group.group, states)
             details[group.group] = states, letters
             group_fields.update(in_flight=list(states.values()), dead_letters=letters)

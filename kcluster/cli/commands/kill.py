@@ -167,9 +167,8 @@ def kill_broker(
         times=times,
         interval_ms=parse_duration_ms(interval),
     )
-    check_ids(
-        ids, "kill-broker", has_other_selector=coordinator or random_one or leader_of is not None
-    )
+    has_other_selector = coordinator or random_one or leader_of is not None
+    check_ids(ids, "kill-broker", has_other_selector=has_other_selector)
     recorded = running_cluster(cluster)
     unnoticed_ms, has_summary = plan.detection_delay_ms(recorded), check or times > 1
     if check and unnoticed_ms and plan.until == "none":

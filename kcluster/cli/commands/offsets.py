@@ -57,10 +57,9 @@ def offsets(
     kcluster topic offsets orders --at @-5m
     """
     time = None if at is None else _parse_position(at, "--at @-5m", OffsetSpecType.TIME)
+    hint_options = admin_access.target_options(cluster, bootstrap)
     with admin_access.open_admin(cluster, bootstrap) as admin:
-        partitions = admin_access.find_partitions(
-            admin, [name], admin_access.target_options(cluster, bootstrap)
-        )
+        partitions = admin_access.find_partitions(admin, [name], hint_options)
         topic = partitions[0].topic
         with _report_offset_errors(topic):
             earliest = admin.offsets(partitions, EARLIEST)
@@ -154,10 +153,9 @@ def trim(
     """
     allowed = OffsetSpecType.END, OffsetSpecType.OFFSET, OffsetSpecType.TIME
     position = _parse_position(before, "kcluster topic trim --help", *allowed)
+    hint_options = admin_access.target_options(cluster, bootstrap)
     with admin_access.open_admin(cluster, bootstrap) as admin:
-        partitions = admin_access.find_partitions(
-            admin, [name], admin_access.target_options(cluster, bootstrap)
-        )
+        partitions = admin_access.find_partitions(admin, [name], hint_options)
         topic = partitions[0].topic
         if position.place is OffsetSpecType.OFFSET and len(partitions) > 1:
             what = f"--before {before} needs a single partition"
@@ -179,7 +177,5 @@ def trim(
     display(output_format, Table(columns, rows, numbers=columns[:3]), topic=topic, partitions=rows)
     for tp, result in results:
         if isinstance(result, ApiError):
-            hint = (
-                f"kcluster topic offsets {topic}{admin_access.target_options(cluster, bootstrap)}"
-            )
+            hint = f"kcluster topic offsets {topic}{hint_options}"
             raise admin_access.to_usage_error(f"{tp} was not trimmed", result, hint)

@@ -109,23 +109,15 @@ def _select_replicas(
             why = f"brokers are {', '.join(map(str, known_ids))}"
             hint = f"kcluster segments --broker {(*known_ids, 'coordinator')[0]} -c {cluster}"
             raise NotFound(f"there is no broker {id}", why, hint)
-    is_metadata = topic_or_partition is not None and DIRECTORY in (
-        topic_or_partition,
-        f"{topic_or_partition}-0",
-    )
+    is_metadata = DIRECTORY in (topic_or_partition, f"{topic_or_partition}-0")
     processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
     on_disk = [(tp, id) for id in processes for tp in list_stored_partitions(directory, id)]
-    replicas = [
-        (tp, id)
-        for tp, id in on_disk
-        if topic_or_partition is None or topic_or_partition in (tp.topic, str(tp))
-    ]
+    replicas = [(tp, id) for tp, id in on_disk if topic_or_partition in (None, tp.topic, str(tp))]
     if topic_or_partition is not None and not replicas:
         topics = sorted({tp.topic for tp, _ in on_disk})
         why = f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions"
-        raise NotFound(
-            f"there is no replica of {topic_or_partition}", why, f"kcluster segments -c {cluster}"
-        )
+        hint = f"kcluster segments -c {cluster}"
+        raise NotFound(f"there is no replica of {topic_or_partition}", why, hint)
     return sorted(replicas)
 
 

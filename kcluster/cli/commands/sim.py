@@ -223,9 +223,8 @@ def _print_outcome(trial: SimTrial, outcome: TrialOutcome, trace: list[str]) -> 
     output.print_line(f"faults: {_format_counts(outcome.faults)}")
     output.print_line(f"rare states: {_format_counts(outcome.reached)}")
     if outcome.failure is None:
-        output.print_line(
-            f"recovered {duration_text(outcome.converged_ms)} after the end of the faults"
-        )
+        took = duration_text(outcome.converged_ms)
+        output.print_line(f"recovered {took} after the end of the faults")
         return
     output.print_document(outcome.failure.message)
     output.print_line(f"replay: {trial.command('--trace')}")
@@ -413,9 +412,8 @@ def _print_summary(summary: SimRunSummary) -> None:
         f" {len(summary.failures)} failed; {summary.seeds_now:,} of them in this run, at"
         f" {summary.seeds_per_minute:,.0f} per minute"
     )
-    output.print_line(
-        f"{summary.steps:,} steps, {duration_text(summary.simulated_ms)} of simulated time"
-    )
+    simulated = duration_text(summary.simulated_ms)
+    output.print_line(f"{summary.steps:,} steps, {simulated} of simulated time")
     for heading, counts in (("FAULT", summary.faults), ("RARE STATE", summary.reached)):
         output.print_line("")
         rows = [[name, f"{count:,}"] for name, count in counts.items()]

@@ -245,9 +245,8 @@ def _print_report(report: Report, output_format: VerdictFormat) -> None:
         case VerdictFormat.HTML:
             output.print_document(report_formats.html_document(report))
         case _:
-            lines = [
-                *report_formats.report_lines(report, is_wide=output_format is VerdictFormat.WIDE)
-            ]
+            is_wide = output_format is VerdictFormat.WIDE
+            lines = list(report_formats.report_lines(report, is_wide=is_wide))
             conclusion = report_formats.conclusion(report)
             for line in [conclusion, *lines] if report.problem else [*lines, conclusion]:
                 output.print_line(line)

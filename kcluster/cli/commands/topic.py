@@ -114,12 +114,9 @@ def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, hint_options:
             return retry_command(name, partitions, -1)
         case ErrorCode.INVALID_REPLICATION_FACTOR:
             brokers = len(admin.broker_ids())
-            is_fewer = replicas == -1 or brokers < replicas
-            return (
-                retry_command(name, partitions, brokers)
-                if is_fewer
-                else f"kcluster status{hint_options}"
-            )
+            if replicas == -1 or brokers < replicas:
+                return retry_command(name, partitions, brokers)
+            return f"kcluster status{hint_options}"
         case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
             return retry_command(name, -1, replicas)
         case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
@@ -250,9 +247,8 @@ def _remote_partitions(admin: Admin, topic: Topic) -> _PartitionListing:
 
 
 def _topic_configs(admin: Admin, name: str, hint_options: str) -> list[Config]:
-    with explain_errors(
-        f"cannot describe topic {name}", f"kcluster topic ls{hint_options}", admin, name
-    ):
+    hint = f"kcluster topic ls{hint_options}"
+    with explain_errors(f"cannot describe topic {name}", hint, admin, name):
         return admin.configs(name)
 
 

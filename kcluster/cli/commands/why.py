@@ -19,11 +19,7 @@ from kcluster.basics.model import (
     similar_names,
 )
 from kcluster.cli.framework import output
-from kcluster.cli.framework.options import (
-    DEFAULT_CLUSTER,
-    ClusterName,
-    wall_time_ago,
-)
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, wall_time_ago
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import traits

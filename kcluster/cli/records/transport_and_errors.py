@@ -49,9 +49,8 @@ def error_for_code(
             why = "a name has up to 249 letters, digits, '.', '_' and '-'"
             return InvalidInput(f"{topic!r} is not a valid topic name", why)
         case ErrorCode.MESSAGE_TOO_LARGE | ErrorCode.RECORD_LIST_TOO_LARGE:
-            hint = (
-                f"kcluster topic alter {topic} -X max.message.bytes={size or '...'}{hint_options}"
-            )
+            config = f"max.message.bytes={size or '...'}"
+            hint = f"kcluster topic alter {topic} -X {config}{hint_options}"
             return UsageError(f"a record is larger than topic {topic} allows", code.name, hint)
         case (
             ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -62,9 +61,8 @@ def error_for_code(
             why = f"{code.name}: no ACL allows this to the user, or one denies it"
             return UsageError(what, why, f"kcluster acl ls{hint_options}")
         case ErrorCode.OFFSET_OUT_OF_RANGE:
-            return UsageError(
-                message, code.name, f"kcluster consume {topic} --from start{hint_options}"
-            )
+            hint = f"kcluster consume {topic} --from start{hint_options}"
+            return UsageError(message, code.name, hint)
         case ErrorCode.NOT_ENOUGH_REPLICAS | ErrorCode.REQUEST_TIMED_OUT:
             what = f"the request to topic {topic} timed out"
             return UsageError(what, f"{code.name}: {message}", f"kcluster status{hint_options}")

@@ -82,9 +82,8 @@ class LessonDialog:
     def _run_step(self) -> None:
         session = self._session
         lesson, course = session.lesson, session.course
-        output.print_document(
-            f"\nStep {lesson.place} of {lesson.last_position - 1}: {course.current_task()}"
-        )
+        step_count = lesson.last_position - 1
+        output.print_document(f"\nStep {lesson.place} of {step_count}: {course.current_task()}")
         for command in course.commands():
             output.print_line(f"  {session.commands.to_shell_command(command)}")
         output.note("x runs the command, s skips the step, q ends the course.")

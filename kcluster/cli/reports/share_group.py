@@ -61,10 +61,8 @@ def print_dead_letters(letters: list[DeadLetterEvent], states: InFlight, *, is_w
     output.print_buffered_line(f"dead-letter topic: {topic}")
     shown = letters if is_wide else letters[-RANGES_SHOWN:]
     for letter in shown:
-        when = format_local_time(letter.at_ms)
-        output.print_buffered_line(
-            f"{when}  {letter.topic}-{letter.partition} {describe_dead_letters(letter)}"
-        )
+        when, what = format_local_time(letter.at_ms), describe_dead_letters(letter)
+        output.print_buffered_line(f"{when}  {letter.topic}-{letter.partition} {what}")
     if left_out := len(letters) - len(shown):
         output.note(f"and {pluralize(left_out, 'earlier range')}; -o wide shows them")
     if len(letters) >= SHOWN:

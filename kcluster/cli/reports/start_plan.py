@@ -38,9 +38,8 @@ def print_plan(description: ClusterSpec) -> None:
         elif recorded:
             require_same_release(recorded, request.like_kafka)
             check_broker_count(recorded, len(expected.brokers))
-        output.print_line(
-            f"would start cluster {name} with {pluralize(len(expected.brokers), 'broker')}"
-        )
+        brokers = pluralize(len(expected.brokers), "broker")
+        output.print_line(f"would start cluster {name} with {brokers}")
         changed = expected.options.items() - description.previous_cluster_file.options.items()
         for config, value in sorted(changed):
             output.print_line(f"would set {config}={value} for the brokers")

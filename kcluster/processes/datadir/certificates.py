@@ -126,6 +126,5 @@ def ensure_certificate(
     )
     if result.returncode:
         reason = (result.stderr.strip() or f"exit code {result.returncode}").splitlines()[-1]
-        raise UsageError(
-            "the certificates of the cluster cannot be made", reason, "kcluster doctor"
-        )
+        what = "the certificates of the cluster cannot be made"
+        raise UsageError(what, reason, "kcluster doctor")

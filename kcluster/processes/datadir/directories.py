@@ -69,9 +69,8 @@ def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
     """Raise UsageError if this directory belongs to a cluster with another name."""
     if stored.name != name and is_same_directory(cluster_directory(stored.name), directory):
         what = f"{directory} belongs to cluster {stored.name}"
-        raise UsageError(
-            what, f"it cannot hold cluster {name} too", start_command(name=stored.name)
-        )
+        hint = start_command(name=stored.name)
+        raise UsageError(what, f"it cannot hold cluster {name} too", hint)
 
 
 def adopt_cluster(

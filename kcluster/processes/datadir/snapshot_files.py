@@ -108,11 +108,9 @@ def find_snapshot(cluster: Path, name: str) -> Snapshot:
         if snapshot.name == name:
             return snapshot
     names = ", ".join(snapshot.name for snapshot in snapshots)
-    raise NotFound(
-        f"there is no snapshot {name}",
-        f"snapshots: {names}" if names else "the cluster has none",
-        "kcluster snapshot ls" if names else f"kcluster snapshot save {name}",
-    )
+    why = f"snapshots: {names}" if names else "the cluster has none"
+    hint = "kcluster snapshot ls" if names else f"kcluster snapshot save {name}"
+    raise NotFound(f"there is no snapshot {name}", why, hint)
 
 
 def snapshot_size_bytes(cluster: Path, snapshot: Snapshot) -> int:

@@ -72,9 +72,8 @@ def make_socket_directory() -> SocketDirectory:
                 lock_fd = _lock_new_directory(path)
                 if lock_fd is not None:
                     return SocketDirectory(path, lock_fd)
-    raise UsageError(
-        "no directory for unix sockets", "no temporary directory can be written", "TMPDIR=/tmp"
-    )
+    why = "no temporary directory can be written"
+    raise UsageError("no directory for unix sockets", why, "TMPDIR=/tmp")
 
 
 def remove_orphaned_sockets() -> None:

@@ -12,12 +12,7 @@ from pathlib import Path
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import Record, ScramCredentialChanged
-from kcluster.supervisor_client.passwords import (
-    ADMIN,
-    make_password,
-    read_password,
-    write_password,
-)
+from kcluster.supervisor_client.passwords import ADMIN, make_password, read_password, write_password
 
 
 def missing_admin_records(image: ClusterImage, security_dir: Path) -> list[Record]:

@@ -62,11 +62,9 @@ class ClockCommands:
                 hint = f"kcluster clock advance 7d -c {name}"
                 raise InvalidInput("the clock was not moved", why, hint)
             if is_silent or await self._send_until_confirmed([COORDINATOR], ahead_ms, deadline):
-                raise UsageError(
-                    "the clock may not have been moved",
-                    f"the coordinator has not responded; it is {coordinator.state}",
-                    f"kcluster status -c {name}",
-                )
+                why = f"the coordinator has not responded; it is {coordinator.state}"
+                hint = f"kcluster status -c {name}"
+                raise UsageError("the clock may not have been moved", why, hint)
             running = [broker.id for broker in supervisor.running_brokers()]
             # In the second round, followers delete what their leaders have deleted in the first,
             # and offsets expire that were in a transaction of another broker.

@@ -271,9 +271,7 @@ class CommandHandler:
         that miss the deadline. A process that another command has started again is not waited
         for."""
         waiting = self._supervisor.waiting
-        return await waiting.wait_for_all(
-            processes, lambda server: not server.is_stopping, deadline
-        )
+        return await waiting.wait_for_all(processes, lambda p: not p.is_stopping, deadline)
 
     async def _stop_processes(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
         """Stop processes. `fields` are added to the event about each of them."""

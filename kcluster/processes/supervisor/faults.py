@@ -80,9 +80,8 @@ class FaultRegistry(msgspec.Struct, eq=False):
         """Activate a fault and send it to the affected processes; `await_confirmation` waits until
         it has an effect. Raises UsageError when too many faults are active."""
         if len(self._active) >= ACTIVE_MAX:
-            raise UsageError(
-                f"{ACTIVE_MAX} faults are active", "a cluster can have no more", "kcluster heal"
-            )
+            why = "a cluster can have no more"
+            raise UsageError(f"{ACTIVE_MAX} faults are active", why, "kcluster heal")
         number = self.last_number = self.last_number + 1
         begun_ms = wall_ms()
         shown = ActiveFault(

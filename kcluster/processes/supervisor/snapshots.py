@@ -97,11 +97,9 @@ class SnapshotCommands:
             lambda p: p.state != "starting" and (p.state != "running" or p.has_process),
             deadline,
         ):
-            raise UsageError(
-                f"{process_name(starting[0])} is still starting",
-                "a snapshot is saved when no process is starting",
-                f"kcluster status -c {supervisor.workdir.cluster.name}",
-            )
+            why = "a snapshot is saved when no process is starting"
+            hint = f"kcluster status -c {supervisor.workdir.cluster.name}"
+            raise UsageError(f"{process_name(starting[0])} is still starting", why, hint)
 
     async def _roll_large_segments(self) -> None:
         """Have the brokers roll their large active segments, so that a snapshot can hard-link them

@@ -143,9 +143,8 @@ class Supervisor:
         if self.registry is not None:
             self.registry.start()
             started.append(self.registry.process)
-        await asyncio.gather(
-            *(self.await_ready(process, deadline, timeout_ms) for process in started)
-        )
+        waits = [self.await_ready(process, deadline, timeout_ms) for process in started]
+        await asyncio.gather(*waits)
         await self.metadata.await_all_leaders(now_ms() + LED_TIMEOUT_MS)
         self.phase = "up"
 
