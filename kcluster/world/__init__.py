@@ -7,7 +7,7 @@ slow_work       does work in a thread that would hold up the loop
 disk            the files. synced_sizes knows what a power failure would lose
 bus             the ZeroMQ sockets between the processes of a cluster
 tcp/            the TCP connections of Kafka clients
-trace_log       writes traces to the log file
+trace_log       writes traces to the log file, whose size rotating_file limits
 faults          hands the faults that users set to link_faults, bus_faults and disk_faults
 faulty_disk     a disk that can fail: with disk_faults for users, and failpoints for tests, which
                 failpoints_file passes to a process

@@ -387,8 +387,8 @@ class Bus:
         messages = 0
         size = 0
         while True:
-            # The first message is received without a look, which would cost as much: the descriptor
-            # has hardly any other signals.
+            # The first message is received without a poll, which would cost as much as a failed
+            # receive: the descriptor rarely signals anything but a message.
             if messages and not zmq_poll(self._watched, 0):
                 return
             if messages >= MESSAGES_PER_WAKE or size >= BYTES_PER_WAKE:

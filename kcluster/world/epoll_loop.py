@@ -117,7 +117,7 @@ class EpollLoop:
         """A heap of (time, serial number, callback)."""
         self._serial = itertools.count()
         self._cancelled = 0
-        """How many of the timers are cancelled, or more."""
+        """An upper bound of the number of cancelled timers in the heap."""
         self._is_stopped = False
         self._on_exception: Callable[[Any, dict[str, Any]], object] | None = None
         self._wake_fd = linux_os.eventfd(0, linux_os.EFD_NONBLOCK | linux_os.EFD_CLOEXEC)

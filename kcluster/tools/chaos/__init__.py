@@ -1,8 +1,8 @@
 """This package writes and reads records during faults of a real cluster, then checks each replica.
 
-load/          writes and reads the records, and stores what happened to each: begin here
-scenarios/     runs a file of timed faults while a load and a program of the user run
+load/            writes and reads the records, and stores what happened to each: begin here
+scenarios/       runs a file of timed faults while a load and a program of the user run
 checkers/        finds lost, duplicated and reordered records, and their causes
-reports/       the verdict as a value, as text, as JUnit XML and as HTML
+reports/         the verdict as a value, as text, as JUnit XML and as HTML
 kill_under_load  runs a load during the kills of `kill-broker --check`
 """

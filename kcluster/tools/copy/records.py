@@ -1,7 +1,6 @@
 """Copies the records of topics that exist on both sides. All I/O happens in the caller's thread.
 
-RecordCopier --> an operation for each partition --> PartitionRequestBatcher (source, target) -->
-Driver
+    RecordCopier --> an operation per partition --> a PartitionRequestBatcher per cluster --> Driver
 
 The operations run in the core of the source, and wait for the responses of both cores.
 """

@@ -43,7 +43,7 @@ class TopicPlan(msgspec.Struct):
     replicas: int
     """The replication factor that the topic has in the target."""
     partitions_before: int
-    """How many the topic has in the target before the copy; 0 if it has to be created."""
+    """How many partitions the target's topic has before the copy; 0 if it has to be created."""
     offsets: int = 0
     """How many offsets the source has. They are more than the records where a log has gaps or
     markers."""

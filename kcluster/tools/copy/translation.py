@@ -1,9 +1,10 @@
 """Translates an offset of the source: to the target's offset of the first copied record at or after
 it.
 
-Between two pairs that are equally far apart on both sides, that is a subtraction. Elsewhere the
-records since the earlier pair are counted in the source. The count is too low if the source has
-removed some since they were copied, so the record is then looked up in the target, from there on.
+Between two checkpoints that are equally far apart on both sides, that is a subtraction. Elsewhere
+the records since the earlier checkpoint are counted in the source. The count is too low if the
+source has removed some since they were copied, so the record is then looked up in the target, from
+there on.
 """
 
 from __future__ import annotations

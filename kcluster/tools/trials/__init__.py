@@ -15,7 +15,7 @@ dependencies  the databases and HTTP services of a run, with their relays
 addresses     finds the host and the port in the address of a dependency
 relay         the TCP relay to a dependency, which holds, resets or refuses on demand
 http_sink     the HTTP service of --http-sink, whose requests are results
-break_and_repair      runs the commands of --break and --repair
+break_and_repair  runs the commands of --break and --repair
 feeders       give the program its input, through topics or a command, and see what it has committed
 schemas       encodes the input and decodes the results, if the cluster has a schema registry
 results       learns which fields vary, and compares results with those of the references

@@ -25,7 +25,8 @@ read -r _ && exec /bin/sh -c "$1"
 /bin/sh -c "$1" || { sleep 2; [ -d "$PWD" ] || cd "$2"; /bin/sh -c "$1"; }
 """
 """The shell script that runs the repair. If it reads no line, kcluster was killed. The program
-exits a moment later, and so does its directory, which has links to the entries of `$2`."""
+exits a moment later, and its directory is deleted. The retry then runs in `$2`, the user's working
+directory."""
 
 
 @contextlib.contextmanager

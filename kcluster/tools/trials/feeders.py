@@ -120,7 +120,7 @@ class TopicFeeder:
 
     def refresh(self) -> None:
         """Read the program's groups and their committed offsets again. A program may take a new
-        group at each start, so groups without members do not count."""
+        group at each start, so groups without members count only if no group has any."""
         groups = self._cluster.own_admin.describe_groups()
         self.groups = [group for group in groups if group.is_active] or groups
         members = [member for group in groups for member in group.members]

@@ -48,9 +48,9 @@ class TrialResult(msgspec.Struct):
     diverted: list[ResultRecord] = []
     """The records in topics that are empty without faults."""
     stall: ResultDifference | None = None
-    """Says that the program was stuck until it was restarted."""
+    """Set if the program was stuck until it was restarted."""
     unfinished: ResultDifference | None = None
-    """Says that the program stayed stuck, or is in a crash loop. Its results are not compared."""
+    """Set if the program stayed stuck, or is in a crash loop. Its results are not compared."""
     had_confirmed_all: bool = False
     """Whether the program was restarted, but had no input to read again."""
     usages: set[ClientProfile] = set()

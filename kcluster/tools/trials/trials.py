@@ -54,7 +54,7 @@ class TrialSpec(msgspec.Struct, frozen=True):
     variant: str = ""
     """Rows with the same name, output and variant are reported as one trial."""
     routes: Collection[DependencyAccess] = ()
-    """If set, the trial runs once for each dependency with one of these routes."""
+    """If set, the trial runs once for each dependency that fails by one of these methods."""
     fails_output: bool = False
     """Whether the trial looks for lost writes. It runs once for each output, because a program may
     wait for its writes to one output, and not for those to another."""
@@ -72,7 +72,8 @@ class TrialSpec(msgspec.Struct, frozen=True):
     has_malformed_record: bool = False
     """Whether the input has a malformed record, which may have a result of its own."""
     surplus: FindingKind | None = None
-    """If set, the records under the fault are never committed, and their results are this."""
+    """If set, the records under the fault are never committed, and any result of them is a finding
+    of this kind."""
     cause_of_loss: causes.FindingCause = causes.IGNORED_ERROR
     losing_acks: Collection[int] = (0,)
     """With these values of `acks`, the producer itself is the cause of a loss."""

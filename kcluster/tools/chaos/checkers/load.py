@@ -1,7 +1,7 @@
 """Checks a load that has finished: reads its replicas, runs the checkers, and builds the report.
 
 replicas --> records.py -------.
-readers  --> transactions.py --+--> CheckResult --> findings, with the journal --> Report
+readers  --> transactions.py --+--> CheckResult --> findings, with the journal --> LoadReport
 members  --> share_groups.py --'
 """
 

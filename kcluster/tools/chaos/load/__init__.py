@@ -11,11 +11,11 @@ transaction_writer  the threads that write records in transactions
 reader              the threads that read records
 share_reader        the threads that read as members of a share group
 share_group         sets up and deletes that group
-send_outcomes              the outcome of every send, and the figures of all clients
+send_outcomes       the outcome of every send, and the figures of all clients
 consumed_records    the records that the readers received
 deliveries          what the members of a share group have seen
 latencies           a histogram of latencies
 samples             throughput and latencies over time
 service_gaps        the times in which writers or readers had no service
-status_files           lets the TUI show the figures and the verdict
+status_files        lets the TUI show the figures and the verdict
 """

@@ -36,7 +36,7 @@ class ConsumedRecords:
         self._offsets_max = offsets_max
         self.begin_offset = begin_offset
         self.tokens = array("q")
-        """The token (see `workload`) of the record at each offset; EMPTY if none was received."""
+        """The record id (see `record_generator.py`) at each offset; EMPTY if none was received."""
         self.next_offset = begin_offset
         """All records below this offset that the readers are allowed to see have been received."""
         self.repeated = 0

@@ -194,7 +194,7 @@ class CheckedLoad:
         is_ending = self._stops_writing.is_set()
         figures = self._figures
         if figures is None or (figures is self._published and not is_ending):
-            figures = self.take_figures()  # nobody else calls it
+            figures = self.take_figures()  # The caller of the load has taken no new ones.
         self._published = figures
         return "ending" if is_ending else "running", figures
 

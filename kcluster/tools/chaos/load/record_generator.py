@@ -7,7 +7,7 @@ partition, because the key is chosen so that Kafka's default partitioner selects
 number counts from 0 in each stream. So the value of a record that was read says which send it
 belongs to, which partition it must be in, and which record comes before it.
 
-A *token* is the stream and the sequence number in one integer.
+A *record id*, or token, is the stream and the sequence number in one integer.
 """
 
 from __future__ import annotations

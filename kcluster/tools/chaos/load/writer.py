@@ -28,8 +28,8 @@ IN_FLIGHT_MAX: Final = 50_000
 """Maximum number of records in flight, for each writer."""
 
 IN_FLIGHT_BYTES: Final = 16 << 20
-"""Maximum size of their values. It is less than the client's buffer, because `send` blocks when
-that is full."""
+"""Maximum size of the values in flight. It is less than the client's buffer, because `send` blocks
+when that is full."""
 
 BURST: Final = 500
 """Records to send before the results are read again."""

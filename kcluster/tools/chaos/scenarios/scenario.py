@@ -83,7 +83,7 @@ class ScenarioStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The time from one run to the next. The first one is at `at` or `when`, or after this
     time."""
     when: str = ""
-    """Runs when this state is reached: see `is_condition_met` and `LOAD_IS_WRITING`."""
+    """The step runs when this state is reached: see `is_condition_met` and `LOAD_IS_WRITING`."""
 
     @property
     def waits_for_load(self) -> bool:

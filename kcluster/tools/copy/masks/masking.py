@@ -41,7 +41,8 @@ from kcluster.wire.records.batches import Record
 
 PATHS_MAX: Final = 5_000
 PATH_LENGTH_MAX: Final = 500
-"""A set of paths takes this many, of at most this many characters. A map can have any keys."""
+"""A set of paths stops growing at `PATHS_MAX`, and skips paths of more than `PATH_LENGTH_MAX`
+characters, because a map can have any keys."""
 NAMED_MAX: Final = 12
 """A sentence names at most so many fields."""
 TWIN_LENGTH_MIN: Final = 6
