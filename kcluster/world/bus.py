@@ -271,38 +271,30 @@ class Bus:
         shared: dict[int, zmq.Frame] = {}
         """Large payload frames by their `id`. Several peers get the same frame without a copy."""
         faults = self._faults
+        identity: bytes | None
         for send in sends:
-            target = send.target
+            target, message, payload = send.target, send.message, send.payload
             if target == self.id:
                 # A broker also sends requests to the partitions that it leads itself.
                 if self._post is not None:
-                    self._post(
-                        MessageReceived(target, self.incarnation, send.message, send.payload)
-                    )
+                    self._post(MessageReceived(target, self.incarnation, message, payload))
                 continue
             peer = self._peers.get(target)
             if peer is not None and peer.dealer is not None:
-                envelope = Envelope(
-                    self.id, self.incarnation, target, peer.incarnation, send.message
-                )
-                head = encode(envelope)
-                if faults is None or not faults.intercept_send(
-                    target, (peer.dealer, None, head, send.payload)
-                ):
-                    self._send_frames(peer.dealer, None, head, send.payload, shared)
-                continue
-            identity = self._control_identities.get(target)
-            if identity is None:
+                socket, identity, incarnation = peer.dealer, None, peer.incarnation
+            elif target in self._control_identities:
+                socket, identity, incarnation = self._router, self._control_identities[target], 0
+            else:
                 self.counts.unreachable += 1
                 continue
-            envelope = Envelope(self.id, self.incarnation, target, 0, send.message)
-            head = encode(envelope)
+            head = encode(Envelope(self.id, self.incarnation, target, incarnation, message))
+            # Of the messages to control connections, faults affect only Kafka responses.
             if (
                 faults is None
-                or type(send.message) is not KafkaResponse
-                or not faults.intercept_send(target, (self._router, identity, head, send.payload))
+                or (identity is not None and type(message) is not KafkaResponse)
+                or not faults.intercept_send(target, (socket, identity, head, payload))
             ):
-                self._send_frames(self._router, identity, head, send.payload, shared)
+                self._send_frames(socket, identity, head, payload, shared)
 
     def _send_frames(
         self,

@@ -278,11 +278,10 @@ def sync_file(fd: int) -> None:
     if command is not None:
         try:
             fcntl.fcntl(fd, command)
+            return
         except OSError as error:
             if error.errno not in NOT_SUPPORTED:
                 raise
-        else:
-            return
     os.fsync(fd)
 
 

@@ -78,9 +78,8 @@ def read_group_offsets(source: Admin, topics: Container[str]) -> dict[str, Sourc
             else:
                 group.offsets[tp], group.metadata[tp] = part.committed_offset, part.metadata or ""
         if listing.type not in KNOWN_TYPES and not parts:
-            group.note = (
-                f"not copied, since kcluster does not know groups of the type {listing.type}"
-            )
+            why = f"kcluster does not know groups of the type {listing.type}"
+            group.note = f"not copied, since {why}"
         if group.offsets or group.note:
             chosen[listing.group] = group
     if denials and len(denials) == len(listed):

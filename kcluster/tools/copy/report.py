@@ -61,9 +61,8 @@ class CopyReport(msgspec.Struct, frozen=True):
         if self.plan.refusals:
             raise self.plan.refusals[0].to_error(UsageError, "nothing was copied")
         if self.result is not None and not self.result.is_complete:
-            raise UsageError(
-                "the copy was stopped before it had caught up", "the same call resumes it"
-            )
+            what = "the copy was stopped before it had caught up"
+            raise UsageError(what, "the same call resumes it")
         if self.result is not None and (differences := self.result.differences):
             raise differences[0].to_error(CheckFailed, "the source and the target differ")
 

@@ -161,9 +161,8 @@ class ClusterCopy:
         # The id alone does not tell, because container images give all their clusters the same one.
         one, other = self._source.cluster(), self._target.cluster()
         shares_broker = not set(one.brokers).isdisjoint(other.brokers)
-        shares_topic = not {topic.id for topic in source_topics}.isdisjoint(
-            x.id for x in target_topics.values()
-        )
+        target_ids = {topic.id for topic in target_topics.values()}
+        shares_topic = any(topic.id in target_ids for topic in source_topics)
         if one.id == other.id and (shares_broker or shares_topic):
             why = f"{self._from.name} and {self._to.name} both have the cluster id {one.id}"
             raise InvalidInput("the source and the target are the same cluster", why, "kcluster ls")
@@ -171,9 +170,8 @@ class ClusterCopy:
     def _choose_topics(self, source_topics: list[Topic]) -> list[Topic]:
         if self._request.topics:
             return named_topics(self._from, self._request.topics, source_topics)
-        if left := [
-            topic.name for topic in source_topics if is_internal(topic) and topic.name[0] != "_"
-        ]:
+        internal = [topic.name for topic in source_topics if is_internal(topic)]
+        if left := [name for name in internal if name[0] != "_"]:
             text = f"left out as internal, unless they are named: {', '.join(left)}"
             self._add_plan_note("topics", text)
         return [topic for topic in source_topics if not is_internal(topic)]
@@ -442,10 +440,8 @@ class ClusterCopy:
 
     def _write_groups(self, records: RecordCopier) -> None:
         if not self._request.is_partial:
-            now = self._read_groups(self._notify)
-            self._result.groups = groups.write_group_offsets(
-                self._target, records.translate_offsets, now
-            )
+            offsets, translate = self._read_groups(self._notify), records.translate_offsets
+            self._result.groups = groups.write_group_offsets(self._target, translate, offsets)
 
     def _finalize_topics(self) -> None:
         """Give the copied topics their final settings. A topic with differences stays without

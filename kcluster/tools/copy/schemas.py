@@ -318,9 +318,8 @@ class SchemaCopy:
         self._levels = self._levels_to_set() if wanted else {}
         for name, mode in self._modes.items():
             if mode == "IMPORT":
-                self._add_note(
-                    f"The target has {name} in the mode IMPORT. The copy ends that mode."
-                )
+                text = f"The target has {name} in the mode IMPORT. The copy ends that mode."
+                self._add_note(text)
         self.conflicts = [printable(text) for text in dict.fromkeys(self._find_conflicts())]
         """Why the target cannot take the schemas with their ids. Then nothing is written."""
 
@@ -377,9 +376,8 @@ class SchemaCopy:
             if there is None or there.id != ours.id:
                 theirs = target.request_or_none(SchemaEntry, "GET", f"/schemas/ids/{ours.id}")
             if theirs and not self._is_same_schema(ours, theirs):
-                texts.append(
-                    f"The id {ours.id} of {where} belongs to another schema in the target."
-                )
+                text = f"The id {ours.id} of {where} belongs to another schema in the target."
+                texts.append(text)
                 continue
             if number in self._found[name].versions:
                 id = (there or target.version(name, number, deleted=True)).id
@@ -460,9 +458,8 @@ class SchemaCopy:
     def _begin_import(self, subject: str) -> None:
         # Redpanda before 25.3 lacks the mode, and takes ids without it (redpanda#9691).
         path = f"{subject_path(subject, 'mode')}?force=true"
-        self._write_ignoring(
-            "PUT", path, {"mode": "IMPORT"}, RegistryErrorCode.INVALID_MODE, 404, 405
-        )
+        unsupported = RegistryErrorCode.INVALID_MODE, 404, 405
+        self._write_ignoring("PUT", path, {"mode": "IMPORT"}, *unsupported)
 
     def _end_import(self, subject: str, earlier: str | None) -> None:
         """Restore the subject's earlier mode. If that was IMPORT, a killed copy left it so, and the

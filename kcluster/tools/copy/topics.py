@@ -247,12 +247,11 @@ class TargetTopics:
 
     def prepare_topic(self, plan: TopicPlan) -> None:
         """Create or alter the target's topic so that it accepts and keeps all records."""
+        configs = plan.settings_during
         if not plan.partitions_before:
-            self._target.create_topic(
-                plan.name, plan.partitions, plan.replicas, plan.settings_during
-            )
-        elif plan.settings_during:
-            self._target.alter_configs(plan.name, plan.settings_during)
+            self._target.create_topic(plan.name, plan.partitions, plan.replicas, configs)
+        elif configs:
+            self._target.alter_configs(plan.name, configs)
         if 0 < plan.partitions_before < plan.partitions:
             self._target.add_partitions(plan.name, plan.partitions)
         self._target.do(_wait_for_leaders(plan))

@@ -148,10 +148,8 @@ def _lesson_mistakes(lesson: Lesson, captured_names: set[str]) -> Iterator[tuple
         if not step.until:
             yield f"{place}, until", "it needs a condition, or the step would never be done"
         for text in (step.do, step.then, *step.commands):
-            yield from (
-                (place, problem)
-                for problem in placeholders.placeholder_errors(text, captured_names)
-            )
+            for problem in placeholders.placeholder_errors(text, captured_names):
+                yield place, problem
         for command in step.commands:
             yield from ((f"{place}, run", problem) for problem in _command_mistakes(command))
 

@@ -62,9 +62,8 @@ def kill_before_commit(trial: TrialContext) -> None:
                 commits = stack.enter_context(trial.fail_commits(no_answer=True))
 
             def has_written() -> bool:
-                return any(
-                    end > before.get(tp, 0) for tp, end in run.ends.items() if tp.topic in topics
-                )
+                outputs = [tp for tp in run.ends if tp.topic in topics]
+                return any(run.ends[tp] > before.get(tp, 0) for tp in outputs)
 
             trial.await_fault(has_written, "the program wrote no result before its commit")
             run.wait(lambda: count_hits(commits), trial.commit_limit_s, "a commit")
@@ -114,9 +113,8 @@ def resume_zombie(trial: TrialContext) -> None:
     run.add_instance()
     if why_not := run.start():
         if run.instance.exit_code is not None:
-            raise TrialNotApplicable(
-                "a second instance exits when it is started while the first runs"
-            )
+            why = "a second instance exits when it is started while the first runs"
+            raise TrialNotApplicable(why)
         raise FaultNotTriggered(f"a second instance did not take over: {why_not}")
     run.send(trial.input_after_fault)
     trial.is_rest_sent = True

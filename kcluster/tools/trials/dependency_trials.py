@@ -80,9 +80,8 @@ def fail_requests(trial: TrialContext, failure: RelayFailure = RelayFailure.RESE
         run.log_step(f"its requests to {trial.output} {_EFFECTS[failure]}")
         # Nobody sees the tries at a port that refuses them, so the program may always be trying.
         is_refusing = failure is RelayFailure.RESET
-        trial.await_giving_up(
-            itertools.count().__next__ if is_refusing else lambda: relay.hit_count
-        )
+        count_attempts = itertools.count().__next__ if is_refusing else lambda: relay.hit_count
+        trial.await_giving_up(count_attempts)
         _save_results_under_fault(trial)
         if failure is RelayFailure.HOLD:
             trial.outlasted_s = 0  # Many programs have no timeout.

@@ -268,7 +268,9 @@ class CommandFeeder:
         success."""
         return not self._queued or self._queued[-1].done()
 
-    is_nearly_confirmed = is_confirmed
+    @property
+    def is_nearly_confirmed(self) -> bool:
+        return self.is_confirmed
 
     def close(self) -> None:
         """Stop feeding. A command that still runs is ended together with the programs."""

@@ -252,9 +252,8 @@ def infer_expected_output(
         whole = keyed if keyed.has_distinct_results and _runs_agree(keyed, references) else whole
     agree = _runs_agree(whole, references)
     has_keys = all(map(_has_keys, references))
-    if has_keys and (
-        by_last_value or not (agree and (whole.has_distinct_results or not whole.varying))
-    ):
+    is_whole_comparable = agree and (whole.has_distinct_results or not whole.varying)
+    if has_keys and (by_last_value or not is_whole_comparable):
         lasts = [_last_values(results) for results in references]
         last = replace(make_output(lasts, with_keys=True), by_last_value=True)
         if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):

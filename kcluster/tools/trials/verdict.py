@@ -125,9 +125,8 @@ def _apply_dead_letters(
     unknown = len(dead_letters.match_dead_letters(tried.diverted, setup.inputs).others)
     unknown -= tried.trial.has_malformed_record
     for output in reference.outputs:
-        if losses.get(output.name, 0) > max(unknown, 0) * -(
-            -len(output.results) // setup.record_count
-        ):
+        results_per_input = -(-len(output.results) // setup.record_count)  # rounded up
+        if losses.get(output.name, 0) > max(unknown, 0) * results_per_input:
             return report
     reason = (
         f"results are missing, and the {pluralize(unknown, 'record')} that went to a topic that is"

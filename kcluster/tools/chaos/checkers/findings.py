@@ -124,9 +124,7 @@ def explain_anomalies(
     tps = [TopicPartition(topic, partition) for partition in partitions]
     histories = explain_partitions(events, tps, clock) if tps else {}
     restores = [event for event in events if event.event == "Restored"]
-    damages = [
-        event for event in events if event.type == "warning" and _is_log_damage_warning(event)
-    ]
+    damages = [event for event in events if _is_log_damage_warning(event)]
     findings = []
     for (name, partition, brokers), runs in verdict.runs.items():
         tp = TopicPartition(topic, partition)
@@ -161,7 +159,8 @@ def uncleanly_elected_partitions(
 
 
 def _is_log_damage_warning(event: ClusterEvent) -> bool:
-    return isinstance(trace := trace_of(event), Warned) and trace.kind in DAMAGES
+    trace = trace_of(event) if event.type == "warning" else None
+    return isinstance(trace, Warned) and trace.kind in DAMAGES
 
 
 class _Cause(NamedTuple):
@@ -249,17 +248,15 @@ class _CauseFinder:
         leader from learning of the election. Faults that caused the election are left out, because
         its causes name them."""
         elected_ms, old = leadership.at_ms - self.begun_ms, leadership.leader_before
+        new = leadership.leader
         for fault in self._active_faults(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
             if part := parse_fault(fault.kind, fault.target):
                 delays = partial(can_delay_messages, part, is_slow_disk=fault.is_slow_disk)
-                is_cause = delays(leadership.leader, old) or delays(old, COORDINATOR)
+                is_cause = delays(new, old) or delays(old, COORDINATOR)
             else:
-                is_cause = fault.kind in ("down", "paused") and fault.target == str(
-                    leadership.leader
-                )
-            if is_cause and not any(
-                _format_faults([fault]) in cause for cause in leadership.causes
-            ):
+                is_cause = fault.kind in ("down", "paused") and fault.target == str(new)
+            text = _format_faults([fault])
+            if is_cause and not any(text in cause for cause in leadership.causes):
                 yield fault
 
     def _truncating_leadership(self, offset: int, acknowledged_ms: int) -> Leadership | None:

@@ -146,6 +146,7 @@ def check_load(
     if has_unchecked:
         unread = pluralize(verdict.expired_unread, "record")
         notes.append(f"{unread} could not be checked: they expired before a reader received them")
+    unclean_share_state = findings.uncleanly_elected_partitions(events, SHARE_STATE_TOPIC, begun_ms)
     report = make_report(
         settings,
         load.meter,
@@ -159,9 +160,7 @@ def check_load(
         timeline=LoadTimeline(begun_ms, samples, faults, marks),
         unclean_partitions=findings.uncleanly_elected_partitions(events, plan.topic, begun_ms),
         share=share,
-        has_lost_share_state=bool(
-            findings.uncleanly_elected_partitions(events, SHARE_STATE_TOPIC, begun_ms)
-        ),
+        has_lost_share_state=bool(unclean_share_state),
         command=load.command,
     )
     if cluster is None:
@@ -263,10 +262,8 @@ def _read_replica_files(
 
 def _broker_directories(cluster: str) -> dict[int, Path]:
     """The log directories of a cluster by broker id. The cluster need not run."""
-    paths = {
-        path.name.removeprefix("broker-"): path
-        for path in cluster_directory(cluster).glob("broker-*")
-    }
+    entries = cluster_directory(cluster).glob("broker-*")
+    paths = {path.name.removeprefix("broker-"): path for path in entries}
     return {int(id): path for id, path in paths.items() if id.isdecimal() and path.is_dir()}
 
 

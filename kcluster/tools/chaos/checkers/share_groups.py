@@ -98,6 +98,5 @@ def _classify_record(
         return "archived"
     if count + delivered.without_response < limit:
         return None
-    return (
-        "probably_archived" if count and should_always_release(log.tokens[index]) else "unexplained"
-    )
+    is_always_released = should_always_release(log.tokens[index])
+    return "probably_archived" if count and is_always_released else "unexplained"

@@ -92,9 +92,8 @@ def check_transactions(
             ]
             lost |= case.find_missing(kept)
     for token in lost:
-        if (stream := stream_of_token(token)) in flags and not flags[stream][
-            sequence_of_token(token)
-        ] & LOST:
+        stream, sequence = stream_of_token(token), sequence_of_token(token)
+        if stream in flags and not flags[stream][sequence] & LOST:
             verdict.lost += 1
 
 

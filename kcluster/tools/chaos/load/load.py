@@ -235,9 +235,8 @@ class CheckedLoad:
             self._read_with_new_consumer(settle_s)
         for partition, end in enumerate(self._ends):
             if end.high_watermark < 0:
-                self.notes.append(
-                    f"the high watermark of {self.plan.topic}-{partition} is not known"
-                )
+                name = f"{self.plan.topic}-{partition}"
+                self.notes.append(f"the high watermark of {name} is not known")
 
     def _note_client_errors(self, thread: ClientThread) -> None:
         if thread.breaks:

@@ -25,9 +25,8 @@ def save_report(report: LoadReport, cluster: str, bootstrap: str | None) -> str:
     try:
         data_home().mkdir(parents=True, exist_ok=True)
         replace_file(_report_path(None), content)
-        if bootstrap is None and has_cluster(
-            cluster_directory(cluster)
-        ):  # a temporary one may have ended
+        # A temporary cluster may have ended.
+        if bootstrap is None and has_cluster(cluster_directory(cluster)):
             replace_file(_report_path(cluster), content)
     except OSError as error:
         return f"the verdict could not be stored: {error}"
@@ -49,6 +48,6 @@ def load_report(cluster: str | None) -> LoadReport:
 
 
 def _report_path(cluster: str | None) -> Path:
-    return (
-        data_home() / f".{FILE}" if cluster is None else cluster_directory(cluster) / "logs" / FILE
-    )
+    if cluster is None:
+        return data_home() / f".{FILE}"
+    return cluster_directory(cluster) / "logs" / FILE

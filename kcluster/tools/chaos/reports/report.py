@@ -246,14 +246,11 @@ def make_report(
     detected = verdict.anomalies
     anomalies = {}
     for name, count in sorted(detected.counts.items()):
-        is_promised = (
-            is_anomaly_forbidden(name, load.acks, is_idempotent=load.is_idempotent)
-            and not (
-                name in MAY_FOLLOW
-                and verdict.partitions_with_anomaly(name) <= {*unclean_partitions}
-            )
-            and not (name in OF_SHARE_GROUPS and has_lost_share_state)
-        )
+        is_forbidden = is_anomaly_forbidden(name, load.acks, is_idempotent=load.is_idempotent)
+        are_all_unclean = verdict.partitions_with_anomaly(name) <= {*unclean_partitions}
+        follows_election = name in MAY_FOLLOW and are_all_unclean
+        follows_state_loss = name in OF_SHARE_GROUPS and has_lost_share_state
+        is_promised = is_forbidden and not (follows_election or follows_state_loss)
         examples = detected.examples[name]
         anomalies[name] = AnomalyReport(count, is_promised, examples, JEPSEN.get(name, ""))
     unread = Counter(replica.problem for replica in replicas if replica.problem)

@@ -115,9 +115,8 @@ class RecordMasker(FieldMasker):
             return str(self.mask_scalar(text, whole)).encode()
         elif content == b"null":
             return content
-        raise MaskingError(
-            "it is not a JSON object and names no schema, so it has no fields to mask"
-        )
+        why = "it is not a JSON object and names no schema, so it has no fields to mask"
+        raise MaskingError(why)
 
     def _decode_with_schema(
         self, content: bytes, headers: Sequence[Header], is_key: bool

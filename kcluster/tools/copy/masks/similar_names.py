@@ -33,9 +33,8 @@ def nearest_field(
     for field in dict.fromkeys(x[:end] for x in fields for end in range(2, len(x) + 1)):
         *around, name = map(normalize_name, field[1:])
         is_beside = parents in (around, [outer for outer in around if outer not in ENVELOPES])
-        if field[0] == part and (
-            likeness := _name_similarity(wanted, name, counts_parts=is_beside)
-        ):
+        likeness = field[0] == part and _name_similarity(wanted, name, counts_parts=is_beside)
+        if likeness:
             is_related = _has_subsequence(around, parents) or _has_subsequence(parents, around)
             if is_related or not has_parent:
                 ratings[field] = (is_beside, likeness, is_related)
