@@ -132,7 +132,7 @@ class Outage:
         self.last_ns = begun.monotonic_ns
         """The time of its last event."""
         self.facts: tuple[tuple[int, bool], list[str]] = ((0, False), [])
-        """The cached result of `outage_effects`, after the state for which it was computed."""
+        """The cache of `outage_effects`: ((number of events, is_over), its result for them)."""
 
     def add(self, event: ClusterEvent) -> None:
         if event is self._last:

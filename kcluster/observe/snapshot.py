@@ -181,7 +181,8 @@ class ExternalStatus(msgspec.Struct, frozen=True):
     unknown: dict[str, str] = {}
     """The parts that are empty, such as "sizes", each with the reason. A part can also be empty
     for some brokers or topics only. The parts are "offsets", "follower lag", "sizes", "settings",
-    "controller", "reassignments", "ELR", "transactions", "fenced brokers", "ISR" and "groups"."""
+    "controller", "reassignments", "ELR", "transactions", "transactional ids", "fenced brokers",
+    "ISR" and "groups"."""
     offsets_every_ms: int = 0
     """The time between two requests for the offsets of a partition that is not visible."""
     records_per_s: dict[str, dict[int, float]] = {}

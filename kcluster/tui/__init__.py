@@ -27,7 +27,7 @@ terminal/        writes to the terminal, and ends the process when the terminal 
 web/             serves the TUI to browsers, with a process for each tab
 
 An external cluster, which is known only through Kafka's requests, has the same pages. They draw
-what its snapshot knows, and offer the keys that `Key.only` allows.
+what its snapshot knows, and offer the keys that `KeyBinding.only` allows.
 
 Only `app`, `widgets.canvas`, `terminal.driver` and `web.driver` use Textual. All other files can be
 tested without a terminal.

@@ -51,8 +51,7 @@ class Top(App[str]):
     CSS = "Screen { background: ansi_default; overflow: hidden; }"
 
     class Found(Message):
-        """A message that says that the thread that watches the cluster has a new update or an
-        error."""
+        """Says that the thread that watches the cluster has queued an update or an error."""
 
     class Call(Message):
         """Asks the event loop to run a function. Threads use it to change the view."""
@@ -264,7 +263,7 @@ class Top(App[str]):
         """Handle a key. Return False if it has no meaning here."""
         self.view.show_note("")
         if key == "ctrl+j":
-            key = "enter"  # the terminal made this of it, because it was pressed before our start
+            key = "enter"  # Enter arrives as Ctrl-J if it was pressed before the TUI started.
         dialog = self.dialog
         if dialog is not None and key == "ctrl+c":
             # Two of them always leave the TUI, whatever was open before the first.
@@ -296,8 +295,8 @@ class Top(App[str]):
         return self._of_bar[kind]
 
     def _call_key_handler(self, target: object, entry: keys.KeyBinding, key: str) -> None:
-        """Call the method for a key. Its argument is given in the entry, or is the key itself when
-        the method takes one."""
+        """Call the method for a key. Its argument is given in the entry, or is the key itself for
+        the digits and the cursor keys."""
         action, _, argument = entry.action.partition("(")
         self._record_key_action(action, argument.rstrip(")") or str(self.view.selected))
         method = getattr(target, f"{'action' if target is self else 'on'}_{action}")

@@ -66,11 +66,11 @@ class UserAction(NamedTuple):
     """Something that the user has done in this TUI."""
 
     action: str
-    """The action of the key, such as kill or open."""
+    """The action of the key, such as kill, or page for the letter of a page."""
     page: str
     """The name of the page on which the key was pressed."""
     about: str
-    """What the action was about, such as a broker or a partition; may be empty."""
+    """What the action was about, such as the selected broker's id or the name of a page."""
 
 
 class BackgroundPage(Protocol):

@@ -8,9 +8,9 @@ verify_target        the cluster that it checks, found by its name
 verify_log           a check of one replica
 verify_transactions  a check of its transaction indexes
 verify_compacted     a comparison of the replicas of a compacted topic
-checked_replica      the replica, and what was found
+checked_replica      a replica that is checked, and the damage found in it
 record_json          keys, values and headers of records as JSON fields
-jsonl                records as JSON lines, for `consume` and `produce`
+jsonl                parses records from JSON lines, for `produce`
 record_file          a whole file of records, for `test-app` and kcluster.toml
 record_template      records as text, in the format of `consume -f`
 encodings            text files as editors save them, for commands that read such files

@@ -4,7 +4,7 @@ Records with the same offset must be identical, and each replica must have the l
 key. Tombstones may be missing, because each broker deletes them at a time of its own; so may the
 records of aborted transactions, the markers, and the records below the log start of a replica.
 
-The replicas are read in parallel, so only one batch of each is in memory. A key is doubtful while
+The replicas are read in step, so only one batch of each is in memory. A key is doubtful while
 some replica lacks its newest record, and a hash of it is kept for that time. If keys are still
 doubtful at the end, the replicas are read again to find the last record of those keys in each.
 """

@@ -92,7 +92,7 @@ class PollScheduler:
         self.admin = AdminCore(self.exchange)
         self.state = ClusterState()
         self.responses = 0
-        """The number of responses so far."""
+        """The number of requests that have ended so far, with or without a response."""
         self._bootstrap, self._parts = bootstrap, list(PARTS)
         if follows_groups:
             groups = QuerySpec("groups", GroupPoller().poll_groups, 2, is_of_each_broker=True)

@@ -15,8 +15,9 @@ from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 from kcluster.wire.messages.metadata import MetadataResponsePartition
 
 EVENTS_MAX: Final = 10_000
+"""How many events are kept until the watcher takes them. The oldest ones are dropped."""
 EVENT_CHARACTERS_MAX: Final = 500
-"""Bounds of the events that nobody has taken yet. The oldest ones are dropped."""
+"""The text of an event is shortened to this length."""
 
 
 @dataclass(slots=True, eq=False)

@@ -69,7 +69,7 @@ class GroupFeed:
         self._last_admin: Admin | None = None
         self._listed: list[GroupListing] = []
         self._list_at = 0.0
-        """When the groups are listed again."""
+        """When the groups are listed again, in monotonic seconds."""
         self._whole_at = 0.0
         """When the offsets of all groups are asked for again."""
         self.every_s = EVERY_S
@@ -145,7 +145,6 @@ class WatchedGroup:
 
     @property
     def is_share_group(self) -> bool:
-        """Whether this group is a share group."""
         return self.listing.type == results.SHARE
 
     @property

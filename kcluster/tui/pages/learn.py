@@ -51,7 +51,7 @@ READ_S: Final = 1.0
 not start the next step."""
 
 OUTPUT_LINES: Final = 6
-"""So many lines stay free for the output of commands before events are shown."""
+"""This many lines stay free for the output of commands before events are shown."""
 
 EVENTS_MIN: Final = 5
 """The smallest height of the list of events."""

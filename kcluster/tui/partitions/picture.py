@@ -77,7 +77,7 @@ STYLES: Final = {
 }  # fmt: skip
 
 SEGMENT_ENDS: Final = {CellKind.RECORDS: CellKind.SEGMENT_END, CellKind.COMPACTED: CellKind.NOTHING}
-"""What the last cell of a segment shows."""
+"""What the last cell of a segment shows, by the kind of its other cells."""
 
 LEGEND: Final = {
     CellKind.SEGMENT_END: "segments",

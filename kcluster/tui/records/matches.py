@@ -3,10 +3,10 @@
     log start <--Read-- [ first .. end ) --Read--> new records
 
 In each partition, the search has looked at all offsets between `first` and `end`. Kafka reads only
-forwards, so the search goes back range by range. It always continues with the partitions that have
-come least far back in time.
+forwards, so the search goes back range by range. It always continues with the partitions whose
+oldest searched record is the newest.
 
-At most ROWS_MAX matches are kept. The search rests when no partition can have a newer one than the
+At most ROWS_MAX matches are kept. The search waits when no partition can have a newer one than the
 last of them, and goes on when `drop_newest` has made room.
 """
 

@@ -35,7 +35,7 @@ ARMS: Final = {
 """Where the lines of a character go from its middle: left, right, up, down."""
 
 FILES_MAX = 1_000
-"""The number of pictures of one cluster in a directory."""
+"""The maximum number of screenshots of one cluster in a directory."""
 
 
 def render_svg(lines: Sequence[Line], palette: Palette, title: str) -> str:
