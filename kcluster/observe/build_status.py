@@ -293,11 +293,8 @@ class PartitionStatusCache:
         self._min_isr = min_isr
         for key in before.keys() - self._states.keys():
             self._found.pop(key, None)
-        return {
-            key
-            for key, state in self._states.items()
-            if key[0] in moved or before.get(key) != state
-        }
+        states = self._states.items()
+        return {key for key, state in states if key[0] in moved or before.get(key) != state}
 
     def _build_status(
         self,

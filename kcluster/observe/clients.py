@@ -35,9 +35,8 @@ def connected_clients(
     in time is left out. Raises UsageError when the supervisor does not respond."""
     running = running_brokers(control.states())
     connections = {}
-    for id, (response, _) in sorted(
-        servers.request_all(running, monitoring.DescribeConnections).items()
-    ):
+    responses = servers.request_all(running, monitoring.DescribeConnections)
+    for id, (response, _) in sorted(responses.items()):
         assert isinstance(response, monitoring.Connections)
         connections[id] = response.connections
     return connections

@@ -3,6 +3,7 @@ I/O."""
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -104,14 +105,11 @@ def can_delay_messages(
 def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
     """Parse the target of a link or disk fault, which names the affected processes. Return None for
     other kinds of fault."""
-    try:
-        match kind:
-            case "link":
-                return parse_link(target)
-            case "disk":
-                return parse_disks(target)
-    except UsageError:
-        pass
+    with contextlib.suppress(UsageError):
+        if kind == "link":
+            return parse_link(target)
+        if kind == "disk":
+            return parse_disks(target)
     return None
 
 

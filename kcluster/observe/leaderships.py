@@ -55,9 +55,8 @@ class LeadershipTracker:
         epoch = trace.leader_epoch
         if epoch <= self._epoch:
             return
-        passed = [
-            self._elections.pop(number) for number in sorted(self._elections) if number <= epoch
-        ]
+        epochs = sorted(number for number in self._elections if number <= epoch)
+        passed = [self._elections.pop(number) for number in epochs]
         sources = [source for source, _ in passed]
         last_source = sources[-1] if sources else ""
         source = next((source for source in sources if source in UNSAFE_SOURCES), last_source)

@@ -149,12 +149,8 @@ class Outage:
         """The partitions whose leadership moved directly to another broker, each with the time of
         the move. Those that had no leader in between are in `without_leader`."""
         none = self.without_leader.partitions
-        return {
-            tp: at
-            for victim in self.victims.values()
-            for tp, at in victim.led.items()
-            if at and tp not in none
-        }
+        elections = (item for victim in self.victims.values() for item in victim.led.items())
+        return {tp: at for tp, at in elections if at and tp not in none}
 
     @property
     def isr_removals(self) -> set[TopicPartition]:
@@ -524,8 +520,6 @@ class OutageTracker:
 def _log_end_offsets(snapshot: ClusterSnapshot) -> dict[TopicPartition, int]:
     """The log end of each partition."""
     return {
-        TopicPartition(partition.topic, partition.partition): max(
-            (replica.log_end or 0 for replica in partition.replicas), default=0
-        )
+        partition.tp: max((replica.log_end or 0 for replica in partition.replicas), default=0)
         for partition in snapshot.partitions
     }

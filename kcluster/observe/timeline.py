@@ -93,10 +93,9 @@ class KilledProcess:
             return False
         if self.id == COORDINATOR:
             return stage != "recovered" or bool(self.served)
-        is_detected = bool(self.detected)
         if stage == "detected":
-            return is_detected
-        is_elected = is_detected and all(self.led.values())
+            return bool(self.detected)
+        is_elected = bool(self.detected) and all(self.led.values())
         if stage == "elected":
             return is_elected
         return is_elected and bool(self.registered and self.unfenced) and not self.out

@@ -174,9 +174,8 @@ def restart_or_start(view: View) -> Action:
     ids, state = [view.selected], view.selected_state
     if state == "paused":
         return process_action(view, c.Resume(ids))
-    return process_action(
-        view, c.Restart(ids) if state in ("running", "starting") else c.Start(ids)
-    )
+    is_up = state in ("running", "starting")
+    return process_action(view, c.Restart(ids) if is_up else c.Start(ids))
 
 
 PerformAction = Callable[[Action], object]
@@ -185,15 +184,10 @@ PerformAction = Callable[[Action], object]
 
 def kill_menu(view: View, perform_action: PerformAction) -> Menu:
     ids = [view.selected]
-    choices = [
-        MenuChoice(
-            key,
-            sent.name,
-            partial(perform_action, process_action(view, c.Kill(ids, sent.value))),
-            digit,
-        )
-        for key, (sent, digit) in SIGNALS.items()
-    ]
+    choices = []
+    for key, (sent, digit) in SIGNALS.items():
+        kill = process_action(view, c.Kill(ids, sent.value))
+        choices.append(MenuChoice(key, sent.name, partial(perform_action, kill), digit))
     if view.selected != COORDINATOR:
         silently = process_action(view, c.Kill(ids, is_silent=True))
         choices.append(MenuChoice("s", "SIGKILL, silently", partial(perform_action, silently)))

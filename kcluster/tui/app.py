@@ -112,9 +112,8 @@ class Top(App[str]):
             self._watch.on_found = lambda: self.post_message(self.Found())
             self.on_top_found()
         if self.ending is not None:
-            self.ending.set_exit_callback(
-                lambda: self.call_in_event_loop(self._exit_without_asking)
-            )
+            exit_soon = partial(self.call_in_event_loop, self._exit_without_asking)
+            self.ending.set_exit_callback(exit_soon)
         self._show_pages(self.pages)
 
     def _exit_without_asking(self) -> None:
@@ -166,10 +165,8 @@ class Top(App[str]):
     def _is_terminal_behind(self) -> bool:
         """Return whether the terminal has a large backlog of output. If so, the application draws
         again once the terminal has read all of it."""
-        ending = self.ending
-        return ending is not None and ending.outbox.is_behind(
-            lambda: self.call_in_event_loop(lambda: None)
-        )
+        redraw = partial(self.call_in_event_loop, lambda: None)
+        return self.ending is not None and self.ending.outbox.is_behind(redraw)
 
     # --- what pages use -------------------------------------------------------------------
 
@@ -215,9 +212,8 @@ class Top(App[str]):
         self.dialog = dialog
 
     def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
-        run_in_thread(
-            function, on_result, partial(self.view.show_note, style="bad"), self.call_in_event_loop
-        )
+        show_error = partial(self.view.show_note, style="bad")
+        run_in_thread(function, on_result, show_error, self.call_in_event_loop)
 
     def at_exit(
         self, callback: Callable[[], object], kill: Callable[[], object] = lambda: None

@@ -268,12 +268,9 @@ def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int
     with the one that agrees with most of them."""
     logs = [CompactedLog(replica, high_watermark) for replica in replicas]
     differing = find_differences(logs)
-    sound = {
-        log.replica.broker: log for log in logs if log.replica.is_in_sync and not log.replica.found
-    }
-    most = _majority_broker(
-        sound, lambda one, other: (one.replica.broker, other.replica.broker) not in differing
-    )
+    in_sync = (log for log in logs if log.replica.is_in_sync)
+    sound = {log.replica.broker: log for log in in_sync if not log.replica.found}
+    most = _majority_broker({id: id for id in sound}, lambda a, b: (a, b) not in differing)
     for id, log in sound.items():
         if (id, most) in differing:
             what, offset = differing[id, most]

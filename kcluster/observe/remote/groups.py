@@ -8,7 +8,7 @@ number of groups, but with thousands of them a rebalance can be reported minutes
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -155,9 +155,8 @@ class GroupPoller:
         if changes or (before and before not in SETTLED):
             now = f"is stable with {pluralize(len(members), 'member')}" if members else "is empty"
             text = f"{name} {now}: {'; '.join(changes)}" if changes else f"{name} {now}"
-            state.add_event(
-                "group", "GroupStable", text, broker=id, group=name, members=len(members)
-            )
+            count = len(members)
+            state.add_event("group", "GroupStable", text, broker=id, group=name, members=count)
 
 
 def _polled_members(group: Group) -> list[_PolledMember]:
@@ -184,18 +183,14 @@ def _describe_changes(
     changes = []
     if joined := [names[member.id] for member in new if member.id not in old_ids]:
         # A group that is new to this client may come from a broker that it has never reached.
-        listed = _abbreviate_names(joined)
+        listed = join_truncated(joined, NAMED_MAX)
         changes.append(f"first seen, with {listed}" if is_new else f"{listed} joined")
     if left := [names[member.id] for member in old if member.id not in new_ids]:
-        changes.append(f"{_abbreviate_names(left)} left")
+        changes.append(f"{join_truncated(left, NAMED_MAX)} left")
     owners = {key: member.id for member in old for key in member.partitions}
     for member in new:
         moved = sorted(key for key in member.partitions if owners.get(key, member.id) != member.id)
         if moved:
-            partitions = _abbreviate_names(map(str, moved))
+            partitions = join_truncated(map(str, moved), NAMED_MAX)
             changes.append(f"{partitions} moved to {names[member.id]}")
     return changes
-
-
-def _abbreviate_names(names: Iterable[str]) -> str:
-    return join_truncated(names, NAMED_MAX)

@@ -73,11 +73,8 @@ def poll_metadata(state: ClusterState, channel: QueryChannel) -> Operation[None]
         state.add_event("warning", "Warned", f"leaders, ISRs or replicas of {more} have changed")
     if changes:
         state.wanted |= {"ELR", "reassignments"}
-    state.partitions = [
-        partition
-        for _, topic in sorted(state.topics.items())
-        for _, partition in sorted(topic.partitions.items())
-    ]
+    topics = (topic for _, topic in sorted(state.topics.items()))
+    state.partitions = [p for topic in topics for _, p in sorted(topic.partitions.items())]
     assigned = {id for p in state.partitions for id in p.described.replica_nodes}
     # A broker that has no replicas and is not registered was removed from the cluster.
     kept = assigned | {id for id, b in state.brokers.items() if b.is_listed or b.is_fenced}

@@ -48,9 +48,8 @@ class ExternalWatch:
         self.name = name
         self._transport = target.connect()
         self._bootstrap: str = getattr(self._transport, "bootstrap", name)
-        self._rounds = rounds = PollScheduler(
-            self._transport.brokers(), follows_groups=follows_groups
-        )
+        brokers = self._transport.brokers()
+        self._rounds = rounds = PollScheduler(brokers, follows_groups=follows_groups)
         self._driver = Driver(
             rounds, self._transport, on_unsupported=rounds.admin.unsupported, logs_waits=False
         )
@@ -120,9 +119,7 @@ class ExternalWatch:
             try:
                 yield self._build_snapshot()
             except UsageError as error:
-                nothing = build_remote_snapshot(
-                    ClusterState(), self.name, self._bootstrap, {}, _wall_ms()
-                )
+                nothing = self._snapshot_of(ClusterState(), {})
                 problem = printable(f"{error.what}: {error.why}")
                 yield msgspec.structs.replace(nothing, problems=[problem])
 
@@ -143,16 +140,14 @@ class ExternalWatch:
         if rounds.outage:
             raise self._outage_error()
         self._failure, self._reported = None, rounds.responses
-        return build_remote_snapshot(
-            rounds.state, self.name, self._bootstrap, rounds.unknown_parts(), _wall_ms()
-        )
+        return self._snapshot_of(rounds.state, rounds.unknown_parts())
+
+    def _snapshot_of(self, state: ClusterState, unknown: dict[str, str]) -> ClusterSnapshot:
+        at_ms = clock.time_ns() // 1_000_000
+        return build_remote_snapshot(state, self.name, self._bootstrap, unknown, at_ms)
 
     def _outage_error(self) -> UsageError:
         if self._failure is not None:
             return self._failure.with_traceback(None)
         what = f"no broker of {self.name} responds"
         return NotRunning(what, self._rounds.outage)
-
-
-def _wall_ms() -> int:
-    return clock.time_ns() // 1_000_000

@@ -277,9 +277,8 @@ def _signal_member(host: PageHost, member: StartedMember, signal_number: signal.
     host.view.add_command_event(text)
     if signal_number is signal.SIGKILL:
         member.kill()
-        host.view.show_note(
-            f"{member.client_id} was killed: the group notices when its session expires"
-        )
+        note = f"{member.client_id} was killed: the group notices when its session expires"
+        host.view.show_note(note)
     else:
         member.stop()
         host.view.show_note(f"{member.client_id} leaves {member.group}")

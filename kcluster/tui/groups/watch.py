@@ -208,13 +208,10 @@ class GroupWatch:
             watched = self.groups.get(name)
             if watched is None:
                 continue
-            watched.course.add(
-                fetched.at_ms,
-                committed,
-                {tp: ends[tp] for tp in committed if tp in ends},
-                {tp: starts[tp] for tp in committed if tp in starts},
-                fetched.unfinished.get(name),
-            )
+            own_ends = {tp: ends[tp] for tp in committed if tp in ends}
+            own_starts = {tp: starts[tp] for tp in committed if tp in starts}
+            unfinished = fetched.unfinished.get(name)
+            watched.course.add(fetched.at_ms, committed, own_ends, own_starts, unfinished)
             watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
             if watched.state not in REBALANCES:
                 watched.rebalances_since_ms = None

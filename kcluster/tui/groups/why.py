@@ -20,15 +20,14 @@ members when a group is new (`group.initial.rebalance.delay.ms`)."""
 def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
     """Return why the group is behind: the first known cause that applies, with the most certain
     causes checked first. Return "" while the rates are being measured."""
+    explain_stuck = _explain_stuck_records if group.is_share_group else _explain_stuck_members
     return clean(
         _explain_no_leader(group, watch)
         or _explain_not_ready(group)
         or _explain_rebalance(group, watch)
         or _explain_no_members(group)
         or _explain_open_transaction(group, watch)
-        or (
-            _explain_stuck_records(group) if group.is_share_group else _explain_stuck_members(group)
-        )
+        or explain_stuck(group)
         or _explain_unassigned(group)
         or _explain_rates(group)
     )
@@ -143,9 +142,8 @@ def _explain_rates(group: WatchedGroup) -> str:
     read, written = course.read_per_s or 0.0, course.written_per_s or 0.0
     if not read and not written:
         return "producers write nothing"
-    rates = (
-        f"it reads {format_record_rate(read)}, and producers write {format_record_rate(written)}"
-    )
+    read_text, written_text = format_record_rate(read), format_record_rate(written)
+    rates = f"it reads {read_text}, and producers write {written_text}"
     if not course.is_growing:
         return rates
     working = sum(1 for member in group.members if member.partitions)

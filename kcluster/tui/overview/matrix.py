@@ -136,18 +136,14 @@ def _column_layout(
 
 
 def _header_line(view: View, brokers: list[int], name_width: int, cell_width: int) -> Line:
-    row = (
-        Row()
-        .add("  ")
-        .add(left("PARTITION", name_width) + right("HIGH-WM ", HIGH_WATERMARK), "dim")
-    )
+    names = left("PARTITION", name_width) + right("HIGH-WM ", HIGH_WATERMARK)
+    row = Row().add("  ").add(names, "dim")
     for id in brokers:
         style = "title" if id == view.selected else "dim"
         if cell_width >= WITHOUT_SIZE:
             bar = _bar_width(cell_width) - 1
-            title = left(
-                "segments" if bar > 9 else "segs", bar - 1 if cell_width >= FULL else bar + 2
-            )
+            room = bar - 1 if cell_width >= FULL else bar + 2
+            title = left("segments" if bar > 9 else "segs", room)
             row.add(" ").add(left(f"B{id}", 3), style).add(title, "dim")
             row.add("   size  lag " if cell_width >= FULL else "lag ", "dim")
         elif cell_width >= WITHOUT_BAR:

@@ -98,9 +98,8 @@ class SearchResultsPage(RecordList):
         return clean(f"search for {' '.join(self._words)} in {where}")
 
     def _title_suffix(self, count: int) -> str:
-        self.nothing = (
-            "no record has these words" if self._has_reached_start() else "no match so far"
-        )
+        is_done = self._has_reached_start()
+        self.nothing = "no record has these words" if is_done else "no match so far"
         if self._decoder and self._decoder.is_incomplete:
             self.nothing = "no match in the records that could be decoded; / searches again"
         if passed := self._matches.passed:

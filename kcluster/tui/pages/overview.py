@@ -127,9 +127,8 @@ class Overview(Page):
         if room.has_cards:
             lines += brokers.draw_cards(view, width)
         else:
-            lines += brokers.draw_table(
-                view, width, room.brokers, with_coordinator=room.has_coordinator_row
-            )
+            has_row = room.has_coordinator_row
+            lines += brokers.draw_table(view, width, room.brokers, with_coordinator=has_row)
         is_active = self.panel == "partitions"
         lines += draw_matrix(view, self.partitions, width, room.partitions, is_active=is_active)
         if room.outage:

@@ -4,7 +4,6 @@ its files."""
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -173,10 +172,8 @@ class PartitionPage(ScrollPage):
 
 
 def _changes_heading(partition: PartitionStatus) -> Line:
-    def format_ids(brokers: Sequence[int]) -> str:
-        return ", ".join(map(str, brokers)) or "none"
-
+    isr, elr = (", ".join(map(str, ids)) for ids in (partition.isr, partition.elr))
     text = f"   epoch {partition.leader_epoch}" if partition.leader_epoch >= 0 else ""
-    text += f"   ISR {format_ids(partition.isr)}"
-    missing = f"   ELR {format_ids(partition.elr)}" if partition.elr else ""
+    text += f"   ISR {isr or 'none'}"
+    missing = f"   ELR {elr}" if elr else ""
     return ((" CHANGES", "title"), (text, ""), (missing, "warn"))

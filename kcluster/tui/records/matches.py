@@ -59,9 +59,8 @@ class RecordMatches:
         """Apply the log offsets of a new snapshot. The search waits for partitions that are missing
         from `logs`."""
         for index, log in logs.items():
-            scan = self.partitions.setdefault(
-                index, PartitionScan(log, log.end, log.end, READ_ROWS)
-            )
+            new_scan = PartitionScan(log, log.end, log.end, READ_ROWS)
+            scan = self.partitions.setdefault(index, new_scan)
             # Records are read again when their transaction has ended, to learn how. An unclean
             # election may have removed the newest records.
             ended = [
@@ -132,11 +131,8 @@ class RecordMatches:
             offset, until = scan.end, min(log.end, scan.end + scan.span)
             if is_older:
                 offset, until = max(log.start, scan.first - scan.span), scan.first
-            ranges.append(
-                FetchRange(
-                    index, log.leader, offset, until, log.stable, READ_ROWS, keeps_last=is_older
-                )
-            )
+            wanted = FetchRange(index, log.leader, offset, until, log.stable, READ_ROWS)
+            ranges.append(wanted._replace(keeps_last=is_older))
         return PlannedRead(ranges, is_older, self._number) if ranges else None
 
     def apply_read(self, read: PlannedRead, parts: Sequence[FetchedRange]) -> None:

@@ -16,11 +16,11 @@ begins anew with the newest ones, and counts those that it has left out.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, FetchedRange, FetchRange, RecordRow
-from kcluster.tui.topics.figures import leader_or_longest_replica
 from kcluster.wire.records.markers import decode_marker
 
 ROWS_MAX: Final = 1_000
@@ -54,12 +54,10 @@ def log_extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, LogExtent]:
     """The extent of each partition whose leader is known and responds."""
     logs = {}
     for status in snapshot.partitions:
-        log = (
-            leader_or_longest_replica(status)
-            if status.topic == topic and not status.is_offline
-            else None
-        )
-        if log is None or log.broker != status.leader or log.log_end is None:
+        if status.topic != topic or status.is_offline:
+            continue
+        log = status.leader_replica
+        if log.log_end is None:
             continue
         start, end = log.log_start or 0, log.high_watermark or 0
         stable = end if status.last_stable_offset is None else status.last_stable_offset
@@ -278,11 +276,7 @@ def _records_per_read(log: LogExtent, partitions: int) -> int:
 def _monotonic_timestamps(rows: Iterable[RecordRow]) -> list[int]:
     """The timestamp of each row, or that of an earlier one if it is larger. So the rows of a
     partition stay in the order of their offsets when they are ordered by these times."""
-    latest, times = -1, []
-    for row in rows:
-        latest = max(latest, row.record.timestamp)
-        times.append(latest)
-    return times
+    return list(accumulate((max(-1, row.record.timestamp) for row in rows), max))
 
 
 def _sort_by_time(timed: list[tuple[int, RecordRow]]) -> list[RecordRow]:

@@ -144,9 +144,8 @@ class TuiWebServer:
         websocket = web.WebSocketResponse(heartbeat=HEARTBEAT_S, max_msg_size=MESSAGE_BYTES)
         await websocket.prepare(request)
         if sum(not other.closed for other in self._sockets) >= TABS_MAX:
-            await _close_with_reason(
-                websocket, f"{TABS_MAX} tabs show this TUI, which is the limit. Close one."
-            )
+            why = f"{TABS_MAX} tabs show this TUI, which is the limit. Close one."
+            await _close_with_reason(websocket, why)
             return websocket
         self._sockets.add(websocket)
         try:
