@@ -16,7 +16,7 @@ names are those of Jack Vanlightly's `kafka-tlaplus` and KIP-966:
     INV-5, INV-6, INV-7, INV-8, INV-9, INV-10, INV-13, INV-15, INV-16, INV-17, INV-18
 
 `elections` checks INV-11 and INV-12, `producers` INV-14, `deletions` INV-20, and
-`transaction_rules` the rules of transactions. `sim.checks.turns` checks the invariants that need
+`transaction_rules` the rules of transactions. `sim.checks` checks the invariants that need
 the messages of a process, such as INV-19 and INV-21.
 
 In a compacted log, INV-3 and INV-16 compare records instead of bytes. An offset has the record

@@ -1,11 +1,11 @@
 """Checks the states of share-partitions that are committed in `__share_group_state`.
 
-A state has *lives*. A life begins when the state is created or reset, and ends with the next reset
-or with its deletion. Within a life, a record that is *final* (acknowledged, archiving or archived)
+A *lifetime* of a state begins when the state is created or reset, and ends with the next reset or
+with its deletion. Within a lifetime, a record that is *final* (acknowledged, archiving or archived)
 stays final, and it becomes final only for a reason that the requests of members or the log show.
 
-`share_deliveries` compares the responses of leaders with these lives. *Moments* are rising numbers,
-which order requests, responses and commits.
+`share_deliveries` compares the responses of leaders with these lifetimes. `moment` and `asked` are
+logical times: values of one counter, which orders requests, responses and commits.
 """
 
 from __future__ import annotations

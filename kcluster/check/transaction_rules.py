@@ -5,7 +5,7 @@
                               `__transaction_state`, and whether the logs of all partitions agree
                               with it
     AbortedFilter             which batches a consumer with read_committed skips
-    ProducerEpochChecker               which producer got which epoch
+    ProducerEpochChecker      which producer got which epoch
 
 `invariants.InvariantChecker` reports each batch when it is committed. A coordinator acts only on
 committed records: a producer writes when its partition is in the transaction, markers are sent when
@@ -298,8 +298,8 @@ class ProducerEpochChecker:
     """{(producer id, epoch): (name of the producer, when it got the response)}"""
 
     def check_init_response(self, producer: tuple[int, int], name: str, now: int) -> None:
-        """Check that an InitProducerId response gives no producer an id and epoch that another one
-        has already (TXN-8)."""
+        """Check that an InitProducerId or EndTxn response gives no producer an id and epoch that
+        another one has already (TXN-8)."""
         owner, _ = self._given.setdefault(producer, (name, now))
         detail = f"{owner} and {name} have {producer}"
         require(owner == name, "TXN-8", "one producer has a producer epoch", detail)

@@ -96,7 +96,7 @@ class ParsedSchemas:
             return same_type
         with self._unlocked():
             wanted = self._outline_digest(new.schema)
-            unknown = _digest("")  # a descriptor has no outline
+            unknown = _digest("")  # no field names are found in a descriptor in base64
             return [v for v in same_type if self._outline_digest(v.schema) in (wanted, unknown)]
 
     def _outline_digest(self, text: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Administrative changes during a simulation: topics, partitions, configs, records, quotas.
+"""Administrative changes during a simulation: topics, partitions, configs, records, quotas, clock.
 
 Each kind of change is a task that runs as long as the load. The checks are informed before a
 request that may delete records.
@@ -11,6 +11,7 @@ request that may delete records.
     records      DeleteRecords deletes some or all committed records
     quotas       quotas change for some clients, for the default client, and for the user
     reassign     partitions move to other replicas, or a reassignment is cancelled
+    clock        the clock of the cluster is moved forward
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Faults of simulated disks: full, slow and failing disks, power failures, and damaged files."""
+"""Fills a simulated disk, tears its next write, or corrupts one of its files.
+
+`ON_DISKS` lists all kinds of disk faults. `faults` schedules them, and injects the other kinds.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,8 @@ def fill_disk(cluster: SimCluster, id: int, random: Random) -> None:
 
 
 def tear_next_write(cluster: SimCluster, id: int, random: Random) -> bool:
-    """Make the next write to some log fail. Returns False when the disk has no log."""
+    """Make the next append to a random segment file write at most 70 bytes, and fail with EIO.
+    Returns False when the disk has no segment."""
     disk = cluster.processes[id].disk
     logs = sorted(path for path in disk.files if path.endswith(".log"))
     if not logs:
@@ -53,7 +57,8 @@ def tear_next_write(cluster: SimCluster, id: int, random: Random) -> bool:
 
 
 def corrupt_random_file(cluster: SimCluster, id: int, random: Random) -> None:
-    """Damage one file in the directory of a partition. The process must not run."""
+    """Damage a random file in the directory of a partition, unless the broker could not detect that
+    damage. The process must not run."""
     disk = cluster.processes[id].disk
     paths = sorted(path for path in disk.files if "/" in path and disk.size(path) > 0)
     if not paths:

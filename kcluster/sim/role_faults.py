@@ -5,9 +5,9 @@ followers, and several leaders follow one another before all replicas know it. R
 cause that. Each fault here is such a sequence, with random details. It consists of faults that C1
 covers: messages are lost, and brokers are killed, paused or cut off.
 
-    succession    A leads, and B gets no records. Then B leads, and C gets no records. Then C leads.
+    rotation      A leads, and B gets no records. Then B leads, and C gets no records. Then C leads.
                   All three have different records.
-    return        A leads. Then B leads, and its records reach no other broker. Then A leads again.
+    failback      A leads. Then B leads, and its records reach no other broker. Then A leads again.
 """
 
 from __future__ import annotations

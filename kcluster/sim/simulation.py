@@ -289,7 +289,7 @@ class Simulation:
         )
 
     def partitions(self) -> list[TopicPartition]:
-        """All partitions of the permanent topics."""
+        """The partitions of the permanent topics, except for the topic of transactions."""
         sizes = self.topics.items()
         return [TopicPartition(topic, index) for topic, count in sizes for index in range(count)]
 

@@ -3,7 +3,7 @@
     starter                                         worker
                      <---------------- READY        all modules are imported
       SimTrial       ---------------->              a line of JSON
-                     <---------------- TrialOutcome      a line of JSON
+                     <---------------- TrialOutcome a line of JSON
       end of input   ---------------->              the worker exits
 
 A worker exits when its starter has exited, which it checks every second. If it hangs so that it

@@ -68,7 +68,7 @@ class JsonSchema(Schema):
             raise InvalidValue(f"the value is not JSON: {error}") from None
 
     def encode(self, value: object, original: bytes | None = None, message: str = "") -> bytes:
-        if self.flaw and original is None:  # A value that replaces an earlier one is not validated.
+        if self.flaw and original is None:  # A replacement is accepted without validation.
             raise InvalidValue(f"an invalid schema cannot validate the value: {self.flaw}")
         try:
             text = json_text.write(value)

@@ -196,7 +196,7 @@ class ProtobufSchema(Schema):
     @classmethod
     def field_names_key(cls, text: str) -> str:
         """The sorted names of the fields and enum values, which are found without protoc. Texts
-        with different outlines are different schemas. A descriptor in base64 has an empty one."""
+        with different keys are different schemas. A descriptor in base64 has an empty one."""
         return " ".join(sorted(numbered_names(text)))
 
     def type_names(self) -> list[str]:

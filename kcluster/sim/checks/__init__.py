@@ -3,6 +3,7 @@
 cluster_observer        reads the state machines after every turn: begin here
 turns                   checks the events that a process receives in a turn, and its responses
 share_observer          passes on the requests and states of share groups
+dead_letters            checks that archived records reach the dead-letter topic
 fetch_sessions          checks that fetch sessions miss no change
 transactional_offsets   checks programs that process records exactly once
 final_checks            the checks after the last fault

@@ -1,8 +1,8 @@
 """Reads the state machines after every turn, and reports what has changed to the checks.
 
-Only this file, `turns.py` and `fetch_sessions.py` know where the state machines keep the data for
-the invariants. They never change it. Replicas whose main values are unchanged are skipped, so that
-the checks stay fast.
+`kcluster.check` does not know where the state machines keep their data. This module reads it, and
+never changes it. Replicas whose main values are unchanged are skipped, so that the checks stay
+fast.
 """
 
 from __future__ import annotations

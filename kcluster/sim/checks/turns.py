@@ -2,7 +2,8 @@
 These checks complement the checks of replicas in `cluster_observer`, and only read the state of the
 simulated processes.
 
-    check_received    INV-10: messages of ended incarnations are ignored
+    check_received_messages
+                      INV-10: messages of ended incarnations are ignored
     check_broker      INV-7: followers of an older epoch; INV-17: replicas that a whole image does
                       not have; INV-18: how far a sync reached; INV-21: the work of one turn
     check_replica     INV-15: a log whose append has failed; INV-8: the epoch of a leader; INV-10:

@@ -3,7 +3,7 @@
 A client runs *tasks*. A task is a generator that yields what it waits for, and gets the result:
 
     response = yield SimRequest(broker, request, version)    None when there was no response
-    responses = yield [SimRequest, ...]                      several requests on one connection
+    responses = yield [SimRequest, ...]                      several requests at the same time
     yield Sleep(100)                                         100 ms of simulated time
 
 When a response does not arrive in time, the client closes the connection, as Kafka's own clients
@@ -103,7 +103,7 @@ class SimClient:
         self.running = 0
         """The number of tasks that have not ended."""
         self.leaving: Callable[[Message, Message, RequestId], None] | None = None
-        """Called with (request, response, which) when a reply leaves the broker."""
+        """Called with (request, response, request id) when a reply leaves the broker."""
         self.unexpected_errors: list[str] = []
         """Errors that must not happen with the faults of a simulation. Each makes its seed fail."""
         self.deleted_topics: frozenset[TopicId] = frozenset()

@@ -40,8 +40,9 @@ class ProducerApplication(SimApplication[ProducerCore]):
         return core
 
     def _send_record(self, tp: TopicPartition, keys: int, mark: bytes = b"") -> SentRecord:
-        """Send a record. `keys` is the number of different keys; with 0, it has none. `mark` comes
-        last in its value."""
+        """Pass a new record to the producer, and add it to the history. Its key is one of
+        `key_count` random keys, or None if that is 0. Its value is unique and ends with
+        `value_suffix`. A record with a key and no suffix may be sent as a tombstone instead."""
         assert self.core is not None
         chance, client = self._random, self.client
         key = b"%d" % chance.randrange(keys) if keys else None
