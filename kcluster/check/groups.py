@@ -169,9 +169,8 @@ def find_anomalies(
             _infer_acknowledgement(read, commits)
     for place, commits in sorted(history.commits.items()):
         yield from _find_stale_commits(place, commits)
-        yield from _find_skipped_records(
-            place, commits, history.given.get(place, {}), record_offsets
-        )
+        delivered_at = history.given.get(place, {})
+        yield from _find_skipped_records(place, commits, delivered_at, record_offsets)
 
 
 def _simultaneous_owners(owners: Sequence[AssignedMember], deletions: Sequence[int]) -> set[str]:

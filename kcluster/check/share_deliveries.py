@@ -168,9 +168,8 @@ class DeliveryChecker:
         limit = state.terms.delivery_limit
         state.require(count <= limit, "SHR-5", f"delivery {count} of offset {offset}")
         if state.terms.is_read_committed:
-            stable = min(
-                log.transactions.open_transactions_from(state.log_start).values(), default=NEVER
-            )
+            first_offsets = log.transactions.open_transactions_from(state.log_start)
+            stable = min(first_offsets.values(), default=NEVER)
             require(
                 offset < stable and offset not in log.transactions.hidden, "TXN-3",
                 "a share group with read_committed gets only records of committed transactions",

@@ -95,10 +95,8 @@ class StreamsGroupChecker:
             if kind is r.StreamsGroupMemberMetadataKey and member is not None:
                 current = values[r.StreamsGroupCurrentMemberAssignmentKey, id]
                 target = values.get((r.StreamsGroupTargetAssignmentMemberKey, id))
-                roles = (
-                    TasksByRole.from_assignment(current),
-                    TasksByRole.from_assignment(target) if target else TasksByRole(),
-                )
+                assigned = TasksByRole.from_assignment(current)
+                roles = assigned, TasksByRole.from_assignment(target) if target else TasksByRole()
                 members[id] = StreamsMemberState(member.process_id, current.member_epoch, *roles)
                 held[id] = TasksByRole(
                     tasks_of(current.active_tasks, current.active_tasks_pending_revocation),
@@ -147,11 +145,9 @@ class StreamsGroupChecker:
         when the request was sent."""
         state = StreamsGroupSnapshot(group.group_epoch, group.assignment_epoch, {})
         for member in group.members:
-            roles = (
-                TasksByRole.from_assignment(member.assignment),
-                TasksByRole.from_assignment(member.target_assignment),
-            )
-            described = StreamsMemberState(member.process_id, member.member_epoch, *roles)
+            assigned = TasksByRole.from_assignment(member.assignment)
+            target = TasksByRole.from_assignment(member.target_assignment)
+            described = StreamsMemberState(member.process_id, member.member_epoch, assigned, target)
             state.members[member.member_id] = described
         reported = None if group.error_code else state
         is_committed = reported in self.states[first:]

@@ -170,9 +170,8 @@ class RegistryAccessControl:
                     return ask(info)
                 except (OSError, KclusterError) as error:
                     why = f"broker {info.state.id}: {error}"
-        raise RegistryError(
-            RegistryErrorCode.STORE_FAILED, f"The caller's permissions cannot be checked: {why}"
-        )
+        message = f"The caller's permissions cannot be checked: {why}"
+        raise RegistryError(RegistryErrorCode.STORE_FAILED, message)
 
     # --- what the caller may do -----------------------------------------------------------
 
@@ -184,9 +183,8 @@ class RegistryAccessControl:
         acls = self._ask_any_broker(self._fetch_acls)
         if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
             permission = f"the permission {operation.name} on the topic {TOPIC}"
-            raise RegistryError(
-                RegistryErrorCode.NOT_PERMITTED, f"User {client.user} needs {permission}."
-            )
+            message = f"User {client.user} needs {permission}."
+            raise RegistryError(RegistryErrorCode.NOT_PERMITTED, message)
 
     def _fetch_acls(self, broker: ProcessInfo) -> Acls:
         """Fetch from a broker the ACLs that apply to the topic `_schemas`, whether that exists or

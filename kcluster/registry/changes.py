@@ -222,9 +222,8 @@ def _ensure_valid_next_version(
     for ref in given.references or ():
         target = subjects.version_at(ref.subject_version)
         if target is None or target.deleted:
-            raise InvalidSchema(
-                f"it refers to {describe_version(ref.subject_version)}, which is deleted"
-            )
+            name = describe_version(ref.subject_version)
+            raise InvalidSchema(f"it refers to {name}, which is deleted")
     if reasons := incompatibilities(subjects, new, live):
         level = subjects.config(given.subject).compatibility_level
         raise RegistryError(
@@ -349,9 +348,8 @@ def set_config(subjects: Subjects, wanted: SubjectConfig) -> list[RawRecord]:
 
 def delete_config(subjects: Subjects, subject: str | None) -> list[RawRecord]:
     if subject is not None and subject not in subjects.configs:
-        raise RegistryError(
-            RegistryErrorCode.NO_SUBJECT, f"Subject '{subject}' has no level of its own."
-        )
+        message = f"Subject '{subject}' has no level of its own."
+        raise RegistryError(RegistryErrorCode.NO_SUBJECT, message)
     _ensure_writable(subjects, subject)
     return subjects.tombstones("CONFIG", subject)
 
@@ -369,9 +367,8 @@ def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool)
 
 def delete_mode(subjects: Subjects, subject: str | None) -> list[RawRecord]:
     if subject is not None and subject not in subjects.modes:
-        raise RegistryError(
-            RegistryErrorCode.NO_SUBJECT, f"Subject '{subject}' has no mode of its own."
-        )
+        message = f"Subject '{subject}' has no mode of its own."
+        raise RegistryError(RegistryErrorCode.NO_SUBJECT, message)
     return subjects.tombstones("MODE", subject)
 
 

@@ -30,13 +30,7 @@ from kcluster.basics.model import printable
 from kcluster.client.security import connection_security
 from kcluster.client.security.local_user import local_security
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.errors import (
-    ConnectionOptions,
-    InvalidInput,
-    NotFound,
-    NotRunning,
-    UsageError,
-)
+from kcluster.errors import ConnectionOptions, InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.registry import retries
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema, Schema, SchemaType, parse
 from kcluster.supervisor_client.find import cluster_directory, running_cluster, security_dir
@@ -428,11 +422,8 @@ class RegistryClient:
             why = f"it has not responded in {self.timeout_s:g} s"
         elif isinstance(error, ssl.SSLError):
             why = connection_security.explain_tls_error(error)
-            hint = (
-                ConnectionOptions("--registry-ca FILE")
-                if connection_security.is_unknown_ca(error)
-                else ""
-            )
+            if connection_security.is_unknown_ca(error):
+                hint = ConnectionOptions("--registry-ca FILE")
         elif isinstance(error, ConnectionResetError | http.client.HTTPException):
             is_plain = self.url.startswith("http:")
             why = "it has not responded in HTTP" + "; it may need https://" * is_plain

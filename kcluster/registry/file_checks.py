@@ -89,9 +89,8 @@ def compare_schema_files(
         elif (before := old.parse_subject(name)).type is schema.type:
             reasons = compatibility_violations(level, schema, before)
         else:
-            reasons = [
-                f"The new schema has the type {schema.type}, and the old one has {before.type}."
-            ]
+            why = f"The new schema has the type {schema.type}, and the old one has {before.type}."
+            reasons = [why]
         results.append(FileCheckResult(file.path, name, None, is_first, reasons))
     if all(r.is_first or r.path.samefile(earlier[r.subject]) for r in results):
         lines = [

@@ -153,9 +153,8 @@ class RestRequest:
         if any((body.metadata or {}).values()):
             raise unsupported_error("metadata of schemas")
         if not body.schema:
-            raise RegistryError(
-                RegistryErrorCode.INVALID_SCHEMA, "Empty schema: the field `schema` is missing."
-            )
+            message = "Empty schema: the field `schema` is missing."
+            raise RegistryError(RegistryErrorCode.INVALID_SCHEMA, message)
         kind = (body.schema_type or "AVRO").upper()
         return SchemaVersion(
             subject=self._validated_subject(),

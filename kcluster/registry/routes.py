@@ -56,9 +56,8 @@ class RestRoute:
         try:
             result = self.handler(subjects, request)
         except InvalidSchema as error:
-            raise RegistryError(
-                RegistryErrorCode.INVALID_SCHEMA, f"Invalid schema: {error}"
-            ) from None
+            message = f"Invalid schema: {error}"
+            raise RegistryError(RegistryErrorCode.INVALID_SCHEMA, message) from None
         except UsageError as error:
             message = f"The registry cannot read it: {error.what}. Try: {error.hint}"
             raise RegistryError(RegistryErrorCode.INVALID_SCHEMA, message) from None
@@ -335,9 +334,8 @@ def _get_mode(subjects: Subjects, request: RestRequest) -> object:
 @_route("PUT", TopicAccess.WRITE, *_MODE)
 def _set_mode(subjects: Subjects, request: RestRequest) -> object:
     mode, force = request.mode(), request.has_flag("force")
-    return RouteResult(
-        changes.set_mode(subjects, request.optional_subject, mode, force=force), {"mode": mode}
-    )
+    entries = changes.set_mode(subjects, request.optional_subject, mode, force=force)
+    return RouteResult(entries, {"mode": mode})
 
 
 @_route("DELETE", TopicAccess.WRITE, *_MODE)

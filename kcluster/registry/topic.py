@@ -76,20 +76,17 @@ class SchemasTopic:
         )
         fetched = yield from reader.read(position)
         if reader.topic_id is None:
-            return ReadResult(
-                TopicPosition(), is_at_end=True, starts_again=reader_position.topic_id is not None
-            )
+            was_deleted = reader_position.topic_id is not None
+            return ReadResult(TopicPosition(), is_at_end=True, starts_again=was_deleted)
         if reader.topic_id != reader_position.topic_id or fetched.error or fetched.has_diverged:
             starts = yield from ops.offsets([PARTITION], ops.EARLIEST)
             start = TopicPosition(reader.topic_id, starts[PARTITION].offset)
             return ReadResult(start, starts_again=True)
         if not fetched.batches:
-            ops.raise_for_error(
-                fetched.unreadable, about=f"the batch at offset {reader_position.offset}"
-            )
-        return _decode_batches(
-            reader_position, fetched, max(fetched.last_stable_offset, reader.end_offset)
-        )
+            about = f"the batch at offset {reader_position.offset}"
+            ops.raise_for_error(fetched.unreadable, about=about)
+        end_offset = max(fetched.last_stable_offset, reader.end_offset)
+        return _decode_batches(reader_position, fetched, end_offset)
 
     def append(
         self, position: TopicPosition, entries: Sequence[RawRecord], wall_ms: int

@@ -28,14 +28,7 @@ from kcluster.core.turn import ConnectionClosed, Core, Event, Files
 from kcluster.sim.compactors import SimCompactorPool
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage, NetworkConditions, SimNetwork
-from kcluster.sim.process import (
-    KILLED,
-    RUNNING,
-    STARTING,
-    STOPPED,
-    ClientFrame,
-    SimProcess,
-)
+from kcluster.sim.process import KILLED, RUNNING, STARTING, STOPPED, ClientFrame, SimProcess
 from kcluster.sim.scheduler import MS, Scheduler, fast_randint
 from kcluster.sim.world import SimWorld
 from kcluster.wire.bus import servers as bus

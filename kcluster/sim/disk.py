@@ -300,7 +300,7 @@ def _paths_under(files: dict[str, SimFile], path: str) -> list[str]:
     """`path` itself, or the files in it if it is a directory. There are no nested directories."""
     if path in files or "/" in path:
         return [path] if path in files else []
-    return [name for name in files if name == path or name.startswith(path + "/")]
+    return [name for name in files if name.startswith(path + "/")]
 
 
 def _torn_content(file: SimFile, random: Random) -> bytes:

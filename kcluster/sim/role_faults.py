@@ -228,9 +228,8 @@ class RoleFaults(msgspec.Struct, eq=False):
         self.cluster.log_fault("preferred election")
 
         request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000)
-        elector.send_request(
-            SimRequest(elector.random_broker(), request, 2, 2000), lambda response: None
-        )
+        call = SimRequest(elector.random_broker(), request, 2, 2000)
+        elector.send_request(call, lambda response: None)
 
     def _replace_leaders(
         self, random: Random, tp: TopicPartition, *, is_replicated: bool

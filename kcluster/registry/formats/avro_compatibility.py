@@ -77,9 +77,8 @@ class _AvroComparison:
             return [(f"[]{path}", reason) for path, reason in inner]
         reasons = []
         if _match_key(reader) != _match_key(writer) and writer.name not in reader.aliases:
-            reasons.append(
-                f"the reader's {reader} has no alias for the writer's name {writer.name}"
-            )
+            reason = f"the reader's {reader} has no alias for the writer's name {writer.name}"
+            reasons.append(reason)
         if reader.size != writer.size:
             reasons.append(f"the reader's size is {reader.size}, and the writer's is {writer.size}")
         missing = set(writer.symbols).difference(reader.symbols)

@@ -320,9 +320,8 @@ def _full_name(name: str, space: str) -> str:
 
 def _check_name_length(name: str) -> str:
     if len(name) > NAME_LENGTH_MAX:
-        raise InvalidSchema(
-            f"the name {format_value(name)} has more than {NAME_LENGTH_MAX:,} characters"
-        )
+        quoted = format_value(name)
+        raise InvalidSchema(f"the name {quoted} has more than {NAME_LENGTH_MAX:,} characters")
     return name
 
 

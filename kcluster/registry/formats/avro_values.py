@@ -203,9 +203,8 @@ class _AvroReader:
     def _read_index(self, count: int, what: str) -> int:
         index = self._read_long()
         if not 0 <= index < count:
-            raise _ValueMismatch(
-                f"the data has the {what} number {index}, and the type has only {count}"
-            )
+            message = f"the data has the {what} number {index}, and the type has only {count}"
+            raise _ValueMismatch(message)
         return index
 
     def _read_long(self) -> int:

@@ -56,9 +56,8 @@ class DeadLetterChecker:
     ) -> None:
         """Check that each record which the newest snapshot of a share partition archives has a dead
         letter, or needs none. `before` is the previous snapshot."""
-        ended = set(
-            range(max(before.start_offset, lifetime.origin), lifetime.snapshot.start_offset)
-        )
+        old_start = max(before.start_offset, lifetime.origin)
+        ended = set(range(old_start, lifetime.snapshot.start_offset))
         for batch in lifetime.snapshot.state_batches:
             offsets = range(batch.first_offset, batch.last_offset + 1)
             if batch.delivery_state == DeliveryState.ARCHIVING:

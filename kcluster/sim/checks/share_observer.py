@@ -252,12 +252,8 @@ class ShareGroupObserver:
         life = state.current_lifetime
         before = life.snapshot if life is not None else None
         state.check_snapshot(snapshot, next(self.moments))
-        if (
-            state.terms.has_dead_letters
-            and before
-            and life is not None
-            and life is state.current_lifetime
-        ):
+        has_dead_letters = state.terms.has_dead_letters
+        if has_dead_letters and before and life is not None and life is state.current_lifetime:
             self._letters.check_snapshot(state, life, before)
 
     # --- requests and responses -----------------------------------------------------------

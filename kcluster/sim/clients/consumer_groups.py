@@ -26,6 +26,5 @@ def start_consumer_group(
     for number in range(plan.classic):
         client = make_client(f"{plan.group}/classic{number}")
         classic = SimGroupMember(client, terms, topics, load.coordinators)
-        load.add_member(
-            plan.group, classic, client.random.choice([0, client.random.randint(0, 6000)])
-        )
+        after_ms = client.random.choice([0, client.random.randint(0, 6000)])
+        load.add_member(plan.group, classic, after_ms)

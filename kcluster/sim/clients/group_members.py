@@ -383,9 +383,8 @@ def record_fetched_offsets(
             for partition in topic.partitions:
                 if partition.error_code == ErrorCode.NONE:
                     tp = TopicPartition(topic.name, partition.partition_index)
-                    history.record_offset_fetch(
-                        (group, tp), client_name, partition.committed_offset, asked
-                    )
+                    offset = partition.committed_offset
+                    history.record_offset_fetch((group, tp), client_name, offset, asked)
 
 
 def find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:

@@ -84,9 +84,8 @@ class StreamsLoad(GroupLoad):
             self.topics |= topics
             plan = GroupPlan(group, 1, RANGE, restless=0.0)
             classic = make_client(f"{group}/classic")
-            self.add_member(
-                group, SimGroupMember(classic, plan, sorted(topics), self.coordinators), 0
-            )
+            consumer = SimGroupMember(classic, plan, sorted(topics), self.coordinators)
+            self.add_member(group, consumer, 0)
             yield Sleep(choice.randint(1_000, 4_000))
             classic.is_stopped = True
             while classic.running:

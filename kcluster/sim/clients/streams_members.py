@@ -150,9 +150,8 @@ class StreamsMember:
         one in which the task was assigned. The history records the latter as the generation, which
         rises when the task moves."""
         place, since = self._input_partition(task), self._since[task]
-        commit = self._history.record_commit(
-            place, self._id, since, self._history.next_logical_time()
-        )
+        unique_offset = self._history.next_logical_time()
+        commit = self._history.record_commit(place, self._id, since, unique_offset)
         epoch, (group, tp) = self.client.random.choice([since, self._epoch]), place
         request = commit_request(group, tp, commit, epoch)
         if (response := (yield from self._send_to_coordinator(request, 9))) is not None:

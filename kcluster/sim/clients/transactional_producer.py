@@ -41,10 +41,7 @@ from kcluster.wire.messages.end_txn import EndTxnRequest, EndTxnResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdResponse
 from kcluster.wire.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kcluster.wire.messages.produce import ProduceRequest, ProduceResponse
-from kcluster.wire.messages.txn_offset_commit import (
-    TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
-)
+from kcluster.wire.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
 
 OPEN_LONGER: Final = 0.3
 """The fraction of transactions that stay open for a while, so that more can happen to them."""
@@ -176,9 +173,8 @@ class SimTransactionalProducer(ProducerApplication):
                 yield from self._wait_until(lambda: core.is_idle or self._gives_up)
         is_open = not (transactions.must_drop_records or self._gives_up or self.has_stopped)
         if plan.has_input and is_open:
-            transactions.send_offsets(
-                ConsumerGroupMetadata(plan.id), {plan.partitions[0]: self._number + 1}
-            )
+            offsets = {plan.partitions[0]: self._number + 1}
+            transactions.send_offsets(ConsumerGroupMetadata(plan.id), offsets)
             core.flush(self._now_ms)
             self._run_pending_work()
             yield from self._wait_until(lambda: transactions.has_sent_offsets)

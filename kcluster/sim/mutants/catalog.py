@@ -215,10 +215,6 @@ def _format_seed_count(searches: Sequence[MutantSearch]) -> str:
     return f"{median(search.seeds for search in searches):g}"
 
 
-def _format_detectors(searches: Sequence[MutantSearch]) -> str:
-    return "; ".join(dict.fromkeys(search.catch.by for search in searches if search.catch))
-
-
 def format_table_row(mutant: Mutant) -> str:
     """The first columns of the mutant's row in the table: those that do not depend on seeds."""
     bugs = ", ".join(mutant.bugs) or "-"
@@ -230,7 +226,8 @@ def format_impossible_bug(bug: str) -> str:
 
 
 def format_result(mutant: Mutant, searches: Sequence[MutantSearch], *, is_markdown: bool) -> str:
-    seeds, detectors = _format_seed_count(searches), _format_detectors(searches)
+    seeds = _format_seed_count(searches)
+    detectors = "; ".join(dict.fromkeys(search.catch.by for search in searches if search.catch))
     if is_markdown:
         return f"{format_table_row(mutant)} {seeds} | {detectors} |"
     bugs = ", ".join(mutant.bugs) or "-"

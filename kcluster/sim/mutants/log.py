@@ -36,19 +36,10 @@ def _acks_before_replication(
     return real(broker, replica, data, part, 1 if acks == -1 else acks, *rest)
 
 
-def _acks_duplicates_early(
-    real: Any,
-    broker: Any,
-    replica: Any,
-    data: Any,
-    part: Any,
-    acks: int,
-    version: int,
-    delayed: Any,
-    *rest: Any,
-) -> Any:
+def _acks_duplicates_early(real: Any, broker: Any, replica: Any, *rest: Any) -> Any:
+    _data, _part, _acks, _version, delayed, *_ = rest
     before = replica.log.log_end_offset, delayed.open if delayed is not None else 0
-    real(broker, replica, data, part, acks, version, delayed, *rest)
+    real(broker, replica, *rest)
     if replica.log.log_end_offset == before[0] and delayed is not None:
         for index in range(before[1], delayed.open):
             delayed.parts[index - delayed.open] = None
