@@ -68,8 +68,16 @@ def _build_field(info: msgspec.structs.FieldInfo, hint: Any) -> MessageField:
     if default is msgspec.NODEFAULT:
         assert info.default_factory is not msgspec.NODEFAULT, f"{info.name} has no default"
         default = info.default_factory()
-    versioning = facts.present, facts.nullable, facts.tag, facts.tagged
-    return MessageField(info.name, wire_type, is_array, *versioning, default)
+    return MessageField(
+        info.name,
+        wire_type,
+        is_array,
+        facts.present,
+        facts.nullable,
+        facts.tag,
+        facts.tagged,
+        default,
+    )
 
 
 def _parse_annotation(hint: Any) -> tuple[FieldVersions | None, WireType | type[Struct], bool]:

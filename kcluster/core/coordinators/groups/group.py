@@ -151,8 +151,13 @@ class ClassicMember(Waiter):
 
     @property
     def join_properties(self) -> JoinProperties:
-        timeouts_ms = self.session_timeout_ms, self.rebalance_timeout_ms
-        return JoinProperties(self.client_id, self.client_host, *timeouts_ms, self.protocols)
+        return JoinProperties(
+            self.client_id,
+            self.client_host,
+            self.session_timeout_ms,
+            self.rebalance_timeout_ms,
+            self.protocols,
+        )
 
     def expire(self, turn: Turn) -> None:
         self.shard.session_expired(self, turn)

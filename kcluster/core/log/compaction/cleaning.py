@@ -144,9 +144,16 @@ class Cleaner:
                 bases = [source.base_offset for source in members]
                 merged = output.segment
                 groups.append(SegmentGroup(bases[0], merged.end_offset, merged.size, bases))
-        sizes = bytes_before, bytes_after
-        counts = self.records_before, self.records_after, self.markers_removed
-        return CompactionResult(self.job.number, groups, self.mapped_end, *sizes, *counts)
+        return CompactionResult(
+            self.job.number,
+            groups,
+            self.mapped_end,
+            bytes_before,
+            bytes_after,
+            self.records_before,
+            self.records_after,
+            self.markers_removed,
+        )
 
     def _batch_headers(self, source: SourceSegment) -> Iterator[tuple[int, Header]]:
         path = _source_path(self.job, source)

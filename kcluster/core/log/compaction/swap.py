@@ -183,10 +183,16 @@ class SegmentSwap:
         log.compacted = (self.outcome.records_before, self.outcome.records_after)
 
     def compaction_trace(self) -> traces.LogCompacted:
-        outcome = self.outcome
-        sizes = outcome.bytes_before, outcome.bytes_after
-        counts = outcome.records_before, outcome.records_after
-        return traces.LogCompacted(*self._log.tp, outcome.cleaned_end, *sizes, *counts)
+        tp, outcome = self._log.tp, self.outcome
+        return traces.LogCompacted(
+            tp.topic,
+            tp.partition,
+            outcome.cleaned_end,
+            outcome.bytes_before,
+            outcome.bytes_after,
+            outcome.records_before,
+            outcome.records_after,
+        )
 
 
 def delete_cleaned_files(
