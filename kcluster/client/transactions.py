@@ -108,9 +108,7 @@ def end_transaction(producer: ProducerBase, *, commits: bool) -> Waiting[None]:
         transactions.abort()
     core.flush(producer._now_ms())
     deadline = CallTimeout(None if commits else ABORT_MS)
-    while not transactions.has_ended:
-        if deadline.is_over:
-            return
+    while not (transactions.has_ended or deadline.is_over):
         yield deadline.wait_ms()
         yield CALLBACKS
     error = transactions.problem or transactions.failure

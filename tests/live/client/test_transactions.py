@@ -18,6 +18,7 @@ from kcluster.client import (
     ProducerFenced,
     TopicPartition,
     TransactionAborted,
+    transactions,
 )
 from kcluster.errors import UsageError
 from tests.support.live.client_transports import PATIENCE_S, Way
@@ -159,7 +160,11 @@ def test_each_record_is_processed_once_although_transactions_are_aborted(
     assert sorted(read(way, target)) == list(range(40))
 
 
-def test_offsets_past_an_aborted_transaction_are_refused(way: Way) -> None:
+@pytest.mark.parametrize("abort_ms", [transactions.ABORT_MS, 0], ids=["awaited", "unfinished"])
+def test_offsets_past_an_aborted_transaction_are_refused(
+    way: Way, abort_ms: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transactions, "ABORT_MS", abort_ms)
     source = way.topic()
     with Producer(**way.where) as producer:
         for number in range(3):
@@ -176,6 +181,7 @@ def test_offsets_past_an_aborted_transaction_are_refused(way: Way) -> None:
 
         assert poll() == [b"0"]
         with pytest.raises(Broken), producer.transaction():
+            producer.wait(producer.send(source, b"aborted"))
             raise Broken
         assert poll() == [b"1"]
         with pytest.raises(UsageError, match="would be lost"), producer.transaction():
