@@ -5,14 +5,14 @@ As in Kafka, a group with members cannot be reset: they would commit their own o
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 
-from kcluster.basics.model import TopicPartition, pluralize
+from kcluster.basics.model import TopicPartition, join_truncated, pluralize
 from kcluster.client.admin import Admin
 from kcluster.client.trimming import offsets_at
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import Group
-from kcluster.errors import UsageError
+from kcluster.errors import Unhealthy, UsageError
 
 
 def require_inactive_group(group: Group, hint: str) -> None:
@@ -28,16 +28,22 @@ def require_inactive_group(group: Group, hint: str) -> None:
 
 def compute_reset_offsets(
     admin: Admin,
-    partitions: Iterable[TopicPartition],
+    partitions: Collection[TopicPartition],
     committed: Mapping[TopicPartition, int | None],
     to: OffsetSpec | int,
 ) -> dict[TopicPartition, int]:
     """Return the new offset of each partition, between the log start and the high watermark.
 
     `to` is a position, or by how many records to move the committed offsets forward. Partitions
-    that do not exist or have no leader are left out, and in the second case also those without a
-    committed offset. Nothing is committed."""
+    that do not exist any more are left out, and in the second case also those without a committed
+    offset. Nothing is committed. Raises Unhealthy if a partition has no leader, as Kafka's tools do
+    (OffsetsUtils.checkAllTopicPartitionsValid)."""
     existing = admin.partitions_with_leader(partitions)
+    if others := {*partitions} - {*existing}:
+        sizes = {topic.name: len(topic.partitions) for topic in admin.topics(internal=True)}
+        if offline := [str(tp) for tp in sorted(others) if tp.partition < sizes.get(tp.topic, 0)]:
+            why = f"these partitions have no leader: {join_truncated(offline, 8)}"
+            raise Unhealthy("no offset was reset", why, "kcluster status")
     starts = offsets_at(admin, existing, OffsetSpec(OffsetSpecType.START))
     ends = offsets_at(admin, existing, OffsetSpec(OffsetSpecType.END))
     if isinstance(to, int):

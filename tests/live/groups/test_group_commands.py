@@ -440,3 +440,17 @@ def test_a_share_group_is_created_inspected_and_deleted(cluster: LiveCluster, to
         assert held[:7] == [f"{topic}-0", "0", "acquired", "2", "of", "3", "kcluster"]
         assert "offset 0: delivery 2 of 3 is with" in ok("why", f"{topic}-0", "-c", cluster.name)
     group("delete", name)
+
+
+def test_a_group_is_not_reset_while_one_of_its_partitions_is_offline(cluster: LiveCluster) -> None:
+    topic, group = cluster.topic(partitions=3, replicas=1), "half-offline"
+    fill(cluster, topic, range(30))
+    reset = "group", "reset", group, "--topic", topic, "-c", "live", "--to"
+    ok(*reset, "latest")
+    cluster.stop(leader := cluster.leader(topic))
+    refused = kcluster(*reset, "earliest")
+    assert refused.returncode == 10
+    assert f"no leader: {topic}-0" in refused.stderr
+    cluster.start(leader)
+    cluster.wait_healthy()
+    assert sum(p["committed"] for p in described(group)["partitions"]) == 30  # type: ignore[attr-defined]
