@@ -29,12 +29,11 @@ def replace_file(path: Path, data: bytes, *, durable: bool = False, mode: int = 
     one. The new file has the permissions `mode`."""
     temporary = path.with_name(path.name + ".tmp")
     fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
-    try:
-        os.write(fd, data)
+    with os.fdopen(fd, "wb") as file:
+        file.write(data)
+        file.flush()
         if durable:
             sync_file(fd)
-    finally:
-        os.close(fd)
     temporary.replace(path)
     if durable:
         sync_directory(path.parent)
