@@ -16,6 +16,7 @@ import select
 import signal
 import time
 import traceback
+from itertools import cycle, islice
 from pathlib import Path
 
 import msgspec
@@ -304,6 +305,8 @@ def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
     first_port = cluster.brokers[0].port if cluster.brokers else None
     listen = None if up.listen is None else " ".join(up.listen)
     auth = None if up.mechanisms is None else ",".join(up.mechanisms) or "none"
+    broker_racks = islice(cycle(up.racks or [""]), up.brokers or len(cluster.brokers))
+    racks = None if up.racks is None else ",".join(broker_racks)
     pairs: list[tuple[str, object, object]] = [
         ("brokers", up.brokers, len(cluster.brokers)),
         ("first-id", up.first_id, cluster.first_id),
@@ -318,7 +321,7 @@ def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
         ("auth", auth, ",".join(cluster.security.mechanisms) or "none"),
         ("acls", up.has_acls, cluster.security.has_acls),
         ("schema-registry", up.has_registry, bool(cluster.registry_port)),
-        ("racks", _requested_racks(up), ",".join(broker.rack for broker in cluster.brokers)),
+        ("racks", racks, ",".join(broker.rack for broker in cluster.brokers)),
         ("ephemeral", up.is_ephemeral or None, cluster.is_ephemeral),
         ("fresh", up.is_fresh or None, False),
     ]
@@ -329,13 +332,6 @@ def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
         for name, requested, current in pairs
         if requested is not None and requested != current
     ]
-
-
-def _requested_racks(up: c.Up) -> str | None:
-    """The requested rack of each broker, separated by commas."""
-    if up.racks is None or up.brokers is None:
-        return None if up.racks is None else ",".join(up.racks)
-    return ",".join(up.racks[index % len(up.racks)] for index in range(up.brokers))
 
 
 def _format_option_value(value: object) -> str:

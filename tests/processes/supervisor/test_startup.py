@@ -13,6 +13,7 @@ import pytest
 from kcluster.processes.datadir import certificates
 from kcluster.processes.network import broker_ports, ports
 from kcluster.processes.supervisor import startup
+from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.wire.bus.control import Up
 
 WRITER = """
@@ -56,3 +57,18 @@ def test_a_port_that_is_taken_while_certificates_are_made_is_not_used(
         workdir = startup._claim_and_configure(Up("dev", has_tls=True))
         stack.callback(workdir.release)
         assert workdir.cluster.brokers[0].port > first
+
+
+@pytest.mark.parametrize(
+    ("running", "up", "differs"),
+    [
+        ("a,b,a", Up("dev", racks=["a", "b"]), False),
+        ("a,b,a", Up("dev", racks=["b", "a"]), True),
+        ("a,b,a", Up("dev", brokers=3, racks=[]), True),
+        (",,", Up("dev", brokers=3, racks=[]), False),
+    ],
+)
+def test_racks_are_compared_as_a_start_assigns_them(running: str, up: Up, differs: bool) -> None:
+    brokers = [BrokerEntry(id, 0, rack) for id, rack in enumerate(running.split(","))]
+    differences = startup._list_option_differences(up, ClusterFile("dev", brokers=brokers))
+    assert any(text.startswith("racks") for text in differences) == differs
