@@ -158,6 +158,8 @@ def _validate_scenario(scenario: Scenario) -> None:
         raise ValueError("a load with share needs readers, and makes a group of its own")
     for number, step in enumerate(scenario.steps, 1):
         _validate_step(step, f"step {number}")
+    if scenario.steps[0].after:
+        raise ValueError("step 1 has no previous step, so it needs at instead of after")
 
 
 def _validate_step(step: ScenarioStep, title: str) -> None:

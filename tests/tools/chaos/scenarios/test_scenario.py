@@ -137,6 +137,7 @@ def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> N
         ("steps = []", "between 1 and"),
         ("[[steps", "Expected"),
         ('[[steps]]\nrun = "heal"', "needs one of at, every, after, when"),
+        ('[[steps]]\nafter = "1s"\nrun = "heal"', "step 1 has no previous step"),
         (STEP + 'evry = "1s"', "evry"),
         (STEP.replace("1s", "soon"), "soon"),
         (STEP.replace("heal", "kill-broker {boss}"), "{boss}"),
