@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
@@ -115,7 +116,10 @@ def verify_cluster(
         for name, topic in sorted(cluster.image.topics.items())
         for index, state in sorted(topic.partitions.items())
     }
-    total = sum(path.stat().st_size for path in cluster.directory.glob("broker-*/*/*.log"))
+    total = 0
+    for path in cluster.directory.glob("broker-*/*/*.log"):
+        with suppress(FileNotFoundError):  # Retention has just deleted the segment.
+            total += path.stat().st_size
 
     def check_partition(tp: TopicPartition, reported: ReplicaStates) -> _PartitionResult:
         topic, state = partitions[tp]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 import time
+import weakref
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -70,9 +71,7 @@ class _SegmentFile:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-
-    def __del__(self) -> None:
-        os.close(self._fd)
+        weakref.finalize(self, os.close, self._fd)
 
     def read(self, path: str, position: int, size: int) -> bytes:
         return os.pread(self._fd, size, position)
