@@ -291,7 +291,8 @@ def _add_cluster_options(name: str, command: str) -> str:
     """Insert the current command line's cluster and connection options into `command`, which begins
     with the command name `name`."""
     end = len(name)
-    options = command.partition(" -- ")[0]  # a name after `--` may look like an option
+    # Quoted text, a name after `--` and the prose after the command may look like options.
+    options = re.split(r" -- |[,;] |[`\n]", re.sub(r"(?<= )'[^']*'", "", command))[0]
     if COMMANDS[name].is_group:
         below = re.match(r" [a-z-]+", command[end:])
         end += below.end() if below is not None else 0

@@ -118,7 +118,7 @@ _SIMPLE: Final = {
     bytes: _Converter("bytes or str", _to_bytes, frozenset({bytes})),
     TopicPartition: _Converter("TopicPartition", _to_partition, frozenset({TopicPartition})),
     OffsetSpec: _Converter(
-        'From(Place...), "start", "end" or an offset', _to_position, frozenset({OffsetSpec})
+        'OffsetSpec, "start", "end" or an offset', _to_position, frozenset({OffsetSpec})
     ),
     acl.Resource: _Converter("ResourceType", partial(_to_enum, acl.Resource)),
     acl.Pattern: _Converter("PatternType", partial(_to_enum, acl.Pattern)),

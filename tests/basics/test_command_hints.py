@@ -109,6 +109,8 @@ def test_from_another_directory_the_path_is_absolute_and_quoted(
         ("status -qc a", "kcluster status --watch", "kcluster status -c a --watch"),
         ("status --cluster=a", "kcluster up -c b --dir x", "kcluster up -c b --dir x"),
         ("topic ls -c a", "kcluster topic create NAME", "kcluster topic create -c a NAME"),
+        ("up -c a", "kcluster down, or give -c NAME", "kcluster down -c a, or give -c NAME"),
+        ("up -c a", "kcluster up --dir 'x, y' -c b", "kcluster up --dir 'x, y' -c b"),
         ("up -c a", "kcluster up --help", "kcluster up --help"),
         ("topic ls -b h:1", "kcluster topic ls", "kcluster topic ls -b h:1"),
         ("topic ls -b h:1", "kcluster status", "kcluster status -b h:1"),

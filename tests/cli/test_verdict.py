@@ -28,6 +28,7 @@ def context(line: str) -> Any:
     ("given", "repeated"),
     [
         ("kcluster load", "kcluster load"),
+        ("kcluster load --rate 1234567", "kcluster load --rate 1234567"),
         ("kcluster load -t a -o json --progress", "kcluster load --topic a"),
         (
             "kcluster load --rate 10k --no-idempotent -g 'my group'",

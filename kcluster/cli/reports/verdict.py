@@ -63,7 +63,7 @@ def rebuild_command_line(context: typer.Context, **random_options: object) -> st
         if not is_given or value is None or name in NOT_REPEATED:
             continue
         items = value if isinstance(value, list | tuple) else [value]
-        texts = [f"{item:g}" if isinstance(item, float) else str(item) for item in items]
+        texts = [f"{item:.15g}" if isinstance(item, float) else str(item) for item in items]
         if param.param_type_name == "argument":
             arguments += ["--", *texts] if texts[0].startswith("-") or name == "program" else texts
         elif isinstance(value, bool):
