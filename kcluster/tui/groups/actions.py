@@ -254,9 +254,9 @@ def ask_to_stop_member(
     host: PageHost, members: StartedMembers, group: WatchedGroup, chosen: GroupMember | None
 ) -> None:
     """Ask how to end the chosen member, or else the newest one that this TUI has started."""
-    started = (
-        members.in_group(group.name) if chosen is None else members.with_same_client_id(chosen)
-    )
+    started = members.in_group(group.name)
+    if chosen is not None:
+        started = [member for member in started if member.client_id == chosen.client_id]
     if not started:
         which = "this member" if chosen is not None else f"a member of {group.name}"
         host.view.show_note(f"this TUI has not started {which}: stop its program yourself", "warn")

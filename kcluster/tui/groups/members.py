@@ -9,7 +9,6 @@ import itertools
 from collections.abc import Sequence
 from typing import Final
 
-from kcluster.client_core.results import GroupMember
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker, WorkerDied
 
@@ -70,10 +69,6 @@ class StartedMembers:
     def in_group(self, group: str) -> list[StartedMember]:
         """Return the running members of this group, the newest last."""
         return [member for member in self._running_members() if member.group == group]
-
-    def with_same_client_id(self, member: GroupMember) -> list[StartedMember]:
-        """Return the running members with the client id of `member`. There is at most one."""
-        return [own for own in self._running_members() if own.client_id == member.client_id]
 
     def stop_all(self) -> None:
         for member in self._members:
