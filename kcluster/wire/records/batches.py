@@ -371,7 +371,7 @@ def read_records(batch: Buffer, position: int = 0, limit: int | None = None) -> 
     """
     records: list[Record] = []
     for part in read_parts(batch, position, limit):
-        records = records + part if records else part
+        records += part
     return records
 
 
