@@ -14,7 +14,7 @@ from kcluster.core.metadata.features import supported_features
 from kcluster.sim.mutants.catalog import (
     ALL_MUTANTS,
     INEXPRESSIBLE,
-    format_impossible_bug,
+    format_inapplicable_bug,
     format_table_row,
 )
 from kcluster.wire.apis import APIS
@@ -68,7 +68,7 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
     head = "| mutant | what goes wrong | breaks | was |\n|---|---|---|---|\n"
     table = "".join(f"{format_table_row(mutant)}\n" for mutant in ALL_MUTANTS.values())
-    reasons = "".join(f"{format_impossible_bug(bug)}\n" for bug in INEXPRESSIBLE)
+    reasons = "".join(f"{format_inapplicable_bug(bug)}\n" for bug in INEXPRESSIBLE)
     assert_tables_are_current(DOCS / "internals/simulator.md", head + table, reasons)
 
 
@@ -103,7 +103,7 @@ def test_files_that_are_named_exist(page: Path) -> None:
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_functions_and_classes_are_in_the_files_that_are_named(page: Path) -> None:
-    """Such as `BrokerCore.settle` in `kcluster/core/broker/broker.py`."""
+    """Such as `BrokerCore.after_writes` in `kcluster/core/broker/broker.py`."""
     for names, path in re.findall(
         r"`([\w.]+)` in `(kcluster/[\w/]+\.py)`", page.read_text("utf-8")
     ):

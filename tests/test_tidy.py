@@ -29,11 +29,11 @@ MANY_FILES = {
 NAMES_REFUSED = {"utils", "util", "common", "helpers", "helper", "manager", "service", "base"}
 
 KNOW_EACH_OTHER = {
-    ("kcluster.core.log.syncs", "kcluster.core.log.log_state"),
+    ("kcluster.core.log.fsyncs", "kcluster.core.log.log_state"),
     ("kcluster.core.log.segment_indexes", "kcluster.core.log.segment"),
-    ("kcluster.core.replication.stream", "kcluster.core.replication.leader"),
-    ("kcluster.core.replication.stream", "kcluster.core.replication.progress"),
-    ("kcluster.core.replication.stream", "kcluster.core.replication.replica"),
+    ("kcluster.core.replication.push_stream", "kcluster.core.replication.leader"),
+    ("kcluster.core.replication.push_stream", "kcluster.core.replication.progress"),
+    ("kcluster.core.replication.push_stream", "kcluster.core.replication.replica"),
 }
 """Imports between modules of one subject, the second of which also needs the first."""
 

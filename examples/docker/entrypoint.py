@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.config.brokers import BROKER_SETTINGS
-from kcluster.config.other_releases import RENAMED
-from kcluster.config.startup_settings import kafka_name, parse_settings
+from kcluster.config.removed_settings import RENAMED
+from kcluster.config.startup_settings import env_to_kafka_name, parse_settings
 
 STARTED = Path("/tmp/kcluster-started")
 """This file exists once `up` has finished. It is empty unless it says why `up` has failed."""
@@ -62,7 +62,7 @@ def translate(environment: Mapping[str, str]) -> tuple[list[str], dict[str, str]
     for variable, value in sorted(environment.items()):
         if not variable.startswith("KAFKA_"):
             continue
-        name = kafka_name(variable)
+        name = env_to_kafka_name(variable)
         if why := why_ignored(name, value):
             ignored[variable] = why
         elif asks_for_security(name, value):

@@ -131,7 +131,7 @@ async def take_all(directory: Path) -> None:
             if (each.topic, each.leader) == ("orders", 3)
         )
         await screen.press("3", "k", "k")
-        await screen.until(lambda: view.selected_state == "killed", "the death of broker 3")
+        await screen.until(lambda: view.selected_process_state == "killed", "the death of broker 3")
         await screen.wait(DEAD_S)
         await screen.press("1")
         await screen.take("overview", 120, 38)
@@ -147,7 +147,7 @@ async def take_all(directory: Path) -> None:
 async def take_lesson(app: Top, screen: Photographer) -> None:
     """The step in which the learner kills a leader, after it was noticed."""
     await screen.press("L")
-    learn = app.page
+    learn = app.current_page
     assert isinstance(learn, Learn)
 
     def is_noticed(step: int) -> bool:

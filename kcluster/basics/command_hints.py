@@ -1,6 +1,6 @@
 """Adapts the commands in hints, errors and the TUI, so that the user can copy and run them.
 
-Texts name a command simply as `kcluster status`. Before a text is printed, `rewrite_commands`
+Texts name a command simply as `kcluster status`. Before a text is printed, `make_hints_runnable`
 replaces that by the command line that works here, such as `.venv/bin/kcluster status -c orders`:
 with the path when `kcluster` is not on the PATH, and with the cluster that the current command line
 names.
@@ -224,7 +224,7 @@ def is_saved_cluster() -> bool:
     return _is_saved
 
 
-def cluster_option() -> tuple[str, ...]:
+def current_cluster_option() -> tuple[str, ...]:
     """Return the option -c or -b of this command line with its value, or () if it has neither."""
     return _target
 
@@ -249,7 +249,7 @@ def shell_quote(word: str) -> str:
     """Quote a word as a shell argument, in one line of printable characters.
 
     The form $'...' of POSIX.1-2024, bash and zsh has escapes for all bytes. It is also used where
-    `rewrite_commands` would mistake a part of the word for an option or a command.
+    `make_hints_runnable` would mistake a part of the word for an option or a command.
     """
     if word.isprintable() and " -" not in word and "kcluster " not in word:
         return shlex.quote(word)
@@ -272,13 +272,13 @@ def command_with_name(command: str, name: str, options: str = "") -> str:
     return f"kcluster {command} {shell_quote(name)}{options}"
 
 
-def rewrite_commands(text: str) -> str:
+def make_hints_runnable(text: str) -> str:
     """Rewrite each `kcluster ...` command in the text, so that the user can copy and run it."""
     first, *parts = _COMMAND.split(text)
-    return first + "".join(map(_rewrite_command, parts))
+    return first + "".join(map(_make_command_runnable, parts))
 
 
-def _rewrite_command(rest: str) -> str:
+def _make_command_runnable(rest: str) -> str:
     """Return "kcluster " followed by `rest`, rewritten if `rest` begins with a command name."""
     word = re.match(r"[a-z-]+", rest)
     assert word is not None

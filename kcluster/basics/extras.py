@@ -25,14 +25,14 @@ from typing import Final, NamedTuple
 from kcluster.errors import UsageError
 
 
-class Extra(NamedTuple):
+class PackageExtra(NamedTuple):
     purpose: str
     modules: dict[str, str]
     """The requirements of the extra as pyproject.toml has them, each with one of its modules."""
 
 
 EXTRAS: Final = {
-    "registry": Extra(
+    "registry": PackageExtra(
         "the schema registry",
         {
             "jsonschema>=4.18,<5": "jsonschema",
@@ -41,7 +41,7 @@ EXTRAS: Final = {
             "googleapis-common-protos>=1.70,<2": "google.type",
         },
     ),
-    "web": Extra(
+    "web": PackageExtra(
         "the TUI in a browser",
         {"aiohttp>=3.10,<4": "aiohttp", "textual-serve>=1.1.3,<2": "textual_serve"},
     ),

@@ -2,8 +2,8 @@
 
 A forked child has a copy of every object of its parent, and shares the parent's sockets and pipes.
 A copy that kept running would take responses that belong to the parent, or stop its cluster. So
-each such object calls `watch_for_fork`, and its method `forked` is called in the child before it is
-used there.
+each such object calls `watch_for_fork`, and its method `after_fork_in_child` is called in the child
+before it is used there.
 
 Python calls a hook in each child that it forks. A server in C may fork without that, as uWSGI does
 by default. So Linux is also asked to fill the byte `HERE[0]` of each child with 0, and code that
@@ -40,40 +40,40 @@ def _allocate_fork_flag() -> mmap.mmap | bytearray:
 
 
 HERE: Final = _allocate_fork_flag()
-"""`HERE[0]` is 0 in a child process until `check_for_fork` has been called. Reading it for each
+"""`HERE[0]` is 0 in a child process until `notify_if_forked` has been called. Reading it for each
 record costs much less than the system call of `os.getpid`."""
 
 
-class Forkable(Protocol):
-    def forked(self) -> None:
+class ForkListener(Protocol):
+    def after_fork_in_child(self) -> None:
         """Called on the copy in a forked child process. It must close its descriptors without
         notifying the peer, and discard its locks, which a thread of the parent may hold."""
         ...
 
 
-_watched: Final[weakref.WeakSet[Forkable]] = weakref.WeakSet()
+_watched: Final[weakref.WeakSet[ForkListener]] = weakref.WeakSet()
 _seeing: Final = threading.Lock()
 
 
-def watch_for_fork(object: Forkable) -> None:
+def watch_for_fork(object: ForkListener) -> None:
     """Call `object.forked` in each child process that is forked from now on."""
     _watched.add(object)
 
 
-def check_for_fork() -> None:
-    """If this process was just forked, call `forked` on all watched objects."""
+def notify_if_forked() -> None:
+    """If this process was just forked, call `after_fork_in_child` on all watched objects."""
     if HERE[0]:
         return
     with _seeing:
         if not HERE[0]:
             for watched in list(_watched):
-                watched.forked()
+                watched.after_fork_in_child()
             HERE[0] = 1
 
 
 def _after_fork_in_child() -> None:
     HERE[0] = 0
-    check_for_fork()
+    notify_if_forked()
 
 
 os.register_at_fork(after_in_child=_after_fork_in_child)
@@ -93,13 +93,14 @@ class ProcessBound:
 
     _was_forked = False
 
-    def forked(self) -> None:
-        """Mark this object as a copy in a forked child process. See `Forkable.forked`."""
+    def after_fork_in_child(self) -> None:
+        """Mark this object as a copy in a forked child process. See
+        `ForkListener.after_fork_in_child`."""
         self._was_forked = True
 
     @property
     def _is_forked_copy(self) -> bool:
-        check_for_fork()
+        notify_if_forked()
         return self._was_forked
 
     def __reduce_ex__(self, protocol: Any) -> NoReturn:

@@ -56,7 +56,7 @@ OUTPUT_COORDINATOR = 0
 """The id of the coordinator in JSON output, if the broker ids do not begin at 0."""
 
 
-def process_output_id(process: int, first_id: int) -> int:
+def process_id_for_json(process: int, first_id: int) -> int:
     """Convert the bus address of a process to the id that JSON output shows for it.
 
     Brokers keep their ids, and the supervisor has -1. The coordinator has 0, or -2 if the broker

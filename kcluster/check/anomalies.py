@@ -68,7 +68,7 @@ class Anomalies:
 def find_anomalies(history: ClientHistory) -> Anomalies:
     anomalies = Anomalies()
     _check_writes(history, anomalies)
-    _check_offsets(history, anomalies)
+    _check_one_value_per_offset(history, anomalies)
     _check_polls(history, anomalies)
     for tp, by_broker in sorted(history.logs.items()):
         logs = sorted(by_broker.items()) if tp not in history.compacted else []
@@ -79,12 +79,12 @@ def find_anomalies(history: ClientHistory) -> Anomalies:
                 at = next((a for a, b in zip(one, other, strict=False) if a != b), None)
                 where = f"first at {at}" if at else f"lengths {len(one)}, {len(other)}"
                 anomalies.add("diverged-logs", f"{tp}: brokers {first} and {second}, {where}")
-    for name, example in groups.find_anomalies(history.groups, _known_offsets(history)):
+    for name, example in groups.find_anomalies(history.groups, _offsets_on_all_replicas(history)):
         anomalies.add(name, example)
     return anomalies
 
 
-def _known_offsets(history: ClientHistory) -> dict[TopicPartition, list[int]]:
+def _offsets_on_all_replicas(history: ClientHistory) -> dict[TopicPartition, list[int]]:
     """Return the offsets of the records that every consumer must have been able to read.
 
     Every replica holds these records at the end. Offsets below an attempted deletion are left out,
@@ -142,7 +142,7 @@ def _observed_values(history: ClientHistory) -> Iterator[tuple[TopicPartition, i
                 yield tp, offset, value, f"on broker {broker}"
 
 
-def _check_offsets(history: ClientHistory, anomalies: Anomalies) -> None:
+def _check_one_value_per_offset(history: ClientHistory, anomalies: Anomalies) -> None:
     first: dict[tuple[TopicPartition, int], tuple[bytes, str]] = {}
     for tp, offset, value, who in _observed_values(history):
         first_value, first_observer = first.setdefault((tp, offset), (value, who))

@@ -1,9 +1,9 @@
 """Checks INV-20: a log start offset moves only past records that may be deleted, and the segments
 below it are then deleted.
 
-    allow_*                       record a DeleteRecords request, or a retention setting
+    allow_*, record_*             record a DeleteRecords request, or a retention setting
     check_log_start               checks a log start offset that is higher than any before
-    check_old_segments            checks that no replica keeps a segment below its log start offset
+    check_old_segments_deleted    checks that no replica keeps a segment below its log start
 
 Kafka's rules: no record at or above the high watermark is deleted. A segment may be deleted when
 its largest timestamp is older than `retention.ms`, and the oldest segment when the rest has at
@@ -60,10 +60,10 @@ class DeletionChecker:
 
     # --- reasons for deletions ------------------------------------------------------------
 
-    def allow_retention_ms(self, topic: str, retention_ms: int) -> None:
+    def record_retention_ms(self, topic: str, retention_ms: int) -> None:
         self._retention_ms[topic] = min(self._retention_ms.get(topic, NEVER), retention_ms)
 
-    def allow_retention_bytes(self, topic: str, retention_bytes: int) -> None:
+    def record_retention_bytes(self, topic: str, retention_bytes: int) -> None:
         lowest = min(self._retention_bytes.get(topic, NEVER), retention_bytes)
         self._retention_bytes[topic] = lowest
 
@@ -74,7 +74,7 @@ class DeletionChecker:
 
     # --- checks ---------------------------------------------------------------------------
 
-    def check_old_segments(self, broker: int, kept: Set[SegmentFile]) -> None:
+    def check_old_segments_deleted(self, broker: int, kept: Set[SegmentFile]) -> None:
         """Check, when a broker begins a retention check, that it has deleted its old segments.
 
         `kept` are the segments below a log start offset that it still has. Those that it already
@@ -133,7 +133,7 @@ class DeletionChecker:
         for batch in committed:
             if before <= batch.last_offset < start:
                 require(
-                    clock.cluster_ms(batch.max_timestamp) < oldest_ms or not is_small,
+                    clock.to_cluster_ms(batch.max_timestamp) < oldest_ms or not is_small,
                     DELETED_RECORDS,
                     "only retention or a request deletes records",
                     lambda batch=batch: f"{where}: {batch}, the clock is {wall_ms}",  # type: ignore[misc]

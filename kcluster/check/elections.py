@@ -45,7 +45,7 @@ class _CreatedTopic:
 
 
 @dataclass(slots=True)
-class ElectionChecker:
+class ControllerChecker:
     """Checks the controller's elections and ISR changes, and keeps the state needed for that."""
 
     sound: dict[int, Container[Key]] = field(default_factory=dict)
@@ -81,7 +81,7 @@ class ElectionChecker:
                     f"{tp}: broker {id} is registered in epoch {broker_epochs.get(id)}: {proposed}",
                 )  # fmt: skip
 
-    def check_isr_proposal(
+    def check_proposed_incarnation(
         self, tp: TopicPartition, id: int, broker_epoch: int, incarnation: int
     ) -> None:
         """Check that a leader proposes the incarnation of broker `id` whose position it knows.
@@ -96,7 +96,7 @@ class ElectionChecker:
             f"position to {incarnation}",
         )  # fmt: skip
 
-    def check_registration(
+    def check_isr_after_restart(
         self,
         id: int,
         intact_replicas: Container[Key],
@@ -192,7 +192,7 @@ class ElectionChecker:
                 f"{tp}: broker {id} wants to stop, {others} could lead: {state}",
             )  # fmt: skip
 
-    def record_live_brokers(
+    def track_topics_and_brokers(
         self, topics: Mapping[str, object], alive: frozenset[int], now_ms: int
     ) -> None:
         """Note the topics and the unfenced brokers after a turn of the controller."""
@@ -204,7 +204,7 @@ class ElectionChecker:
         for created in self._created.values():
             created.alive &= alive
 
-    def check_create_response(self, topic: str, appliers: set[int], now_ms: int) -> None:
+    def check_topic_propagated(self, topic: str, appliers: set[int], now_ms: int) -> None:
         """Check a CreateTopics reply without an error. `appliers` are the brokers that have applied
         the new topic, or do not run."""
         created = self._created.get(topic)

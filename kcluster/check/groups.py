@@ -34,7 +34,7 @@ NEVER = -1
 
 
 @dataclass(frozen=True, slots=True)
-class AssignedMember:
+class PartitionOwner:
     """A member to which a reply assigned a partition."""
 
     member: str
@@ -58,7 +58,7 @@ class CommitAttempt:
     commit."""
     is_refused: bool = False
 
-    def matches_read(self, read: FetchedOffset) -> bool:
+    def explains_fetched_offset(self, read: FetchedOffset) -> bool:
         """Whether this commit has the offset of the read, and may have been accepted before it."""
         return self.offset == read.offset and self.asked < read.responded and not self.is_refused
 
@@ -76,10 +76,10 @@ class FetchedOffset:
 
 
 @dataclass(slots=True)
-class MemberHistory:
+class GroupMemberHistory:
     """What the members of all groups sent and received."""
 
-    owners: dict[tuple[str, int, TopicPartition], list[AssignedMember]] = field(
+    owners: dict[tuple[str, int, TopicPartition], list[PartitionOwner]] = field(
         default_factory=dict
     )
     """The members that a partition was assigned to, by (group, generation, partition)."""
@@ -109,7 +109,7 @@ class MemberHistory:
         """Record that a response assigned `partitions` to a member. `asked` is the logical time of
         the request, which is only needed when groups may be deleted."""
         responded = self.next_logical_time()
-        owner = AssignedMember(member, responded if asked is None else asked, responded)
+        owner = PartitionOwner(member, responded if asked is None else asked, responded)
         for tp in partitions:
             self.owners.setdefault((group, generation, tp), []).append(owner)
 
@@ -144,7 +144,7 @@ class MemberHistory:
         last_reads = {read.offset: read for read in self.reads.get(place, ())}
         for read in last_reads.values():
             # Several commits may have this offset. Only the oldest was certainly accepted.
-            oldest = min(_possible_commits(read, commits), key=_commit_order, default=None)
+            oldest = min(_commits_explaining_fetch(read, commits), key=_commit_order, default=None)
             if oldest is not None:
                 known.append(oldest)
         newest = max(known, key=_commit_order, default=None)
@@ -152,7 +152,7 @@ class MemberHistory:
 
 
 def find_anomalies(
-    history: MemberHistory, record_offsets: Mapping[TopicPartition, Sequence[int]]
+    history: GroupMemberHistory, record_offsets: Mapping[TopicPartition, Sequence[int]]
 ) -> Iterator[tuple[str, str]]:
     """Yield (name, example) for each anomaly. `record_offsets` has the offsets of the records of
     each partition."""
@@ -163,17 +163,17 @@ def find_anomalies(
     for place, reads in sorted(history.reads.items()):
         commits = history.commits.get(place, [])
         for read in sorted(reads, key=lambda read: read.responded):
-            if not _is_possible_read(read, commits):
-                newest = max(_acknowledged_before(read, commits), key=_commit_order, default=None)
+            if not _is_valid_fetched_offset(read, commits):
+                newest = max(_commits_acked_before(read, commits), key=_commit_order, default=None)
                 yield "lost-commit", f"{place[0]} {place[1]}: {read} after {newest}"
-            _infer_acknowledgement(read, commits)
+            _mark_fetched_commit_acked(read, commits)
     for place, commits in sorted(history.commits.items()):
         yield from _find_stale_commits(place, commits)
         delivered_at = history.given.get(place, {})
         yield from _find_skipped_records(place, commits, delivered_at, record_offsets)
 
 
-def _simultaneous_owners(owners: Sequence[AssignedMember], deletions: Sequence[int]) -> set[str]:
+def _simultaneous_owners(owners: Sequence[PartitionOwner], deletions: Sequence[int]) -> set[str]:
     """The members that certainly shared a partition with another one: the group was not deleted
     between the first of their two requests and the last of the two replies."""
     members: set[str] = set()
@@ -201,35 +201,37 @@ def _find_stale_commits(
             yield "stale-commit", f"{place[0]} {place[1]}: {commit} after {newest}"
 
 
-def _is_possible_read(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> bool:
+def _is_valid_fetched_offset(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> bool:
     """Whether OffsetFetch was allowed to return this offset, or to return no offset."""
     if read.offset == NEVER:
-        return not _acknowledged_before(read, commits)
-    return any(True for _ in _possible_commits(read, commits))
+        return not _commits_acked_before(read, commits)
+    return any(True for _ in _commits_explaining_fetch(read, commits))
 
 
-def _possible_commits(
+def _commits_explaining_fetch(
     read: FetchedOffset, commits: Sequence[CommitAttempt]
 ) -> Iterator[CommitAttempt]:
     """The commits that a read may have returned: they have its offset, and no acknowledged commit
     had certainly replaced them."""
-    before = _acknowledged_before(read, commits)
+    before = _commits_acked_before(read, commits)
     for commit in commits:
         order = _commit_order(commit)
-        if commit.matches_read(read) and not any(_commit_order(other) > order for other in before):
+        if commit.explains_fetched_offset(read) and not any(
+            _commit_order(other) > order for other in before
+        ):
             yield commit
 
 
-def _acknowledged_before(
+def _commits_acked_before(
     read: FetchedOffset, commits: Sequence[CommitAttempt]
 ) -> list[CommitAttempt]:
     return [c for c in commits if c.acknowledged is not None and c.acknowledged < read.asked]
 
 
-def _infer_acknowledgement(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> None:
+def _mark_fetched_commit_acked(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> None:
     """Mark a commit as acknowledged if OffsetFetch returned it, even when its own response was
     lost."""
-    accepted = [commit for commit in commits if commit.matches_read(read)]
+    accepted = [commit for commit in commits if commit.explains_fetched_offset(read)]
     if len(accepted) == 1 and accepted[0].acknowledged is None:
         accepted[0].acknowledged = read.responded
 

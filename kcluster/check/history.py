@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import MemberHistory
+from kcluster.check.groups import GroupMemberHistory
 
 OK = "ok"
 FAIL = "fail"
@@ -55,7 +55,7 @@ class ClientHistory:
     polls: list[PolledRecords] = field(default_factory=list)
     logs: dict[TopicPartition, dict[int, list[tuple[int, bytes]]]] = field(default_factory=dict)
     """All records of each replica at the end: (offset, value) by broker."""
-    groups: MemberHistory = field(default_factory=MemberHistory)
+    groups: GroupMemberHistory = field(default_factory=GroupMemberHistory)
     compacted: dict[TopicPartition, dict[int, bytes]] = field(default_factory=dict)
     """For each compacted partition, the key of every offset that was ever committed."""
     deleted: dict[TopicPartition, int] = field(default_factory=dict)

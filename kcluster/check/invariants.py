@@ -31,7 +31,7 @@ from collections.abc import Callable, Iterable
 
 from kcluster.basics.model import NO_LEADER, TRANSACTIONS_TOPIC, ZERO_TOPIC_ID, TopicPartition
 from kcluster.check.compacted import CommittedRecords
-from kcluster.check.elections import ElectionChecker
+from kcluster.check.elections import ControllerChecker
 from kcluster.check.observations import InvariantViolated, ObservedBatch, ObservedReplica, require
 from kcluster.check.partition import TrackedPartition, TrackedReplica
 from kcluster.check.producers import check_loaded_producers
@@ -57,11 +57,11 @@ class InvariantChecker:
         """The incarnation of each broker that the controller has registered."""
         self.damaged: set[int] = set()
         """The brokers whose files were damaged while they were down."""
-        self.elections = ElectionChecker()
+        self.elections = ControllerChecker()
         self.transactions = TransactionStateChecker()
         self.checks = 0
 
-    def partition(self, topic_id: bytes, tp: TopicPartition) -> TrackedPartition:
+    def get_or_add_partition(self, topic_id: bytes, tp: TopicPartition) -> TrackedPartition:
         key = topic_id, tp.partition
         if key not in self.partitions:
             self.partitions[key] = TrackedPartition(tp)
@@ -89,7 +89,7 @@ class InvariantChecker:
     def check_replica(self, now: ObservedReplica, read: BatchReader) -> None:
         """Check a replica that an event has changed."""
         self.checks += 1
-        truth = self.partition(now.topic_id, now.tp)
+        truth = self.get_or_add_partition(now.topic_id, now.tp)
         if now.is_compacted and truth.compacted is None:
             truth.compacted = CommittedRecords(hidden=truth.transactions.hidden)
         known = truth.replicas.get(now.broker)
@@ -115,14 +115,16 @@ class InvariantChecker:
             self._check_leader(truth, known, before, read)
             self._check_follower_positions(truth, now)
         else:
-            self._check_pushed_records(truth, now)
+            self._check_follower_not_ahead(truth, now)
         require(
             now.high_watermark <= max(truth.committed_end, now.log_start_offset), "INV-5",
             "a high watermark is never above the committed records",
             lambda: f"{now}: the high watermark is {now.high_watermark}, committed records end at "
             f"{truth.committed_end}",
         )  # fmt: skip
-        self._compare_replica(truth, known, min(now.high_watermark, now.log_end_offset), read)
+        self._compare_with_committed(
+            truth, known, min(now.high_watermark, now.log_end_offset), read
+        )
         truth.transactions.check_replica(now, truth.committed_end)
         self._check_leader_candidates(truth)
 
@@ -130,7 +132,7 @@ class InvariantChecker:
         """Record which batches a leader committed just before its log failed. `last` is the
         leader's last state, whose high watermark may have risen. Its ISR at that time is not
         known."""
-        truth = self.partition(last.topic_id, last.tp)
+        truth = self.get_or_add_partition(last.topic_id, last.tp)
         if last.high_watermark > truth.committed_end:
             self._record_committed(truth, last, read)
 
@@ -214,7 +216,7 @@ class InvariantChecker:
                 lambda: f"{now}, epoch {now.leader_epoch}, ends at {now.log_end_offset}, "
                 f"committed records end at {truth.committed_end}",
             )  # fmt: skip
-            self._compare_replica(truth, known, truth.committed_end, read)
+            self._compare_with_committed(truth, known, truth.committed_end, read)
             self._check_maximal_isr(truth, now)
         if now.high_watermark > truth.committed_end:
             self._record_committed(truth, now, read)
@@ -239,7 +241,7 @@ class InvariantChecker:
                     f"{position.broker}, whose log ends at {follower.seen.log_end_offset}",
                 )  # fmt: skip
 
-    def _check_pushed_records(self, truth: TrackedPartition, now: ObservedReplica) -> None:
+    def _check_follower_not_ahead(self, truth: TrackedPartition, now: ObservedReplica) -> None:
         """Check REP-1: a leader pushes only what it has written to its own log."""
         leader = self._running_leader(truth, now.leader_epoch)
         if leader is None or not self._is_running(now):
@@ -290,7 +292,7 @@ class InvariantChecker:
             f"of epoch {truth.epoch} does not hold these records",
         )  # fmt: skip
 
-    def _compare_replica(
+    def _compare_with_committed(
         self, truth: TrackedPartition, known: TrackedReplica, upto: int, read: BatchReader
     ) -> None:
         """Compare a replica with the committed records, from the end of the last comparison on."""
@@ -299,14 +301,14 @@ class InvariantChecker:
         if start >= upto:
             return
         try:
-            self._compare_range(truth, known, start, upto, read)
+            self._compare_offset_range(truth, known, start, upto, read)
         except CorruptLogError:
             # The broker has not read there yet, so it has not found the damage. The records are
             # compared after it has repaired the log.
             if known.seen.broker not in self.damaged:
                 raise
 
-    def _compare_range(
+    def _compare_offset_range(
         self,
         truth: TrackedPartition,
         known: TrackedReplica,
@@ -346,7 +348,7 @@ class InvariantChecker:
         """Check the controller's state of a partition after a turn that changed it. `alive` are the
         unfenced brokers of its image."""
         self.checks += 1
-        truth = self.partition(state.topic_id, tp)
+        truth = self.get_or_add_partition(state.topic_id, tp)
         before = truth.state
         truth.state = state
         isr, elr, replicas = set(state.isr), set(state.elr), set(state.replicas)
@@ -402,7 +404,7 @@ class InvariantChecker:
                     f"{replica.seen.log_end_offset}, committed is {partition.committed_end}",
                 )  # fmt: skip
 
-    def check_image(self, process_name: str, end_offset: int, digest: int) -> None:
+    def check_metadata_image(self, process_name: str, end_offset: int, digest: int) -> None:
         """Check that the committed metadata image of the process `process_name` equals that of
         every other process at the same offset (INV-17)."""
         self.checks += 1

@@ -95,7 +95,7 @@ class ObservedReplica:
     """The exclusive end of what a completed fsync covers."""
     partition_epoch: int = -1
     """On a leader: the partition epoch of the ISR that it knows."""
-    positions: tuple[ObservedPosition, ...] = field(default=(), compare=False)
+    positions: tuple[ObservedReplicaPosition, ...] = field(default=(), compare=False)
     """On a leader: its own position, and those of its followers as it knows them."""
     producers_end: int = field(default=0, compare=False)
     """The offset after the last record that the producer state knows of."""
@@ -122,7 +122,7 @@ class ObservedProducer(NamedTuple):
     """The last offsets of its newest batches in this epoch, oldest first."""
 
 
-class ObservedPosition(msgspec.Struct, frozen=True, gc=False):
+class ObservedReplicaPosition(msgspec.Struct, frozen=True, gc=False):
     """The position of a replica, as its leader knows it."""
 
     broker: int

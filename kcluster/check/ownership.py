@@ -25,7 +25,7 @@ GroupPartition = tuple[str, TopicPartition]
 @dataclass(slots=True)
 class OwnershipPeriod:
     """The period in which a member owns a partition. All times are logical times, from
-    `MemberHistory.next_logical_time`."""
+    `GroupMemberHistory.next_logical_time`."""
 
     member: str
     asked: int
@@ -47,7 +47,9 @@ class OwnershipHistory:
         hold = self._held[place, member] = OwnershipPeriod(member, asked, responded)
         self.holds.setdefault(place, []).append(hold)
 
-    def record_claim(self, place: GroupPartition, member: str, asked: int, responded: int) -> None:
+    def record_heartbeat_claim(
+        self, place: GroupPartition, member: str, asked: int, responded: int
+    ) -> None:
         """Note that a heartbeat in which `member` claims the partition was accepted."""
         hold = self._held.get((place, member))
         if hold is not None and hold.since <= asked:

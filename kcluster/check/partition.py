@@ -9,7 +9,7 @@ from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.check.compacted import CommittedRecords
 from kcluster.check.observations import ObservedBatch, ObservedReplica
 from kcluster.check.producers import LastSequences, check_sequence
-from kcluster.check.transaction_rules import LogTransactions
+from kcluster.check.transaction_rules import PartitionTransactions
 from kcluster.core.metadata.records import PartitionChanged
 
 
@@ -39,7 +39,7 @@ class TrackedPartition:
     """The producers of the committed batches."""
     state: PartitionChanged | None = None
     """The newest state of the partition on the controller."""
-    transactions: LogTransactions = field(default_factory=LogTransactions)
+    transactions: PartitionTransactions = field(default_factory=PartitionTransactions)
     compacted: CommittedRecords | None = None
     """The committed records one by one, when the partition is compacted."""
 
@@ -61,6 +61,8 @@ class TrackedPartition:
             check_sequence(self.producers, batch, where)
         self.committed.append(batch)
         self.bases.append(batch.base_offset)
-        ended = self.transactions.add_committed(batch, where) if batch.is_transactional else ()
+        ended = (
+            self.transactions.add_replicated_batch(batch, where) if batch.is_transactional else ()
+        )
         if self.compacted is not None:
             self.compacted.add_committed(batch, ended)

@@ -26,7 +26,7 @@ def check_sequence(last_sequences: LastSequences, batch: ObservedBatch, where: s
         return
     before = last_sequences.get(batch.producer_id)
     if batch.is_control:
-        _check_marker(last_sequences, batch, where)
+        _check_marker_epoch(last_sequences, batch, where)
         return
     count = batch.last_offset - batch.base_offset + 1
     last = (batch.base_sequence + count - 1) % SEQUENCES
@@ -45,7 +45,7 @@ def check_sequence(last_sequences: LastSequences, batch: ObservedBatch, where: s
     last_sequences[batch.producer_id] = batch.producer_epoch, last, batch.last_offset
 
 
-def _check_marker(known: LastSequences, batch: ObservedBatch, where: str) -> None:
+def _check_marker_epoch(known: LastSequences, batch: ObservedBatch, where: str) -> None:
     """Check the producer epoch of a committed transaction marker. A marker may raise the epoch, and
     the producer then begins with sequence 0."""
     epoch, last, _ = known.get(batch.producer_id, (-1, -1, -1))
@@ -80,7 +80,7 @@ def check_loaded_producers(replica: ObservedReplica) -> None:
     forgotten = {
         id: in_log
         for id, in_log in replica.producers_in_log.items()
-        if not _is_state_complete(in_log, replica.producers.get(id))
+        if not _state_covers_log_batches(in_log, replica.producers.get(id))
     }
     require(
         not forgotten, "INV-14", "a log knows its producers",
@@ -95,7 +95,7 @@ def check_loaded_producers(replica: ObservedReplica) -> None:
         )  # fmt: skip
 
 
-def _is_state_complete(in_log: ObservedProducer, known: ObservedProducer | None) -> bool:
+def _state_covers_log_batches(in_log: ObservedProducer, known: ObservedProducer | None) -> bool:
     if known is None or known.epoch != in_log.epoch:
         return known is not None and known.epoch > in_log.epoch
     missing = set(in_log.last_offsets) - set(known.last_offsets)

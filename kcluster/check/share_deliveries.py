@@ -16,7 +16,7 @@ from typing import Final
 
 from kcluster.check.deletions import NEVER
 from kcluster.check.observations import require
-from kcluster.check.share_states import ShareState, StateLifetime
+from kcluster.check.share_states import SharePartitionChecker, ShareStateLifetime
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import NO_START
 
@@ -28,7 +28,7 @@ TIMER_MS: Final = 5
 class AcquisitionLock:
     """The lock of one record."""
 
-    session: MemberSessions
+    session: MemberShareSessions
     asked: int
     """The logical time at which the fetch that acquired the record was sent."""
     earliest_ms: int
@@ -38,7 +38,7 @@ class AcquisitionLock:
 
 
 @dataclass(slots=True, eq=False)
-class MemberSessions:
+class MemberShareSessions:
     """The share sessions of one member with one incarnation of a broker."""
 
     member: str
@@ -51,7 +51,7 @@ class MemberSessions:
     opened: int = 0
     """The logical time at which the last successful request to open a session was sent."""
 
-    def open(self, connection: int, asked: int, moment: int) -> None:
+    def record_opened(self, connection: int, asked: int, moment: int) -> None:
         """Record the response to a request that opens a session. The new session replaces those
         whose response came before this request was sent."""
         self.connections = {id: at for id, at in self.connections.items() if at > asked}
@@ -61,9 +61,11 @@ class MemberSessions:
     def on_disconnect(self, connection: int, moment: int, now_ms: int) -> None:
         responded = self.connections.pop(connection, None)
         if responded is not None:
-            self.end(moment, now_ms, is_certain=responded != NEVER and not self.connections)
+            self.record_ended(
+                moment, now_ms, is_certain=responded != NEVER and not self.connections
+            )
 
-    def end(self, moment: int, now_ms: int, *, is_certain: bool) -> None:
+    def record_ended(self, moment: int, now_ms: int, *, is_certain: bool) -> None:
         self.disturbed = moment
         for lock in self.locks:
             lock.earliest_ms = 0
@@ -72,7 +74,7 @@ class MemberSessions:
         if is_certain:
             self.locks.clear()
 
-    def check_session_lost(self) -> None:
+    def check_loss_is_justified(self) -> None:
         """Check a broker's response that it does not have this member's session: something must
         have happened that can end a session (SHR-9)."""
         require(
@@ -85,16 +87,18 @@ class DeliveryChecker:
     """Tracks the acquisition locks of one share-partition, and checks each delivery against
     them."""
 
-    def __init__(self, state: ShareState) -> None:
+    def __init__(self, state: SharePartitionChecker) -> None:
         self.state = state
         self._locks: dict[int, dict[int, AcquisitionLock]] = {}
         """The last lock of each record, by leader epoch and offset."""
 
-    def _held_locks(self, session: MemberSessions, offsets: range) -> list[AcquisitionLock]:
+    def _held_locks(self, session: MemberShareSessions, offsets: range) -> list[AcquisitionLock]:
         candidates = (locks.get(offset) for locks in self._locks.values() for offset in offsets)
         return [lock for lock in candidates if lock is not None and lock.session is session]
 
-    def on_acknowledge_request(self, session: MemberSessions, offsets: range, kind: int) -> None:
+    def on_acknowledge_request(
+        self, session: MemberShareSessions, offsets: range, kind: int
+    ) -> None:
         """Record that a member sends an acknowledgement for `offsets`."""
         life = self.state.current_lifetime
         if life is not None and kind == AcknowledgeType.ACCEPT:
@@ -109,7 +113,7 @@ class DeliveryChecker:
 
     def on_acknowledge_response(
         self,
-        session: MemberSessions,
+        session: MemberShareSessions,
         offsets: range,
         kind: int,
         asked: int,
@@ -118,7 +122,7 @@ class DeliveryChecker:
         """Record that the leader has confirmed an acknowledgement. `times_ms` says when the request
         was sent, and when its response came."""
         if kind in (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT):
-            self.state.check_acknowledged(offsets, asked)
+            self.state.check_ack_is_committed(offsets, asked)
         elif kind == AcknowledgeType.RENEW:
             earliest_ms, latest_ms = (time_ms + self.state.terms.lock_ms for time_ms in times_ms)
             for lock in self._held_locks(session, offsets):
@@ -127,7 +131,7 @@ class DeliveryChecker:
                     lock.earliest_ms = earliest_ms
 
     def check_delivery(
-        self, session: MemberSessions, counts: Mapping[int, int], epoch: int, asked: int,
+        self, session: MemberShareSessions, counts: Mapping[int, int], epoch: int, asked: int,
         moment: int, now_ms: int,
     ) -> None:  # fmt: skip
         """Check the records that the leader of `epoch` delivers in response to a fetch that was
@@ -143,7 +147,7 @@ class DeliveryChecker:
             state.require(epoch >= newest, "SHR-7", f"epoch {epoch} delivers after {newest}")
             life.epochs.setdefault(epoch, moment)
             for offset, count in counts.items():
-                self._check_record(life, offset, count, asked)
+                self._check_record_deliverable(life, offset, count, asked)
                 lock = locks.get(offset)
                 if lock is not None and lock.asked > state.decided:
                     state.require(
@@ -151,7 +155,7 @@ class DeliveryChecker:
                         f"{session.member} gets offset {offset}, which {lock.session.member} "
                         f"holds until {lock.earliest_ms} ms",
                     )  # fmt: skip
-            self._check_older_records(life, counts, locks, now_ms)
+            self._check_no_record_skipped(life, counts, locks, now_ms)
         for life in lives:
             life.deliveries.update(counts.keys())
         until_ms = now_ms + state.terms.lock_ms
@@ -159,12 +163,20 @@ class DeliveryChecker:
             locks[offset] = AcquisitionLock(session, asked, until_ms, until_ms + TIMER_MS)
             session.locks.append(locks[offset])
 
-    def _check_record(self, life: StateLifetime, offset: int, count: int, asked: int) -> None:
+    def _check_record_deliverable(
+        self, lifetime: ShareStateLifetime, offset: int, count: int, asked: int
+    ) -> None:
         state, log = self.state, self.state.log
-        state.require(life.origin != NO_START, "SHR-3", "the start offset is not committed")
-        state.require(offset >= life.origin, "SHR-8", f"offset {offset} is before {life.origin}")
+        state.require(lifetime.origin != NO_START, "SHR-3", "the start offset is not committed")
+        state.require(
+            offset >= lifetime.origin, "SHR-8", f"offset {offset} is before {lifetime.origin}"
+        )
         detail = f"offset {offset} is delivered, but was final before the fetch was sent"
-        state.require(life.final.get(offset, NEVER) > asked, life.redelivery_rule(offset), detail)
+        state.require(
+            lifetime.final.get(offset, NEVER) > asked,
+            lifetime.rule_broken_by_redelivery(offset),
+            detail,
+        )
         limit = state.terms.delivery_limit
         state.require(count <= limit, "SHR-5", f"delivery {count} of offset {offset}")
         if state.terms.is_read_committed:
@@ -176,9 +188,9 @@ class DeliveryChecker:
                 f"{state.key.group}, {log.tp}: offset {offset}",
             )  # fmt: skip
 
-    def _check_older_records(
+    def _check_no_record_skipped(
         self,
-        life: StateLifetime,
+        lifetime: ShareStateLifetime,
         counts: Mapping[int, int],
         locks: Mapping[int, AcquisitionLock],
         now_ms: int,
@@ -186,8 +198,8 @@ class DeliveryChecker:
         """Check the unfinished records below the highest delivered offset: each must be within the
         limit of records in flight (SHR-6), and must be delivered now or still be locked."""
         state, last = self.state, max(counts)
-        for offset in range(max(life.snapshot.start_offset, life.origin), last):
-            if state.may_be_final(life, offset):
+        for offset in range(max(lifetime.snapshot.start_offset, lifetime.origin), last):
+            if state.may_be_acked_or_archived(lifetime, offset):
                 continue
             detail = f"offsets {offset} to {last} are in flight"
             state.require(last - offset < state.terms.lock_limit, "SHR-6", detail)

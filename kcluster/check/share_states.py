@@ -36,7 +36,7 @@ RULES: Final = {
     "SHR-12": "the state topic stays bounded",
     "SHR-13": "a dead letter is written while its record is stored as archiving",
 }
-"""SHR-11 is only about progress, which `ShareState.describe_unfinished` reports."""
+"""SHR-11 is only about progress, which `SharePartitionChecker.describe_unfinished` reports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class ShareGroupSettings:
 
 
 @dataclass(slots=True)
-class StateLifetime:
+class ShareStateLifetime:
     """The state of a share-partition from its creation or reset until the next reset or its
     deletion."""
 
@@ -75,19 +75,19 @@ class StateLifetime:
     """The offsets that a member has asked to accept, with any result."""
     rejected: set[int] = field(default_factory=set)
 
-    def redelivery_rule(self, offset: int) -> str:
+    def rule_broken_by_redelivery(self, offset: int) -> str:
         """Return the id of the rule that is violated if this final record is delivered again."""
         return "SHR-2" if offset in self.accepted else "SHR-5"
 
 
-class ShareState(msgspec.Struct, eq=False):
+class SharePartitionChecker(msgspec.Struct, eq=False):
     """The committed states of one share-partition, with the checks of each change."""
 
     key: ShareKey
     terms: ShareGroupSettings
     log: TrackedPartition
     _deletions: DeletionChecker
-    lives: list[StateLifetime] = []
+    lives: list[ShareStateLifetime] = []
     decided: int = 0
     """The logical time of the last initialization or deletion of the state, at which leaders lose
     their acquisition locks."""
@@ -104,26 +104,30 @@ class ShareState(msgspec.Struct, eq=False):
         require(claim, rule, RULES[rule], lambda: f"{self.key.group}, {self.log.tp}: {detail}")
 
     @property
-    def current_lifetime(self) -> StateLifetime | None:
+    def current_lifetime(self) -> ShareStateLifetime | None:
         """The lifetime that began with the last creation or reset of the state; None if there is no
         state."""
         return self.lives[-1] if self.lives and self.lives[-1].ended == NEVER else None
 
-    def lifetimes_since(self, moment: int) -> list[StateLifetime]:
+    def lifetimes_since(self, moment: int) -> list[ShareStateLifetime]:
         return [life for life in self.lives if life.ended > moment]
 
     @property
     def log_start(self) -> int:
         return self._deletions.log_start_offset(self.key.topic_id, self.key.partition)
 
-    def may_be_final(self, life: StateLifetime, offset: int) -> bool:
+    def may_be_acked_or_archived(self, lifetime: ShareStateLifetime, offset: int) -> bool:
         """Whether a leader may have a reason to treat the record as acknowledged or archived."""
-        is_exhausted = life.deliveries[offset] >= self.terms.delivery_limit
-        return offset in life.rejected or is_exhausted or self.needs_no_dead_letter(life, offset)
+        is_exhausted = lifetime.deliveries[offset] >= self.terms.delivery_limit
+        return (
+            offset in lifetime.rejected
+            or is_exhausted
+            or self.needs_no_dead_letter(lifetime, offset)
+        )
 
-    def needs_no_dead_letter(self, life: StateLifetime, offset: int) -> bool:
+    def needs_no_dead_letter(self, lifetime: ShareStateLifetime, offset: int) -> bool:
         """Whether the record may be final for a reason that causes no dead letter."""
-        return offset in life.accepted or offset < self.log_start or self._may_be_gap(offset)
+        return offset in lifetime.accepted or offset < self.log_start or self._may_be_gap(offset)
 
     def _may_be_gap(self, offset: int) -> bool:
         """Whether the offset may hold no record that members can receive, such as a marker or a
@@ -165,7 +169,7 @@ class ShareState(msgspec.Struct, eq=False):
         life.snapshot = snapshot
         life.epochs.setdefault(epoch, moment)
 
-    def _begin_lifetime(self, snapshot: ShareSnapshotValue, moment: int) -> StateLifetime:
+    def _begin_lifetime(self, snapshot: ShareSnapshotValue, moment: int) -> ShareStateLifetime:
         start, before = snapshot.start_offset, self.current_lifetime
         if before is not None:
             self.require(start in self.resets, "SHR-3", f"nobody has asked for a reset to {start}")
@@ -174,37 +178,46 @@ class ShareState(msgspec.Struct, eq=False):
             allowed = (0,) if self.is_added else (0, NO_START)
             self.require(start in allowed, "SHR-3", f"a new partition begins at {start}")
         origin = 0 if start == NO_START and self.terms.is_earliest else start
-        self.lives.append(StateLifetime(snapshot, moment, start, origin))
+        self.lives.append(ShareStateLifetime(snapshot, moment, start, origin))
         return self.lives[-1]
 
     def _check_leader_write(
-        self, life: StateLifetime, snapshot: ShareSnapshotValue, epoch: int, moment: int
+        self, lifetime: ShareStateLifetime, snapshot: ShareSnapshotValue, epoch: int, moment: int
     ) -> None:
         """Check a snapshot that the leader of `epoch` has written."""
-        before, start = life.snapshot, snapshot.start_offset
-        detail = f"a leader has stored a state from before the reset to {life.first_start}"
+        before, start = lifetime.snapshot, snapshot.start_offset
+        detail = f"a leader has stored a state from before the reset to {lifetime.first_start}"
         self.require(snapshot.create_timestamp == before.create_timestamp, "SHR-8", detail)
-        newest = max(life.epochs)
+        newest = max(lifetime.epochs)
         self.require(epoch >= newest, "SHR-7", f"epoch {epoch} writes after {newest} has read")
         ranges = len(snapshot.state_batches)
         self.require(ranges <= self.terms.lock_limit + 1, "SHR-12", f"a state has {ranges} ranges")
-        if life.origin == NO_START:
-            life.origin = start
+        if lifetime.origin == NO_START:
+            lifetime.origin = start
             self.require(start <= self.log.committed_end, "SHR-3", f"the group begins at {start}")
-        self.require(start >= life.origin, "SHR-8", f"it starts at {start}, not at {life.origin}")
-        ahead = _final_offsets(snapshot)
-        for offset in (*range(start, before.start_offset), *sorted(_final_offsets(before))):
+        self.require(
+            start >= lifetime.origin, "SHR-8", f"it starts at {start}, not at {lifetime.origin}"
+        )
+        ahead = _acked_or_archived_offsets(snapshot)
+        for offset in (
+            *range(start, before.start_offset),
+            *sorted(_acked_or_archived_offsets(before)),
+        ):
             detail = f"offset {offset} was final, and is stored as available"
-            self.require(offset < start or offset in ahead, life.redelivery_rule(offset), detail)
-        for offset in (*range(max(before.start_offset, life.origin), start), *sorted(ahead)):
-            if offset not in life.final:
-                life.final[offset] = moment
-                detail = f"offset {offset} is final after {life.deliveries[offset]} deliveries"
-                self.require(self.may_be_final(life, offset), "SHR-3", detail)
+            self.require(
+                offset < start or offset in ahead,
+                lifetime.rule_broken_by_redelivery(offset),
+                detail,
+            )
+        for offset in (*range(max(before.start_offset, lifetime.origin), start), *sorted(ahead)):
+            if offset not in lifetime.final:
+                lifetime.final[offset] = moment
+                detail = f"offset {offset} is final after {lifetime.deliveries[offset]} deliveries"
+                self.require(self.may_be_acked_or_archived(lifetime, offset), "SHR-3", detail)
 
     # --- confirmations --------------------------------------------------------------------
 
-    def check_acknowledged(self, offsets: range, asked: int) -> None:
+    def check_ack_is_committed(self, offsets: range, asked: int) -> None:
         """Check that records are committed as final when a leader has confirmed that they are
         accepted or rejected."""
         life = self.current_lifetime
@@ -212,9 +225,9 @@ class ShareState(msgspec.Struct, eq=False):
             for offset in offsets:
                 is_final = offset in life.final or offset < life.origin
                 detail = f"the acknowledgement of offset {offset} is confirmed, but not committed"
-                self.require(is_final, life.redelivery_rule(offset), detail)
+                self.require(is_final, life.rule_broken_by_redelivery(offset), detail)
 
-    def check_reset(self, start: int | None, asked: int) -> None:
+    def check_reset_is_committed(self, start: int | None, asked: int) -> None:
         """Check that a confirmed reset to `start` is committed. If `start` is None, check a
         deletion."""
         lives = self.lifetimes_since(asked)
@@ -238,7 +251,7 @@ def _snapshots_differ(one: ShareSnapshotValue, other: ShareSnapshotValue) -> boo
     return any(getattr(one, name) != getattr(other, name) for name in names)
 
 
-def _final_offsets(snapshot: ShareSnapshotValue) -> set[int]:
+def _acked_or_archived_offsets(snapshot: ShareSnapshotValue) -> set[int]:
     """Return the offsets in the snapshot's batches that are acknowledged, archiving or archived."""
     return {
         offset

@@ -30,7 +30,7 @@ Task = tuple[str, int]
 """The id of a subtopology, and a partition."""
 
 
-def tasks_of(*lists: Iterable[TaskIds]) -> frozenset[Task]:
+def flatten_task_ids(*lists: Iterable[TaskIds]) -> frozenset[Task]:
     return frozenset((ids.subtopology_id, n) for ids in chain(*lists) for n in ids.partitions)
 
 
@@ -42,7 +42,9 @@ class TasksByRole(NamedTuple):
     def from_assignment(value: Any) -> TasksByRole:
         """Return the active and standby tasks of an assignment, from a stored record or a
         response."""
-        return TasksByRole(tasks_of(value.active_tasks), tasks_of(value.standby_tasks))
+        return TasksByRole(
+            flatten_task_ids(value.active_tasks), flatten_task_ids(value.standby_tasks)
+        )
 
     @property
     def all_tasks(self) -> frozenset[Task]:
@@ -69,7 +71,7 @@ class StreamsGroupChecker:
         self.group = group
         self.states: list[StreamsGroupSnapshot | None] = [None]
         """Each state so far. It is None while no streams group has this id."""
-        self._values: dict[tuple[type[r.Key], str], Any] = {}
+        self._values: dict[tuple[type[r.StreamsGroupKey], str], Any] = {}
         """The last value of each record, by the class of its key and its member."""
 
     def require(self, claim: bool, rule: str, *details: object) -> None:
@@ -80,7 +82,7 @@ class StreamsGroupChecker:
         values, is_changed = self._values, False
         for record in records:
             key: Any = decode_key(record.key or b"")
-            if isinstance(key, r.Key) and key.group_id == self.group:
+            if isinstance(key, r.StreamsGroupKey) and key.group_id == self.group:
                 value = None if record.value is None else decode_value(key, record.value)
                 values[type(key), getattr(key, "member_id", "")] = value
                 is_changed = True
@@ -99,8 +101,10 @@ class StreamsGroupChecker:
                 roles = assigned, TasksByRole.from_assignment(target) if target else TasksByRole()
                 members[id] = StreamsMemberState(member.process_id, current.member_epoch, *roles)
                 held[id] = TasksByRole(
-                    tasks_of(current.active_tasks, current.active_tasks_pending_revocation),
-                    tasks_of(current.standby_tasks, current.standby_tasks_pending_revocation),
+                    flatten_task_ids(current.active_tasks, current.active_tasks_pending_revocation),
+                    flatten_task_ids(
+                        current.standby_tasks, current.standby_tasks_pending_revocation
+                    ),
                 )
         targets = values.get((r.StreamsGroupTargetAssignmentMetadataKey, ""))
         assignment_epoch = targets.assignment_epoch if targets else 0
@@ -110,7 +114,7 @@ class StreamsGroupChecker:
         self.require(bool(members) or state.epoch == state.assignment_epoch, "STR-4", state)
         self._check_owners(state, held)
         if before is not None and before.assignment_epoch != state.assignment_epoch:
-            self._check_standbys(before, state)
+            self._check_standby_stickiness(before, state)
 
     def _check_owners(self, state: StreamsGroupSnapshot, held: dict[str, TasksByRole]) -> None:
         owners: Counter[tuple[str, Task]] = Counter()
@@ -121,7 +125,9 @@ class StreamsGroupChecker:
         twice = sorted(place for place, count in owners.items() if count > 1)
         self.require(not twice, "STR-6", twice, "in", state)
 
-    def _check_standbys(self, before: StreamsGroupSnapshot, state: StreamsGroupSnapshot) -> None:
+    def _check_standby_stickiness(
+        self, before: StreamsGroupSnapshot, state: StreamsGroupSnapshot
+    ) -> None:
         """Check STR-5: a standby task stays with the member that has its state, if that member has
         room.
 

@@ -1,6 +1,6 @@
 """Checks the rules of transactions, TXN-1 to TXN-14, from the committed batches of all logs.
 
-    LogTransactions           the transactions in the log of one partition
+    PartitionTransactions           the transactions in the log of one partition
     TransactionStateChecker   what the transaction coordinators have stored in
                               `__transaction_state`, and whether the logs of all partitions agree
                               with it
@@ -50,7 +50,7 @@ protocol may abort when it is in no transaction."""
 
 
 @dataclass(slots=True)
-class LogTransactions:
+class PartitionTransactions:
     """The transactions in the committed batches of one partition."""
 
     open: dict[int, int] = field(default_factory=dict)
@@ -70,7 +70,7 @@ class LogTransactions:
         }
         return {id: offsets[0] for id, offsets in remaining.items() if offsets}
 
-    def add_committed(self, batch: ObservedBatch, where: str) -> list[int]:
+    def add_replicated_batch(self, batch: ObservedBatch, where: str) -> list[int]:
         """Add a transactional batch. Returns the offsets of the records that a marker commits."""
         producer, offsets = batch.producer_id, range(batch.base_offset, batch.last_offset + 1)
         if batch.marker is None:
@@ -103,7 +103,7 @@ class LogTransactions:
             "consumers with read_committed read no record at or after an open transaction",
             lambda: f"{where}: {batch}, open transactions are {open}",
         )  # fmt: skip
-        is_hidden = aborted.skips_batch(batch, batch.marker)
+        is_hidden = aborted.advance_and_should_skip(batch, batch.marker)
         require(
             is_empty or (batch.last_offset in self.hidden) == is_hidden, "TXN-4",
             "a read_committed response names every aborted transaction that it overlaps",
@@ -144,7 +144,9 @@ class AbortedFilter:
         self._waiting = sorted(aborted, key=lambda entry: entry[1])
         self._producers: set[int] = set()
 
-    def skips_batch(self, batch: ObservedBatch | BatchHeader, marker: Marker | None) -> bool:
+    def advance_and_should_skip(
+        self, batch: ObservedBatch | BatchHeader, marker: Marker | None
+    ) -> bool:
         """Whether the consumer skips the next batch of the response. `marker` is what it says if it
         is a control batch."""
         while self._waiting and self._waiting[0][1] <= batch.last_offset:
@@ -196,7 +198,7 @@ class TransactionStateChecker:
     def describe_open(self) -> str:
         """A description of the transactions that are not complete; empty when there are none."""
         incomplete = [stored for stored in self.ids.values() if stored.state in INCOMPLETE]
-        return ", ".join(f"{stored.id} is in {stored.state.title}" for stored in incomplete)
+        return ", ".join(f"{stored.id} is in {stored.state.kafka_name}" for stored in incomplete)
 
     # --- the coordinators' records --------------------------------------------------------
 

@@ -54,9 +54,9 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
     arguments, program = _split_off_program(command, arguments)
     is_help = not {"-h", "--help"}.isdisjoint(arguments)
     if command == "up" and not is_help:
-        from kcluster.cli.framework import prestart
+        from kcluster.cli.framework import supervisor_prestart
 
-        prestart.launch_supervisor()
+        supervisor_prestart.launch_supervisor()
     # A parent that ignores SIGCHLD hands that on, and the exit codes of our children would be lost.
     import signal
 
@@ -82,14 +82,14 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
         if isinstance(refused, InvalidInput):
             from kcluster.cli.framework import suggest
 
-            target = command_hints.cluster_option()
+            target = command_hints.current_cluster_option()
             if target[:1] == ("-c",) and "=" in target[1]:
-                problem = suggest.config_as_cluster_error(arguments, target[1])
+                problem = suggest.misused_c_option_error(arguments, target[1])
             else:
                 refused.hint = suggest.expand_hint_to_command(
                     refused.hint, refused.value, arguments
                 )
-        output.error(problem)
+        output.print_error(problem)
         return getattr(problem, "exit_code", 1)
     except BrokenPipeError:
         # The program that reads our output has exited, as in `kcluster consume orders | head`.
@@ -103,7 +103,7 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
 
         where = f": {problem.filename}" if problem.filename else ""
         why = f"{problem.strerror or problem}{where}"
-        output.error(UsageError("the command has failed", why, "kcluster doctor"))
+        output.print_error(UsageError("the command has failed", why, "kcluster doctor"))
         return 1
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
@@ -126,12 +126,12 @@ def _dispatch(
     import typer
 
     from kcluster.basics.command_hints import COMMANDS
-    from kcluster.cli.framework import loader
+    from kcluster.cli.framework import command_loader
     from kcluster.cli.framework.parameters import ClickException
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
     known = command if command in COMMANDS else ""
-    root = root_cache[known] = root_cache.get(known) or loader.load_commands(known)
+    root = root_cache[known] = root_cache.get(known) or command_loader.load_commands(known)
     if not gc.isenabled():  # only for the first command of `up --attached`
         gc.freeze()
         gc.enable()
@@ -144,7 +144,7 @@ def _dispatch(
         if type(problem).__name__ == "NoArgsIsHelpError":  # its message is the help of a group
             sys.stderr.write(f"{problem.format_message()}\n")
         else:
-            output.error(_explain_click_error(problem, arguments, root))
+            output.print_error(_explain_click_error(problem, arguments, root))
         return EXIT_USAGE
     except typer.Abort:
         return EXIT_INTERRUPTED
@@ -191,14 +191,14 @@ def _config_defaults(root: Any, command: str, arguments: list[str]) -> dict[str,
     options = arguments[: arguments.index("--")] if "--" in arguments else arguments
     if not {"-h", "--help"}.isdisjoint(options):
         return None  # help needs no values, and would list an environment variable for each option
-    from kcluster.cli.framework import defaults
+    from kcluster.cli.framework import option_defaults
 
-    defaults.assign_env_variables(root)
-    has_other_file = defaults.has_file_option(command, arguments)
-    config_files = defaults.existing_config_files(without_project=has_other_file)
+    option_defaults.bind_options_to_env(root)
+    has_other_file = option_defaults.has_up_file_argument(command, arguments)
+    config_files = option_defaults.existing_config_files(without_project=has_other_file)
     if (command == "config" and "export" not in arguments) or not config_files:
         return None
-    return defaults.default_map(root, command, defaults.read_values(config_files))
+    return option_defaults.default_map(root, command, option_defaults.read_values(config_files))
 
 
 if __name__ == "__main__":

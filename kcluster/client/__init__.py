@@ -18,12 +18,12 @@ docs/guides/python-client.md. The files:
 
     producer, consumer, admin, asynchronous   the public classes
     share_consumer, async_share_consumer      the public classes for members of share groups
-    producer_calls, consumer_calls,           the base classes that a client for threads shares with
-    admin_calls, share_calls                  the one for asyncio
-    consumer_session                          the state machines of one consumer
+    producer_base, consumer_base,             the base classes that a client for threads shares with
+    admin_base, share_consumer_base           the one for asyncio
+    consumer_machines                         the state machines of one consumer
     transactions                              the transactions of both kinds of producers
-    arguments                                 validates and converts the arguments of public methods
-    positions, trimming                       parses positions; deletes old records
+    argument_checks                           validates and converts the arguments of public methods
+    position_parser, trimming                 parses positions; deletes old records
     offset_reset                              computes the offsets to which a group is reset
     read_only                                 refuses requests that would change a read-only cluster
     generated/                                the methods and coroutines that wait

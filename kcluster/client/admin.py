@@ -13,12 +13,12 @@ from __future__ import annotations
 from typing import Any, Final, TypeVar
 
 from kcluster.client.generated.admin import AdminMethods
-from kcluster.client.runners.interrupts import public
-from kcluster.client.transport.connect import Target
+from kcluster.client.runners.interrupts import checked_and_shielded
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, OPERATION_MS, Operation
 from kcluster.client_core.exchange import Timeouts
-from kcluster.client_core.old_names import OldAdminMembers
+from kcluster.client_core.old_names import OldAdminAliases
 from kcluster.wire.codec.message import Message
 
 GROUPS_MS: Final = 10_000
@@ -34,7 +34,7 @@ FOR_COMMANDS: Final = Timeouts(quota_ms=QUOTA_MS)
 T = TypeVar("T")
 
 
-class Admin(AdminMethods, OldAdminMembers):
+class Admin(AdminMethods, OldAdminAliases):
     """Reads and changes topics, configs, offsets, groups, transactions, ACLs, users, quotas and the
     placement of replicas. Any number of threads can share it.
 
@@ -55,18 +55,18 @@ class Admin(AdminMethods, OldAdminMembers):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    @public
+    @checked_and_shielded
     def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
         """Run an operation of your own: a generator like those in `client_core/operations.py`."""
-        return self._run(self._do(operation, timeout_ms))
+        return self._run(self._run_operation(operation, timeout_ms))
 
-    @public
+    @checked_and_shielded
     def ask(self, request: Message, broker: int | None = None, version: int | None = None) -> Any:
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any.
 
         The response may have any error. `operations.send_with_retries` retries after retriable
         ones."""
-        return self.do(ops.send_once(ANY if broker is None else broker, request, version))
+        return self.do(ops.send_until_response(ANY if broker is None else broker, request, version))
 
     def broker_ids(self) -> list[int]:
         """The ids of the brokers that are running."""
@@ -74,15 +74,16 @@ class Admin(AdminMethods, OldAdminMembers):
 
 
 class _ReadOnlyAdmin(Admin):
-    """The Admin for a read-only `Target`. It refuses requests that would change the cluster."""
+    """The Admin for a read-only `ConnectionTarget`. It refuses requests that would change the
+    cluster."""
 
     _is_read_only = True
 
 
 def connect_admin(
-    target: Target, timeout_ms: int = OPERATION_MS, timeouts: Timeouts = FOR_COMMANDS
+    target: ConnectionTarget, timeout_ms: int = OPERATION_MS, timeouts: Timeouts = FOR_COMMANDS
 ) -> Admin:
-    """Connect to the cluster of a `Target`. The caller closes the client."""
+    """Connect to the cluster of a `ConnectionTarget`. The caller closes the client."""
     return (_ReadOnlyAdmin if target.is_read_only else Admin)(
         target.where,
         cluster=target.cluster,

@@ -38,7 +38,7 @@ class AsyncShareConsumer(AsyncShareConsumerMethods):
             records = await self._run(self._poll(CallTimeout(None), 1, for_loop=True))
             while records:
                 yield records[0]
-                records = self._next_buffered_record()
+                records = self._acknowledge_and_take_next()
 
     async def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group."""

@@ -23,18 +23,23 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, TypeVar
 
-from kcluster.client.consumer_calls import LOOP_RECORDS
+from kcluster.client.consumer_base import LOOP_RECORDS
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
-from kcluster.client.producer_calls import SEND
+from kcluster.client.producer_base import SEND
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.interrupts import HELD, end_interrupt_deferral, public, shielded
+from kcluster.client.runners.interrupts import (
+    HELD,
+    checked_and_shielded,
+    end_interrupt_deferral,
+    mark_interrupt_shielded,
+)
 from kcluster.client.transactions import AsyncTransaction, init_transactions, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.client_core.old_names import OldAdminMembers, OldConsumerMembers
+from kcluster.client_core.old_names import OldAdminAliases, OldConsumerAliases
 from kcluster.client_core.producer import Delivery
 from kcluster.wire.codec.message import Message
 from kcluster.wire.records.batches import Header
@@ -65,14 +70,14 @@ class AsyncProducer(AsyncProducerMethods):
         """A transaction, to be used with `async with`. See `Producer.transaction`."""
         return AsyncTransaction(self, self._run)
 
-    @public
+    @checked_and_shielded
     async def send_offsets(self, consumer: AsyncConsumer) -> None:
         """Commit the offsets of a consumer with the open transaction. See
         `Producer.send_offsets`."""
-        await consumer._run(consumer._prepare_transaction_offsets(self._aborted_s))
+        await consumer._run(consumer._ensure_ready_for_txn_commit(self._aborted_s))
         await self._run(send_offsets(self, consumer))
 
-    @shielded
+    @mark_interrupt_shielded
     async def send(
         self,
         topic: str,
@@ -92,7 +97,7 @@ class AsyncProducer(AsyncProducerMethods):
         )[0]
         core = self._core
         while core.is_full:
-            await self._wait(1000)
+            await self._wait_for_io(1000)
         if self._failure is not None:
             raise self._failure
         delivery = core.send(
@@ -108,11 +113,11 @@ class AsyncProducer(AsyncProducerMethods):
         self._send_soon()
         return end_interrupt_deferral(delivery) if HELD else delivery
 
-    def _after_step(self) -> None:
+    def _after_io(self) -> None:
         self._run_callbacks()
 
 
-class AsyncConsumer(AsyncConsumerMethods, OldConsumerMembers):
+class AsyncConsumer(AsyncConsumerMethods, OldConsumerAliases):
     """`kcluster.client.Consumer` for asyncio: the same arguments, and methods to be awaited.
 
     Heartbeats are sent whenever the program awaits anything. `on_assigned`, `on_revoked` and
@@ -128,7 +133,7 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerMembers):
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None:
-            self._exclude_unprocessed()
+            self._keep_unprocessed_uncommitted()
         await self.close()
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
@@ -156,7 +161,7 @@ class AsyncConsumer(AsyncConsumerMethods, OldConsumerMembers):
             self._close()
 
 
-class AsyncAdmin(AsyncAdminMethods, OldAdminMembers):
+class AsyncAdmin(AsyncAdminMethods, OldAdminAliases):
     """`kcluster.client.Admin` for asyncio: the same arguments, and methods to be awaited."""
 
     async def __aenter__(self) -> AsyncAdmin:
@@ -166,17 +171,19 @@ class AsyncAdmin(AsyncAdminMethods, OldAdminMembers):
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
-    @public
+    @checked_and_shielded
     async def do(self, operation: Operation[T], timeout_ms: int | None = None) -> T:
         """Run an operation of your own: a generator like those in `client_core/operations.py`."""
-        return await self._run(self._do(operation, timeout_ms))
+        return await self._run(self._run_operation(operation, timeout_ms))
 
-    @public
+    @checked_and_shielded
     async def ask(
         self, request: Message, broker: int | None = None, version: int | None = None
     ) -> Any:
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any."""
-        return await self.do(ops.send_once(ANY if broker is None else broker, request, version))
+        return await self.do(
+            ops.send_until_response(ANY if broker is None else broker, request, version)
+        )
 
     async def broker_ids(self) -> list[int]:
         """The ids of the brokers that are running."""

@@ -17,15 +17,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kcluster.client.consumer_calls import LOOP_RECORDS
+from kcluster.client.consumer_base import LOOP_RECORDS
 from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.interrupts import uninterrupted
+from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.client_core.old_names import OldConsumerMembers
+from kcluster.client_core.old_names import OldConsumerAliases
 
 
-class Consumer(ConsumerMethods, OldConsumerMembers):
+class Consumer(ConsumerMethods, OldConsumerAliases):
     """Reads records of topics.
 
     With `topics`, it reads all their partitions. With `topics` and a `group`, it is a member of
@@ -54,10 +54,10 @@ class Consumer(ConsumerMethods, OldConsumerMembers):
     def __enter__(self) -> Consumer:
         return self
 
-    @uninterrupted
+    @defers_interrupts
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None:
-            self._exclude_unprocessed()
+            self._keep_unprocessed_uncommitted()
         self.close()
 
     def __iter__(self) -> Iterator[ConsumerRecord]:
@@ -86,7 +86,7 @@ class Consumer(ConsumerMethods, OldConsumerMembers):
         """Yields the records that existed when the partitions were assigned, then ends."""
         return self._iterate_records(stops_at_end=True)
 
-    @uninterrupted
+    @defers_interrupts
     def close(self) -> None:
         """Commit what has been processed, leave the group and close the connections."""
         if self._is_closed or self._is_forked_copy:

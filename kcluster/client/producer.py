@@ -23,14 +23,14 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics import clock
 from kcluster.basics.forks import HERE, used_after_fork_error
 from kcluster.client.generated.producer import ProducerMethods
-from kcluster.client.producer_calls import SEND, ProducerBase
+from kcluster.client.producer_base import SEND, ProducerBase
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
     HELD,
+    checked_and_shielded,
+    defers_interrupts,
     end_interrupt_deferral,
-    public,
-    shielded,
-    uninterrupted,
+    mark_interrupt_shielded,
 )
 from kcluster.client.runners.runner import CALLBACKS, Waiting
 from kcluster.client.transactions import Transaction, init_transactions, send_offsets
@@ -65,13 +65,13 @@ class Producer(ProducerMethods):
     _since_step = 0
     """How many records were sent since `send` or `poll` last did network I/O."""
 
-    def _on_created(self, call: Callable[[str], None]) -> None:
+    def _set_topic_created_callback(self, call: Callable[[str], None]) -> None:
         """Register a callback that gets the name of each topic that this producer creates."""
         self._core.exchange.on_created = call
 
     def _initialize(self, transport: Transport) -> None:
         if self._is_forked_copy:
-            self._core.fail_inherited_records()
+            self._core.fail_records_after_fork()
         super()._initialize(transport)
 
     def _reconnect_after_fork(self) -> None:
@@ -82,7 +82,7 @@ class Producer(ProducerMethods):
     def _has_unfinished_work(self) -> bool:
         return not self._core.is_idle
 
-    @uninterrupted
+    @defers_interrupts
     def __enter__(self) -> Producer:
         try:
             self._run(init_transactions(self))
@@ -91,10 +91,10 @@ class Producer(ProducerMethods):
             raise
         return self
 
-    def _give_back_enter(self, _: Producer) -> None:
+    def _on_interrupted_enter(self, _: Producer) -> None:
         self.close()
 
-    @uninterrupted
+    @defers_interrupts
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if self._is_forked_copy or self._is_closed:
             return  # The program has closed it, or it belongs to the parent of this process.
@@ -116,7 +116,7 @@ class Producer(ProducerMethods):
         other ApiError means that running the same block again would fail again."""
         return Transaction(self, self._run)
 
-    @uninterrupted
+    @defers_interrupts
     def send_offsets(self, consumer: Consumer) -> None:
         """Commit the offsets of all records that `poll` of this consumer has returned, together
         with the open transaction. So the records that it has read and those that are written count
@@ -129,10 +129,10 @@ class Producer(ProducerMethods):
         if not isinstance(consumer, Consumer):
             kind = type(consumer).__name__
             raise ArgumentError(f"send_offsets: consumer must be Consumer, not {kind} {consumer!r}")
-        consumer._run(consumer._prepare_transaction_offsets(self._aborted_s))
+        consumer._run(consumer._ensure_ready_for_txn_commit(self._aborted_s))
         self._run(send_offsets(self, consumer))
 
-    @shielded
+    @mark_interrupt_shielded
     def send(
         self,
         topic: str,
@@ -202,7 +202,7 @@ class Producer(ProducerMethods):
             yield 1000
             yield CALLBACKS
 
-    @public
+    @checked_and_shielded
     def poll(self, timeout_ms: int = 0) -> list[DeliveredBatch | FailedBatch]:
         """Send and receive for up to `timeout_ms`.
 
@@ -216,4 +216,4 @@ class Producer(ProducerMethods):
         events, self._core.events = self._core.events, []
         return events
 
-    _give_back_poll = ProducerBase._give_back_take
+    _on_interrupted_poll = ProducerBase._on_interrupted_take

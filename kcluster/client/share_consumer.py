@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kcluster.client.generated.share_consumer import ShareConsumerMethods
-from kcluster.client.runners.interrupts import uninterrupted
+from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client.runners.runner import CallTimeout
-from kcluster.client.share_calls import ShareConsumerBase
+from kcluster.client.share_consumer_base import ShareConsumerBase
 from kcluster.client_core.share_records import AcquiredRecord
 
 
@@ -37,24 +37,24 @@ class ShareConsumer(ShareConsumerMethods):
     def __enter__(self) -> ShareConsumer:
         return self
 
-    @uninterrupted
+    @defers_interrupts
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._leave_and_close(has_finished=kind is None)
 
     def __iter__(self) -> Iterator[AcquiredRecord]:
         """Yields records, and never ends. In implicit mode, a record is accepted when the loop asks
         for the next one. After `break` or an exception, the current record is released."""
-        yield self._poll_in_loop()[0]
+        yield self._poll_for_iterator()[0]
         while True:
-            yield (self._next_buffered_record() or self._poll_in_loop())[0]
+            yield (self._acknowledge_and_take_next() or self._poll_for_iterator())[0]
 
-    @uninterrupted
-    def _poll_in_loop(self) -> list[AcquiredRecord]:
+    @defers_interrupts
+    def _poll_for_iterator(self) -> list[AcquiredRecord]:
         return self._run(self._poll(CallTimeout(None), 1, for_loop=True))
 
-    _give_back_poll_in_loop = ShareConsumerBase._give_back_poll
+    _on_interrupted_poll_for_iterator = ShareConsumerBase._on_interrupted_poll
 
-    @uninterrupted
+    @defers_interrupts
     def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group. As in
         Java, this does not accept the records of the last `poll`: call `commit` before."""

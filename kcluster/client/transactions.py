@@ -13,14 +13,14 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics import clock
-from kcluster.client.producer_calls import ProducerBase
-from kcluster.client.runners.interrupts import uninterrupted
+from kcluster.client.producer_base import ProducerBase
+from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Waiting
 from kcluster.client_core.producer_transactions import TransactionPhase
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted, UsageError
 
 if TYPE_CHECKING:
-    from kcluster.client.consumer_calls import ConsumerBase
+    from kcluster.client.consumer_base import ConsumerBase
 
 ABORT_MS: Final = 5_000
 """How long `abort`, or a block that has raised an exception, waits until the transaction is
@@ -56,7 +56,7 @@ def init_transactions(producer: ProducerBase) -> Waiting[None]:
         return
     deadline = CallTimeout(core.settings.delivery_timeout_ms)
     core.tick(producer._now_ms())
-    while not transactions.is_ready:
+    while not transactions.can_begin:
         if transactions.problem is not None:
             raise transactions.problem
         if deadline.is_over:
@@ -65,13 +65,13 @@ def init_transactions(producer: ProducerBase) -> Waiting[None]:
                 f"no transaction could begin within {core.settings.delivery_timeout_ms} ms: the"
                 " transaction coordinator does not respond, or is still ending the previous one",
             )
-        yield deadline.wait_ms()
+        yield deadline.begin_wait_ms()
         yield CALLBACKS
 
 
 def send_offsets(producer: ProducerBase, consumer: ConsumerBase) -> Waiting[None]:
     """Commit the offsets of a consumer with the open transaction. The consumer's
-    `_prepare_transaction_offsets` must have run before."""
+    `_ensure_ready_for_txn_commit` must have run before."""
     core, session = producer._core, consumer._core
     transactions = core.transactions
     if transactions is None:
@@ -84,12 +84,12 @@ def send_offsets(producer: ProducerBase, consumer: ConsumerBase) -> Waiting[None
     producer._sent_offsets.append((consumer, offsets))
     core.flush(producer._now_ms())
     deadline = CallTimeout(core.settings.delivery_timeout_ms)
-    while not transactions.has_sent_offsets:
+    while not transactions.is_send_offsets_done:
         if deadline.is_over:
             why = "the group coordinator has not responded in time"
-            transactions.fail(ErrorCode.REQUEST_TIMED_OUT, why)
+            transactions.set_abortable_error(ErrorCode.REQUEST_TIMED_OUT, why)
         else:
-            yield deadline.wait_ms()
+            yield deadline.begin_wait_ms()
             yield CALLBACKS
     transactions.check_open()
 
@@ -109,7 +109,7 @@ def end_transaction(producer: ProducerBase, *, commits: bool) -> Waiting[None]:
     core.flush(producer._now_ms())
     deadline = CallTimeout(None if commits else ABORT_MS)
     while not (transactions.has_ended or deadline.is_over):
-        yield deadline.wait_ms()
+        yield deadline.begin_wait_ms()
         yield CALLBACKS
     error = transactions.problem or transactions.failure
     if not commits or error is not None:
@@ -118,7 +118,7 @@ def end_transaction(producer: ProducerBase, *, commits: bool) -> Waiting[None]:
         if error is not None:
             raise error
         for consumer, offsets in producer._sent_offsets:
-            consumer._on_offsets_committed(offsets)
+            consumer._on_txn_offsets_committed(offsets)
 
 
 def _not_transactional_error() -> UsageError:
@@ -136,25 +136,25 @@ class Transaction:
         self._producer = producer
         self._run = run
 
-    @uninterrupted
+    @defers_interrupts
     def __enter__(self) -> Transaction:
         self._run(begin_transaction(self._producer))
         return self
 
-    def _give_back_enter(self, _: Transaction) -> None:
+    def _on_interrupted_enter(self, _: Transaction) -> None:
         """Abort the transaction after an interrupted `__enter__`. The `with` block does not run, so
         nothing else would end it."""
         with self._producer._lock:
             next(end_transaction(self._producer, commits=False), None)
         self._producer._send_soon()
 
-    @uninterrupted
+    @defers_interrupts
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if self._producer._is_forked_copy:
             return  # The transaction belongs to the parent of this process.
         self._run(end_transaction(self._producer, commits=kind is None))
 
-    @uninterrupted
+    @defers_interrupts
     def abort(self) -> None:
         """Abort the transaction now. The rest of the block cannot send records."""
         self._run(end_transaction(self._producer, commits=False))

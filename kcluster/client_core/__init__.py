@@ -10,7 +10,7 @@ All clients
                         their tokens, and `credentials` the user and password
     coordinator_connection
                         finds the coordinator of a group or a transaction
-    waits               what a client waits for; `wait_explainer` says it to the user
+    retry_waits         what a client waits for; `wait_explainer` says it to the user
     old_names           keeps released names working after they were renamed
 
 The producer
@@ -32,7 +32,8 @@ The consumers
     topic_pattern       finds the topics that match a pattern
     fetch_requests      builds Fetch requests
     partition_requests  builds the other requests for partitions
-    group_consumer      a consumer whose partitions are assigned by its group; `offsets` commits
+    group_consumer      a consumer whose partitions are assigned by its group
+    committed_offsets   fetches and commits the offsets of that consumer
     member              the base class of both kinds of membership
     classic_membership  the classic protocol, in which `group_leader` and `assignors` assign
     consumer_membership the protocol of KIP-848
@@ -43,7 +44,7 @@ The consumers
 Admin
     admin               runs operations, which are generators of requests; `results` has their types
     operations          operations on the cluster, topics, configs and offsets
-    group_operations    on groups, with `group_types`, `share_operations` and `streams_groups`
+    group_operations    on groups, with `group_descriptions`, `share_operations`, `streams_groups`
     coordinator_operations, transaction_operations, replica_operations, security_operations,
     member_operations, throttle_operations
                         operations on the subjects that they name

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.client_core.exchange import METADATA_VERSION, Exchange
+from kcluster.client_core.exchange import METADATA_VERSION, BrokerExchange
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 
 REFRESH_MS: Final = 500
@@ -16,17 +16,17 @@ REFRESH_MS: Final = 500
 
 
 class AcksZeroTracker:
-    def __init__(self, exchange: Exchange) -> None:
+    def __init__(self, exchange: BrokerExchange) -> None:
         self._exchange = exchange
         self._brokers: set[int] = set()
         """Brokers that were sent records, and no Metadata request since."""
         self._is_wanted = False
         self._asked = 0
-        """How many Metadata requests of `pump` have no response yet."""
+        """How many Metadata requests of `send_receipt_probes` have no response yet."""
         self._refreshed_at_ms = 0
 
     @property
-    def is_waiting(self) -> bool:
+    def awaits_confirmation(self) -> bool:
         """Whether `request_confirmation` was called and some records are not known to have been
         received."""
         return bool(self._asked or (self._is_wanted and self._brokers))
@@ -38,23 +38,28 @@ class AcksZeroTracker:
             self._exchange.refresh_metadata(now_ms)
 
     def request_confirmation(self) -> None:
-        """Make the next `pump` check whether the brokers have received all records."""
+        """Make the next `send_receipt_probes` check whether the brokers have received all
+        records."""
         self._is_wanted = True
 
-    def pump(self, now_ms: int) -> None:
+    def send_receipt_probes(self, now_ms: int) -> None:
         """After `request_confirmation`, send a Metadata request to each broker that was sent
         records; its response shows that they have arrived. Call this only when no record is waiting
         to be sent."""
         if not self._brokers or not self._is_wanted:
             return
 
-        def on_response(response: MetadataResponse | None, now_ms: int) -> None:
+        def on_probe_response(response: MetadataResponse | None, now_ms: int) -> None:
             self._asked -= 1
 
         for broker in sorted(self._brokers):
             self._asked += 1
             self._exchange.send_request(
-                broker, MetadataRequest(topics=[]), METADATA_VERSION, on_response, now_ms=now_ms
+                broker,
+                MetadataRequest(topics=[]),
+                METADATA_VERSION,
+                on_probe_response,
+                now_ms=now_ms,
             )
         self._brokers.clear()
         self._is_wanted = False

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from kcluster.client_core.exchange import Exchange, OutgoingRequest, second_connection
+from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, second_connection_id
 from kcluster.errors import ApiError, ErrorCode, KclusterError
 from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
@@ -39,7 +39,8 @@ LOOKUPS: Final = (MetadataRequest, FindCoordinatorRequest)
 does not respond soon."""
 
 OPERATION: Final = "an operation"
-"""The key under which `RetryWaits` records that admin operations are waiting to retry a request."""
+"""The key under which `OngoingRetries` records that admin operations are waiting to retry a
+request."""
 
 T = TypeVar("T")
 
@@ -78,7 +79,7 @@ class StartOperation:
     operation: Operation[Any]
 
 
-class OperationStopped(KclusterError):
+class OperationError(KclusterError):
     """An operation cannot continue, for a reason that has no Kafka error code."""
 
     def __init__(self, text: str, hint: str = "") -> None:
@@ -129,7 +130,7 @@ class PendingOperation(Future[T]):
 
 
 class AdminCore:
-    def __init__(self, exchange: Exchange, *, uses_second_connection: bool = False) -> None:
+    def __init__(self, exchange: BrokerExchange, *, uses_second_connection: bool = False) -> None:
         """Create the state machine that runs admin operations. With `uses_second_connection`,
         requests go over the second connection to each broker, because a consumer that shares this
         exchange fetches over the first one."""
@@ -163,7 +164,7 @@ class AdminCore:
         if not running.is_done:
             self._finish_operation(running, None, None)
 
-    def unsupported(self, outgoing: OutgoingRequest, error: ApiError) -> None:
+    def on_unsupported_request(self, outgoing: OutgoingRequest, error: ApiError) -> None:
         """Fail a request that the broker does not support. The error takes the place of the
         response, so it reaches only the operation that has sent the request."""
         outcome: Any = error
@@ -206,7 +207,7 @@ class AdminCore:
         except ApiError as error:
             self._finish_operation(running, None, error)
             return
-        except OperationStopped as stopped:
+        except OperationError as stopped:
             # The frames of the traceback would keep their records in memory.
             self._finish_operation(running, None, stopped.with_traceback(None))
             return
@@ -230,13 +231,13 @@ class AdminCore:
                     self._run_next_step(running, [], now_ms)
 
     def _await_future(self, running: PendingOperation[Any], future: Future[Any]) -> None:
-        def resume() -> None:
+        def resume_with_future_result() -> None:
             self._ready.append((running, future.result, future.error))
 
         if future.is_done:
-            resume()
+            resume_with_future_result()
         else:
-            future.on_done = resume
+            future.on_done = resume_with_future_result
 
     def _pause(self, running: PendingOperation[Any], pause: Pause, now_ms: int) -> None:
         pause_ms = self.exchange.timeouts.backoff_ms if pause.ms is None else pause.ms
@@ -251,11 +252,11 @@ class AdminCore:
                 return
             self.exchange.waits.extend(OPERATION, now_ms + pause_ms)
 
-        def resume(now_ms: int) -> None:
+        def resume_after_pause(now_ms: int) -> None:
             if not running.is_done and running.step == number:
                 self._run_next_step(running, None, now_ms)
 
-        self.exchange.call_at(now_ms + pause_ms, resume)
+        self.exchange.call_at(now_ms + pause_ms, resume_after_pause)
 
     def _send_request(
         self,
@@ -270,7 +271,7 @@ class AdminCore:
         is_any = ask.broker == ANY
         brokers = self.exchange.all_brokers() if is_any else [ask.broker]
         if self._uses_second_connection:
-            brokers = list(map(second_connection, brokers))
+            brokers = list(map(second_connection_id, brokers))
         if not isinstance(ask.request, LOOKUPS):
             # Two brokers must not both carry it out.
             del brokers[1:]
@@ -299,12 +300,12 @@ class AdminCore:
 
     def _time_out(self, running: PendingOperation[Any], error: ApiError) -> None:
         """End an operation that has timed out. It may raise a more precise error itself (see
-        `operations.RetryReason`)."""
+        `operations.LastRetryError`)."""
         try:
             running.operation.throw(error)
         except StopIteration as end:
             self._finish_operation(running, end.value, None)
-        except (ApiError, OperationStopped) as raised:
+        except (ApiError, OperationError) as raised:
             self._finish_operation(running, None, raised)
         else:
             self._finish_operation(running, None, error)

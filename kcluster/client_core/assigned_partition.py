@@ -91,7 +91,7 @@ class AssignedPartition:
         return self.is_paused or self.is_withheld
 
     @property
-    def next_lookup_timestamp(self) -> int:
+    def next_list_offsets_timestamp(self) -> int:
         """The timestamp for the next ListOffsets request: first EARLIEST, then LATEST, then the
         time in `start`."""
         if EARLIEST not in self.lookup:

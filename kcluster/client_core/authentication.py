@@ -69,7 +69,7 @@ class SaslExchange:
         self.lifetime_ms = 0
         """The client has to authenticate again after this time; 0 if it never has to."""
 
-    def begin(self) -> bytes:
+    def first_frame(self) -> bytes:
         return self._encode_request(ApiVersionsRequest(), 0)
 
     def handshake_frame(self) -> bytes:

@@ -30,14 +30,14 @@ from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 __all__ = [
     "BatchReader",
     "FetchPosition",
-    "PartitionFetch",
     "PartitionFetchResult",
+    "PartitionFetchSpec",
     "ResponseBatch",
     "fetch",
 ]
 
 
-class PartitionFetch(NamedTuple):
+class PartitionFetchSpec(NamedTuple):
     """The arguments of `fetch` for one partition: the broker, the position and the isolation
     level."""
 
@@ -78,7 +78,7 @@ class PartitionFetchResult:
 
 
 def fetch(
-    fetches: Sequence[PartitionFetch], timeout_ms: int | None = None
+    fetches: Sequence[PartitionFetchSpec], timeout_ms: int | None = None
 ) -> Operation[list[PartitionFetchResult]]:
     """Fetch once from several partitions, without waiting for new records. Returns a result for
     each, in their order. A partition gets no batches when others fill the response (KIP-74)."""
@@ -136,13 +136,13 @@ class BatchReader:
         The only errors in the result are UNKNOWN_TOPIC_OR_PARTITION for a topic that does not
         exist, INCONSISTENT_TOPIC_ID for one with another id than `position` has, and
         OFFSET_OUT_OF_RANGE. Other refusals raise ApiError; so does a timeout, with its reason."""
-        with ops.RetryReason() as reason:
+        with ops.LastRetryError() as reason:
             while True:
                 if (fetched := (yield from self._fetch_from_leader(position, reason))) is not None:
                     return fetched
 
     def _fetch_from_leader(
-        self, position: FetchPosition, reason: ops.RetryReason
+        self, position: FetchPosition, reason: ops.LastRetryError
     ) -> Operation[PartitionFetchResult | None]:
         if self.leader == NO_LEADER:
             yield from self._find_leader(position.tp, reason)
@@ -152,11 +152,11 @@ class BatchReader:
             return PartitionFetchResult(error=ErrorCode.INCONSISTENT_TOPIC_ID)
         # The leader is looked up again unless it responds, also after the operation's timeout.
         leader, self.leader = self.leader, NO_LEADER
-        wanted = PartitionFetch(leader, position, self._is_committed)
+        wanted = PartitionFetchSpec(leader, position, self._is_committed)
         [fetched] = yield from fetch([wanted], self._request_ms)
         if (code := fetched.error) in ASK_AGAIN:
             if code not in (ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.NOT_LEADER_OR_FOLLOWER):
-                yield from reason.wait(code)
+                yield from reason.record_and_back_off(code)
             return None
         if code is not ErrorCode.OFFSET_OUT_OF_RANGE:
             ops.raise_for_error(code)
@@ -164,7 +164,7 @@ class BatchReader:
             self.leader = leader
         return fetched
 
-    def _find_leader(self, tp: TopicPartition, reason: ops.RetryReason) -> Operation[None]:
+    def _find_leader(self, tp: TopicPartition, reason: ops.LastRetryError) -> Operation[None]:
         isolation_level = "read_committed" if self._is_committed else "read_uncommitted"
         while True:
             [topic] = (yield from ops.fetch_metadata([tp.topic])).topics
@@ -179,7 +179,7 @@ class BatchReader:
             except ApiError as error:
                 if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                     raise
-                yield from reason.wait(error.code)
+                yield from reason.record_and_back_off(error.code)
                 continue
             self.topic_id, self.leader, self.end_offset = topic.topic_id, end.leader, end.offset
             return

@@ -22,7 +22,7 @@ have them, so it commits nothing, and joins again. After a permanent error, such
 FENCED_INSTANCE_ID, it leaves the group and sets `problem`.
 
 The member tells its `RebalanceListener` which partitions to read and which to give up. The current
-time is an argument of each call, and `next_deadline` says when to call `pump`.
+time is an argument of each call, and `next_deadline` says when to call `send_due_requests`.
 
 Sources: KIP-62, KIP-345 (static members), KIP-394 (MEMBER_ID_REQUIRED), KIP-429 (cooperative),
 KIP-814 (skip_assignment).
@@ -129,7 +129,7 @@ class ClassicMembership(Member):
 
     def leave(self, now_ms: int) -> None:
         if not self._leaves:
-            self._overtakes = self._is_waiting_for_members
+            self._overtakes = self._is_join_or_sync_in_flight
         super().leave(now_ms)
 
     def leave_until_next_poll(self, now_ms: int) -> None:
@@ -138,7 +138,7 @@ class ClassicMembership(Member):
         response."""
         if self._leaves or self.state in (MemberState.OUT, MemberState.AWAY):
             return
-        self._overtakes = self._is_waiting_for_members
+        self._overtakes = self._is_join_or_sync_in_flight
         if self.member_id and self.settings.instance_id is None and self.coordination.is_known:
             self._send_leave("the program has not polled in time", now_ms)
         self.member_id, self.generation = "", NO_GENERATION
@@ -152,21 +152,21 @@ class ClassicMembership(Member):
             self._handle_group_error(code, now_ms)
 
     def next_deadline(self) -> int | None:
-        if self._is_waiting_for_members:
+        if self._is_join_or_sync_in_flight:
             return self._check_at_ms
         if self.state is MemberState.ASSIGNING:
             return self._at_ms  # The wait for Metadata ends, whether or not there is a coordinator.
         return super().next_deadline()
 
-    def pump(self, now_ms: int) -> None:
-        self.check_for_stall(now_ms)
+    def send_due_requests(self, now_ms: int) -> None:
+        self.check_for_process_pause(now_ms)
         if self.coordination.problem is not None and self.state is not MemberState.OUT:
             self._fail_permanently(self.coordination.problem, now_ms)
         if self.state is MemberState.LEAVING and now_ms >= self._leave_by_ms:
             self._finish_leaving(now_ms)
-        if self.state is MemberState.ASSIGNING and self._leader.is_ready(now_ms):
+        if self.state is MemberState.ASSIGNING and self._leader.is_ready_to_assign(now_ms):
             self._send_sync(self._leader.assign(now_ms), now_ms)
-        if self._is_waiting_for_members:
+        if self._is_join_or_sync_in_flight:
             if self.coordination.broker not in (None, self._asked):
                 # Another broker has become the coordinator.
                 self._enter_state(MemberState.JOINING, now_ms)
@@ -178,8 +178,8 @@ class ClassicMembership(Member):
         if self.state not in SENDING:
             return
         if not self.coordination.is_known:
-            # `pump` is called again when the coordinator is found.
-            self.coordination.find(now_ms)
+            # `send_due_requests` is called again when the coordinator is found.
+            self.coordination.find_if_unknown(now_ms)
             return
         if self.state is MemberState.JOINING:
             self._send_join(now_ms)
@@ -195,12 +195,12 @@ class ClassicMembership(Member):
             self._send_heartbeat(now_ms)
 
     @property
-    def _is_waiting_for_members(self) -> bool:
+    def _is_join_or_sync_in_flight(self) -> bool:
         """Whether a request is in flight whose response comes only when other members have sent
         theirs, which may take as long as `rebalance_ms`."""
         return self._is_asking and self.state in (MemberState.JOINING, MemberState.SYNCING)
 
-    def _stall_limit_ms(self) -> int:
+    def _max_process_pause_ms(self) -> int:
         # The last heartbeat may have been sent `heartbeat_ms` before the client last ran.
         return self.settings.session_ms - self.settings.heartbeat_ms
 
@@ -224,7 +224,7 @@ class ClassicMembership(Member):
             # A static member sends no LeaveGroup, so that it keeps its partitions if it comes back
             # before its session ends (KIP-345).
             self._finish_leaving(now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     def _rejoin(self, now_ms: int) -> None:
         self._begin_revocation([] if self.is_cooperative else sorted(self.owned), now_ms)
@@ -296,13 +296,15 @@ class ClassicMembership(Member):
             self._join(now_ms)
         elif code:
             self._handle_group_error(code, now_ms)
-            self.pump(now_ms)
+            self.send_due_requests(now_ms)
         else:
             self.member_id, self.generation = response.member_id, response.generation_id
             self.is_leader = response.leader == response.member_id
             self._join_response = response
             if self.is_leader:
-                self._enter_state(MemberState.ASSIGNING, self._leader.begin(response, now_ms))
+                self._enter_state(
+                    MemberState.ASSIGNING, self._leader.prepare_assignment(response, now_ms)
+                )
             else:
                 self._send_sync([], now_ms)
 
@@ -333,7 +335,7 @@ class ClassicMembership(Member):
             return
         if response.error_code:
             self._handle_group_error(ErrorCode(response.error_code), now_ms)
-            self.pump(now_ms)
+            self.send_due_requests(now_ms)
             return
         try:
             assigned = set(decode_assignment(response.assignment))
@@ -347,7 +349,7 @@ class ClassicMembership(Member):
             self._enter_state(MemberState.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
             return
         if self.is_leader:
-            self._leader.on_assignment_kept(assigned)
+            self._leader.on_static_leader_rejoined(assigned)
         added, removed = assigned - self.owned, self.owned - assigned
         self.owned |= added
         delay_ms = self.settings.heartbeat_ms if self.presence.is_sure else 0
@@ -377,7 +379,7 @@ class ClassicMembership(Member):
             self._at_ms = now_ms
         elif response.error_code:
             self._handle_group_error(ErrorCode(response.error_code), now_ms)
-            self.pump(now_ms)
+            self.send_due_requests(now_ms)
 
     def _send_leave(self, reason: str, now_ms: int) -> None:
         members = [MemberIdentity(member_id=self.member_id, reason=reason)]

@@ -14,8 +14,8 @@ A broker holds a Fetch until one of its partitions has records, and the next Fet
 that. So a Fetch that leaves out a partition which will soon be fetched again does not wait there.
 
 Bounds: one Fetch in flight for each broker; `fetch_buffer.py` limits the records that were not
-taken yet. The consumer goes through all partitions only after something has changed, so a `take`
-costs the same with any number of them.
+taken yet. The consumer goes through all partitions only after something has changed, so a
+`take_records` costs the same with any number of them.
 
 With the isolation level `read_committed`, the leader returns records only up to the first one of an
 open transaction, and lists the aborted ones, whose batches are skipped. Skipped batches and markers
@@ -37,7 +37,12 @@ from kcluster.client_core.consumer_types import (
     OffsetSpecType,
     ReadProgress,
 )
-from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
+from kcluster.client_core.exchange import (
+    ASK_AGAIN,
+    NOT_THE_LEADER,
+    BrokerExchange,
+    second_connection_id,
+)
 from kcluster.client_core.fetch_buffer import FetchBuffer
 from kcluster.client_core.fetch_requests import (
     FETCH_VERSION,
@@ -51,7 +56,7 @@ from kcluster.client_core.partition_requests import (
     list_offsets_request,
     partition_results,
 )
-from kcluster.client_core.topic_pattern import TopicPattern
+from kcluster.client_core.topic_pattern import TopicPatternWatcher
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 from kcluster.wire.messages.list_offsets import ListOffsetsPartitionResponse, ListOffsetsResponse
@@ -64,7 +69,7 @@ REST_MS: Final = 100
 
 
 class ConsumerCore:
-    def __init__(self, exchange: Exchange, settings: ConsumerSettings | None = None) -> None:
+    def __init__(self, exchange: BrokerExchange, settings: ConsumerSettings | None = None) -> None:
         self.settings = settings or ConsumerSettings()
         self.exchange = exchange
         self.problems: list[tuple[TopicPartition | None, ApiError]] = []
@@ -90,11 +95,11 @@ class ConsumerCore:
         """For each broker, the earliest time for the next Fetch with a maximum wait of 0. This
         pause avoids a busy loop."""
         self._pump_at_ms: int | None = None
-        """When `pump` has to check all partitions: 0 for at once, or None for only after a response
-        or a call of the owner."""
+        """When `send_due_requests` has to check all partitions: 0 for at once, or None for only
+        after a response or a call of the owner."""
         self._descriptions = 0
-        """The number of Metadata responses when `pump` last checked all partitions."""
-        exchange.on_metadata = self.pump
+        """The number of Metadata responses when `send_due_requests` last checked all partitions."""
+        exchange.on_metadata = self.send_due_requests
 
     # --- called by the owner
 
@@ -105,7 +110,7 @@ class ConsumerCore:
         added to a whole topic later are read from their start."""
         self._wanted[topic] = (partitions, start)
         self.exchange.track_topic(topic, now_ms)
-        self._resolve_topic(topic, now_ms)
+        self._assign_topic_if_known(topic, now_ms)
         self._pump_at_ms = 0
 
     def assign_matching(self, pattern: re.Pattern[str], start: OffsetSpec, now_ms: int) -> None:
@@ -115,7 +120,7 @@ class ConsumerCore:
         def on_topics_listed(topics: list[str], now_ms: int) -> None:
             before, self._matching = self._matching or set(), set(topics)
             if deleted := before - self._matching:
-                self.remove([tp for tp in self._partitions if tp.topic in deleted])
+                self.remove_partitions([tp for tp in self._partitions if tp.topic in deleted])
             for topic in sorted(deleted):
                 self._wanted.pop(topic, None)
                 self._whole.pop(topic, None)
@@ -123,7 +128,7 @@ class ConsumerCore:
             for topic in sorted(self._matching - before):
                 self.assign(topic, None, start, now_ms)
 
-        TopicPattern(self.exchange, pattern, on_topics_listed).list_topics(now_ms)
+        TopicPatternWatcher(self.exchange, pattern, on_topics_listed).list_topics(now_ms)
 
     def start_position_for(self, tp: TopicPartition, start: OffsetSpec) -> OffsetSpec:
         """Return where to begin in this partition. A consumer that begins at the end of its topic
@@ -134,7 +139,7 @@ class ConsumerCore:
             return OffsetSpec(OffsetSpecType.START)
         return start
 
-    def add(
+    def add_partition(
         self, tp: TopicPartition, start: OffsetSpec, now_ms: int, start_epoch: int = -1
     ) -> LeaderEpochHistory:
         """Read one more partition, which must exist. `start_epoch`: the leader epoch of the record
@@ -145,13 +150,13 @@ class ConsumerCore:
         self._pump_at_ms = 0
         return state.epochs
 
-    def remove(self, partitions: Iterable[TopicPartition]) -> None:
+    def remove_partitions(self, partitions: Iterable[TopicPartition]) -> None:
         """Stop reading these partitions. Their records that were not taken are dropped."""
         removed = {state.tp: state for state in self._assigned_states(partitions)}
         for tp, state in removed.items():
             del self._partitions[tp]
             state.generation += 1  # so that responses to requests in flight are ignored
-            self.buffer.drop(state)
+            self.buffer.drop_and_rewind(state)
             self.buffer.last_taken.pop(tp, None)
             self.exchange.waits.end(tp)
         self.problems = [problem for problem in self.problems if problem[0] not in removed]
@@ -165,13 +170,13 @@ class ConsumerCore:
     def assignment(self) -> KeysView[TopicPartition]:
         return self._partitions.keys()
 
-    def begin_offset(self, tp: TopicPartition) -> int:
+    def first_read_offset(self, tp: TopicPartition) -> int:
         """The offset at which reading a partition began; -1 while it is not known."""
         return self._partitions[tp].begin_offset
 
-    def set_begin_offsets(self, offsets: Mapping[TopicPartition, int]) -> None:
+    def set_first_read_offsets(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Set the offset at which reading counts as having begun in each of these partitions (see
-        `begin_offset`). All records before it count as processed."""
+        `first_read_offset`). All records before it count as processed."""
         for tp, offset in offsets.items():
             if tp in self._partitions:
                 self._partitions[tp].begin_offset = offset
@@ -179,7 +184,7 @@ class ConsumerCore:
     def seek(self, tp: TopicPartition, start: OffsetSpec) -> None:
         """Continue reading at `start`. Records that were not taken are dropped."""
         state = self._partitions[tp]
-        self.buffer.drop(state)
+        self.buffer.drop_and_rewind(state)
         self.buffer.last_taken.pop(tp, None)
         state.start, state.position, state.lookup = start, -1, {}
         state.begin_offset = state.start_epoch = -1
@@ -208,7 +213,7 @@ class ConsumerCore:
     def paused(self) -> set[TopicPartition]:
         return {tp for tp, state in self._partitions.items() if state.is_paused}
 
-    def take(self, limit: int | None = None) -> list[ConsumerRecord]:
+    def take_records(self, limit: int | None = None) -> list[ConsumerRecord]:
         """Return fetched records, at most `limit`, in order within each partition."""
         buffer = self.buffer
         taken = buffer.take(limit)
@@ -223,40 +228,40 @@ class ConsumerCore:
             buffer.has_made_room, self._pump_at_ms = False, 0
         return taken
 
-    def give_back(self, taken: list[ConsumerRecord]) -> dict[TopicPartition, int]:
-        """Put back the last records of the last `take`, except in partitions that were removed or
-        moved since. Return the new next offset of each partition with such records."""
+    def put_back_records(self, taken: list[ConsumerRecord]) -> dict[TopicPartition, int]:
+        """Put back the last records of the last `take_records`, except in partitions that were
+        removed or moved since. Return the new next offset of each partition with such records."""
         records: dict[TopicPartition, list[Record]] = {}
         for consumed in taken:
             if consumed.tp in self.buffer.last_taken:
                 records.setdefault(consumed.tp, []).append(consumed.record)
         for tp, of_partition in records.items():
-            self.buffer.give_back(self._partitions[tp], of_partition)
+            self.buffer.put_back_records(self._partitions[tp], of_partition)
         return {tp: of_partition[0].offset for tp, of_partition in records.items()}
 
     @property
     def has_records(self) -> bool:
-        """Whether there are fetched records for `take`."""
+        """Whether there are fetched records for `take_records`."""
         return self.buffer.has_records
 
-    def drained_position(self, tp: TopicPartition) -> int:
+    def position_if_buffer_empty(self, tp: TopicPartition) -> int:
         """Return the position of a partition if all its fetched records have been taken, otherwise
         -1."""
         state = self._partitions.get(tp)
         return -1 if state is None or state.batches else state.position
 
-    def next_offsets(self) -> dict[TopicPartition, int]:
-        """Return the offset that `take` will return next for each partition, or -1 while it is not
-        known. The log may have no record at that offset."""
+    def next_offsets_to_return(self) -> dict[TopicPartition, int]:
+        """Return the offset that `take_records` will return next for each partition, or -1 while it
+        is not known. The log may have no record at that offset."""
         return {
             tp: state.batches[0].next_offset if state.batches else state.position
             for tp, state in self._partitions.items()
         }
 
     def progress(self) -> dict[TopicPartition, ReadProgress]:
-        """Return how far `take` has read in each partition in which reading has begun."""
+        """Return how far `take_records` has read in each partition in which reading has begun."""
         by_partition = {}
-        for tp, offset in self.next_offsets().items():
+        for tp, offset in self.next_offsets_to_return().items():
             state = self._partitions[tp]
             if state.begin_offset >= 0:
                 # After OFFSET_OUT_OF_RANGE, `start` has the position until the next one is known.
@@ -264,7 +269,7 @@ class ConsumerCore:
                 by_partition[tp] = ReadProgress(state.begin_offset, at, max(at, state.end_offset))
         return by_partition
 
-    def positions(self) -> dict[TopicPartition, int]:
+    def fetch_positions(self) -> dict[TopicPartition, int]:
         """The next offset to *fetch* of each partition; -1 while it is not known."""
         return {tp: state.position for tp, state in self._partitions.items()}
 
@@ -282,18 +287,18 @@ class ConsumerCore:
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     # --- requests
 
-    def pump(self, now_ms: int) -> None:
+    def send_due_requests(self, now_ms: int) -> None:
         """Send the ListOffsets and Fetch requests that are due for the assigned partitions."""
         is_due = self._pump_at_ms is not None and now_ms >= self._pump_at_ms
         if not is_due and self._descriptions == self.exchange.descriptions:
             return
         self._descriptions = self.exchange.descriptions
         for topic in list(self._wanted):
-            self._resolve_topic(topic, now_ms)
+            self._assign_topic_if_known(topic, now_ms)
         self._add_new_partitions()
         unplaced: dict[int, list[AssignedPartition]] = {}
         wanted: dict[int, list[AssignedPartition]] = {}
@@ -327,17 +332,17 @@ class ConsumerCore:
             # Only paused partitions have records. They must not hold up the others.
             for state in self._partitions.values():
                 if state.batches:
-                    self.buffer.drop(state)
+                    self.buffer.drop_and_rewind(state)
                     state.is_unreadable = False
         for leader, states in wanted.items():
             wait_ms = 0 if leader in incomplete else self.settings.max_wait_ms
             self._send_fetch(leader, states, wait_ms, now_ms)
 
-    def _recheck_partitions(self, now_ms: int) -> None:
+    def _send_requests_now(self, now_ms: int) -> None:
         self._pump_at_ms = 0
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
-    def _resolve_topic(self, topic: str, now_ms: int) -> None:
+    def _assign_topic_if_known(self, topic: str, now_ms: int) -> None:
         """Begin to read an assigned topic if its partitions are known, or report that it is
         missing. Partitions that are read already start over."""
         (partitions, start), view = self._wanted[topic], self.exchange.topics[topic]
@@ -347,10 +352,10 @@ class ConsumerCore:
             if partitions is None:
                 self._whole[topic], partitions = len(view.leaders), sorted(view.leaders)
             assigned = [TopicPartition(topic, partition) for partition in dict.fromkeys(partitions)]
-            self.remove(assigned)
+            self.remove_partitions(assigned)
             for tp in assigned:
                 if tp.partition in view.leaders:
-                    self.add(tp, self.start_position_for(tp, start), now_ms)
+                    self.add_partition(tp, self.start_position_for(tp, start), now_ms)
                     continue
                 message = f"topic {topic} has partitions 0 to {len(view.leaders) - 1}"
                 self.problems.append((tp, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)))
@@ -376,7 +381,7 @@ class ConsumerCore:
     ) -> None:
         self.exchange.waits.record_failure(state.tp, now_ms, code)
         state.waits_until_ms = now_ms + self.exchange.timeouts.backoff_ms
-        self.exchange.refresh_soon(now_ms)
+        self.exchange.refresh_metadata_soon(now_ms)
 
     def _mark_unreadable(self, state: AssignedPartition, error: ApiError) -> None:
         state.is_unreadable = True
@@ -388,7 +393,7 @@ class ConsumerCore:
     def _send_list_offsets(self, leader: int, states: list[AssignedPartition], now_ms: int) -> None:
         """Send one ListOffsets request, for the next offset that each of these partitions needs."""
         asked = [(state, state.generation) for state in states]
-        timestamps = {state.tp: state.next_lookup_timestamp for state in states}
+        timestamps = {state.tp: state.next_list_offsets_timestamp for state in states}
         for state in states:
             state.is_asking = True
 
@@ -401,11 +406,11 @@ class ConsumerCore:
                     state.is_asking = False
                     part = parts.get(state.tp)
                     self._handle_listed_offset(state, timestamps[state.tp], part, now_ms)
-            self._recheck_partitions(now_ms)
+            self._send_requests_now(now_ms)
 
         self.exchange.send_to_leader(
             # On the same connection, the response would wait behind that of the Fetch.
-            second_connection(leader) if leader in self._fetching else leader,
+            second_connection_id(leader) if leader in self._fetching else leader,
             list(timestamps),
             list_offsets_request(timestamps, isolation_level_code(self.settings.isolation_level)),
             LIST_OFFSETS_VERSION,
@@ -456,7 +461,7 @@ class ConsumerCore:
             self._handle_fetch_response(asked, response, now_ms)
             if not wait_ms and self.buffer.size_bytes == size_bytes:
                 self._rests_until_ms[leader] = now_ms + min(REST_MS, self.settings.max_wait_ms)
-            self._recheck_partitions(now_ms)
+            self._send_requests_now(now_ms)
 
         # The partitions that the broker has passed over most often come first (KIP-74).
         positions = [
@@ -523,7 +528,7 @@ class ConsumerCore:
             self._mark_unreadable(state, ApiError(code, f"{state.tp}: {code.name}"))
         elif data.diverging_epoch.end_offset >= 0:
             # Records that were not taken yet may not exist any more. Fetch them again.
-            self.buffer.drop(state)
+            self.buffer.drop_and_rewind(state)
             state.on_log_diverged(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
             self.on_diverged(state.tp)
         else:

@@ -118,8 +118,8 @@ class ConsumerMembership(Member):
         elif self.state in (MemberState.STABLE, MemberState.GIVING_UP):
             self._handle_heartbeat_error(code, None, now_ms)
 
-    def pump(self, now_ms: int) -> None:
-        self.check_for_stall(now_ms)
+    def send_due_requests(self, now_ms: int) -> None:
+        self.check_for_process_pause(now_ms)
         if self.state is MemberState.OUT:
             return
         if self.coordination.problem is not None:
@@ -133,11 +133,11 @@ class ConsumerMembership(Member):
         if self._is_asking or self._at_ms is None or now_ms < self._at_ms:
             return
         if not self.coordination.is_known:
-            self.coordination.find(now_ms)
+            self.coordination.find_if_unknown(now_ms)
             return
         self._send_heartbeat(now_ms)
 
-    def _stall_limit_ms(self) -> int:
+    def _max_process_pause_ms(self) -> int:
         # The coordinator does not say how long a session is. It is at least three heartbeats.
         return 2 * self._heartbeat_ms
 
@@ -158,7 +158,7 @@ class ConsumerMembership(Member):
         self.state = MemberState.STABLE
         self._sends_owned = True
         self._at_ms = now_ms
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     @property
     def _leave_epoch(self) -> int:
@@ -170,7 +170,7 @@ class ConsumerMembership(Member):
             return
         self.generation = self._leave_epoch
         self._enter_state(MemberState.LEAVING, now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     def _reconcile(self, now_ms: int) -> None:
         """Carry out the assignment: give up partitions that are not in it, then take new ones."""
@@ -178,7 +178,7 @@ class ConsumerMembership(Member):
         wanted, is_whole = self._resolve_topic_names(self._assignment)
         if not is_whole:
             # The other topics do not wait for the Metadata of this one.
-            self.exchange.refresh_soon(now_ms)
+            self.exchange.refresh_metadata_soon(now_ms)
             if wanted == self.owned:
                 return
         if removed := sorted(self.owned - wanted):
@@ -270,7 +270,7 @@ class ConsumerMembership(Member):
             self._assignment = response.assignment
         if self.state is MemberState.JOINING:
             self.state = MemberState.STABLE
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     def _handle_heartbeat_error(self, code: ErrorCode, message: str | None, now_ms: int) -> None:
         is_joining = self.generation == JOINS

@@ -2,8 +2,8 @@
 
 When the coordinator is lost, or says that it is no longer the coordinator, it is looked up again
 with FindCoordinator. The sender of a request gets the error, or None, and repeats the request
-itself. Consumers use the second connection of the broker (`second_connection`), so that a heartbeat
-does not wait behind a Fetch.
+itself. Consumers use the second connection of the broker (`second_connection_id`), so that a
+heartbeat does not wait behind a Fetch.
 
 A coordinator that hangs keeps its connections, and may hold the response of a JoinGroup for minutes
 anyway. So the sender of such a request calls `send_find_coordinator` from time to time: by then,
@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from kcluster.client_core.exchange import TRANSIENT, Exchange, second_connection
+from kcluster.client_core.exchange import TRANSIENT, BrokerExchange, second_connection_id
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import (
@@ -46,7 +46,7 @@ def find_coordinator_request(key_type: int, keys: list[str]) -> FindCoordinatorR
 
 class CoordinatorConnection:
     def __init__(
-        self, exchange: Exchange, key: str, kind: int = GROUP, *, has_fetches: bool = True
+        self, exchange: BrokerExchange, key: str, kind: int = GROUP, *, has_fetches: bool = True
     ) -> None:
         """Prepare to find the coordinator of `key`, which is a group id or a transactional id.
         `has_fetches` says whether this client also sends Fetch requests; it then uses a second
@@ -99,7 +99,7 @@ class CoordinatorConnection:
         )
 
     def _connection_id(self, broker: int) -> int:
-        return second_connection(broker) if self._has_fetches else broker
+        return second_connection_id(broker) if self._has_fetches else broker
 
     def on_error(self, code: ErrorCode, now_ms: int) -> None:
         """Handle an error response of the coordinator: look the coordinator up again if that may
@@ -115,12 +115,12 @@ class CoordinatorConnection:
         self.broker = None
         pause_ms = self.exchange.timeouts.backoff_ms
         if now_ms - self._found_ms >= pause_ms:
-            self.find(now_ms)
+            self.find_if_unknown(now_ms)
         else:
             # It was found only just now. An immediate FindCoordinator would return it again.
-            self.exchange.call_at(now_ms + pause_ms, self.find)
+            self.exchange.call_at(now_ms + pause_ms, self.find_if_unknown)
 
-    def find(self, now_ms: int) -> None:
+    def find_if_unknown(self, now_ms: int) -> None:
         """Look up the coordinator, unless it is known or being looked up."""
         if self.broker is None and self.problem is None:
             self.send_find_coordinator(now_ms)
@@ -160,4 +160,6 @@ class CoordinatorConnection:
             reason = f"{self.name} has no coordinator: its partition of {topic} has no leader"
         waited_ms = self.exchange.waits.record_failure(self.name, now_ms, code, reason)
         self.exchange.try_another_broker()
-        self.exchange.call_at(now_ms + self.exchange.timeouts.pause_ms(waited_ms), self.find)
+        self.exchange.call_at(
+            now_ms + self.exchange.timeouts.pause_ms(waited_ms), self.find_if_unknown
+        )

@@ -19,11 +19,11 @@ from kcluster.client_core.coordinator_connection import (
 )
 from kcluster.client_core.exchange import METADATA_VERSION, metadata_request
 from kcluster.client_core.operations import (
-    RetryReason,
+    LastRetryError,
     fetch_metadata,
     raise_for_error,
     raise_for_result,
-    send_once,
+    send_until_response,
 )
 from kcluster.client_core.partition_requests import partition_results
 from kcluster.client_core.results import GroupListing
@@ -82,15 +82,15 @@ def if_supported(operation: Operation[T]) -> Operation[T | None]:
 def find_coordinator(kind: CoordinatorType, key: str) -> Operation[int]:
     """Return the id of the broker that coordinates this group or transactional id, which need not
     exist."""
-    with RetryReason() as reason:
+    with LastRetryError() as reason:
         while True:
             request = find_coordinator_request(kind.key_type, [key])
-            response = yield from send_once(ANY, request, FIND_COORDINATOR_VERSION)
+            response = yield from send_until_response(ANY, request, FIND_COORDINATOR_VERSION)
             result = response.coordinators[0] if response.coordinators else response
             if result.error_code not in NOT_YET:
                 raise_for_result(result, f"{kind.name} {key}")
                 return int(result.node_id)
-            yield from reason.wait(result.error_code, result.error_message)
+            yield from reason.record_and_back_off(result.error_code, result.error_message)
 
 
 def send_to_coordinator(
@@ -108,7 +108,7 @@ def send_to_coordinator(
     request that changes nothing (`is_read_only`) has a short timeout, so that it soon reaches the
     next coordinator when this one hangs."""
     timeout_ms = FIRST_TIMEOUT_MS
-    with RetryReason() as reason:
+    with LastRetryError() as reason:
         while True:
             broker = yield from find_coordinator(kind, key)
             request_ms = timeout_ms if is_read_only else None
@@ -117,13 +117,15 @@ def send_to_coordinator(
             code = ErrorCode.COORDINATOR_NOT_AVAILABLE if response is None else code_of(response)
             if code not in REPEATED:
                 return response, broker
-            yield from reason.wait(code, f"{kind.name} {key}: {ErrorCode(code).name}")
+            yield from reason.record_and_back_off(
+                code, f"{kind.name} {key}: {ErrorCode(code).name}"
+            )
 
 
 # --- several coordinators -----------------------------------------------------------------
 
 
-def split_keys(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
+def split_into_chunks(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
     """Return the items of `keys`, with each list split into chunks of at most KEYS_PER_REQUEST."""
     return [
         (receiver, list(all[at : at + KEYS_PER_REQUEST]))
@@ -149,9 +151,11 @@ def keys_by_coordinator(
     Keys without a coordinator are left out. All are, if the broker cannot look up several keys with
     one request (KIP-699)."""
     by_broker: dict[int, list[str]] = {}
-    for broker, some in split_keys({ANY: keys}):
+    for broker, some in split_into_chunks({ANY: keys}):
         request = find_coordinator_request(kind.key_type, some)
-        response = yield from if_supported(send_once(broker, request, FIND_COORDINATOR_VERSION))
+        response = yield from if_supported(
+            send_until_response(broker, request, FIND_COORDINATOR_VERSION)
+        )
         if response is None:
             break
         for result in response.coordinators:
@@ -174,14 +178,14 @@ def send_to_all_coordinators(
     # The responses are used only if no coordinator has changed while they were collected; otherwise
     # everything is repeated.
     timeout_ms = FIRST_TIMEOUT_MS
-    with RetryReason() as reason:
+    with LastRetryError() as reason:
         while True:
             before, brokers = yield from _possible_coordinators(kind)
             code = int(ErrorCode.COORDINATOR_NOT_AVAILABLE)
             if lost := [tp for tp, (leader, _) in before.items() if leader == NO_LEADER]:
-                yield from reason.wait(code, f"{min(lost)} has no leader")
+                yield from reason.record_and_back_off(code, f"{min(lost)} has no leader")
                 continue
-            if brokers and (yield from _leaders_are_up_to_date(kind, brokers, before, timeout_ms)):
+            if brokers and (yield from _leaders_know_they_lead(kind, brokers, before, timeout_ms)):
                 responses = yield [
                     SendRequest(id, request, timeout_ms=timeout_ms) for id in brokers
                 ]
@@ -193,7 +197,7 @@ def send_to_all_coordinators(
                         break
                 code = refused or code
             timeout_ms = min(2 * timeout_ms, LAST_TIMEOUT_MS)
-            yield from reason.wait(code)
+            yield from reason.record_and_back_off(code)
     for response in responses:
         raise_for_error(response.error_code)
     return list(zip(brokers, responses, strict=True))
@@ -216,7 +220,7 @@ def _partition_leaders(response: MetadataResponse) -> Leaders:
     return {tp: (part.leader_id, part.leader_epoch) for tp, part in parts}
 
 
-def _leaders_are_up_to_date(
+def _leaders_know_they_lead(
     kind: CoordinatorType, brokers: list[int], leaders: Leaders, timeout_ms: int
 ) -> Operation[bool]:
     """Whether each broker knows all partitions that it leads. A broker that does not know one yet

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.old_names import OldDeliveryMembers
+from kcluster.client_core.old_names import OldDeliveryAliases
 from kcluster.client_core.producer_id import NO_PRODUCER
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import BatchBuilder, read_records
@@ -69,7 +69,7 @@ class ProducerBatch:
         """The batches that have replaced this one."""
         self.is_part = False
 
-    def reopen(self) -> None:
+    def reopen_for_new_sequence(self) -> None:
         """Decode the encoded batch back into a builder, so that it can be encoded again with other
         sequence numbers."""
         assert self.payload is not None
@@ -108,7 +108,7 @@ class ProducerBatch:
         self.builder = self.payload = None
 
 
-class Delivery(OldDeliveryMembers):
+class Delivery(OldDeliveryAliases):
     """The result of `Producer.send`: whether one record has been written, and where."""
 
     __slots__ = ("_batch", "_index")
@@ -145,7 +145,7 @@ class Delivery(OldDeliveryMembers):
             return -1
         return outcome.base_offset + index
 
-    def _placed(self, batch: ProducerBatch, index: int) -> None:
+    def _set_batch_position(self, batch: ProducerBatch, index: int) -> None:
         """Record that this record is now at position `index` of this batch."""
         self._batch, self._index = batch, index
 

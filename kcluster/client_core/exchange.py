@@ -26,7 +26,7 @@ from kcluster.client_core.pending_requests import (
     PendingRequests,
     Timeouts,
     broker_of_connection,
-    second_connection,
+    second_connection_id,
 )
 from kcluster.client_core.topic_view import PartitionLeader, TopicView
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
@@ -35,12 +35,12 @@ from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 
 __all__ = [
-    "Exchange",
+    "BrokerExchange",
     "OutgoingRequest",
     "PendingRequest",
     "Timeouts",
     "broker_of_connection",
-    "second_connection",
+    "second_connection_id",
 ]
 
 API_VERSIONS_VERSION: Final = 3
@@ -72,7 +72,8 @@ TRANSIENT: Final = RETRIABLE - {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.
 
 
 CLUSTER: Final = "the cluster"
-"""The key under which `RetryWaits` records that a client waits for its first Metadata response."""
+"""The key under which `OngoingRetries` records that a client waits for its first Metadata
+response."""
 
 
 def api_versions_request() -> ApiVersionsRequest:
@@ -85,7 +86,7 @@ def metadata_request(names: Iterable[str] | None, *, may_create: bool = False) -
     return MetadataRequest(topics=topics, allow_auto_topic_creation=may_create)
 
 
-class Exchange(PendingRequests):
+class BrokerExchange(PendingRequests):
     def __init__(
         self, brokers: list[int], patience: Timeouts | None = None, *, creates_topics: bool = False
     ) -> None:
@@ -122,7 +123,7 @@ class Exchange(PendingRequests):
     def on_connection_lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
         super().on_connection_lost(broker_id, now_ms, why)
         if self.topics or self._needs_rebootstrap:
-            self.refresh_soon(now_ms)
+            self.refresh_metadata_soon(now_ms)
 
     def tick(self, now_ms: int) -> None:
         if self._refresh_at_ms is not None and now_ms >= self._refresh_at_ms:
@@ -164,15 +165,15 @@ class Exchange(PendingRequests):
         in_flight: dict[int, int] = {}
         """Correlation ids of the requests that may still get a response, by broker."""
 
-        def send_to_next(now_ms: int) -> None:
+        def send_to_next_broker(now_ms: int) -> None:
             broker = left.pop(0)
             asked.append(broker)
 
-            def on_response_late(now_ms: int) -> None:
+            def on_response_overdue(now_ms: int) -> None:
                 if left and broker == asked[-1]:
-                    send_to_next(now_ms)
+                    send_to_next_broker(now_ms)
 
-            def on_response(result: Any, now_ms: int) -> None:
+            def accept_first_response(result: Any, now_ms: int) -> None:
                 if in_flight.pop(broker, None) is None:
                     return  # Another broker has responded.
                 if result is not None:
@@ -183,16 +184,16 @@ class Exchange(PendingRequests):
                         self.prefer_broker(broker)
                 elif in_flight:
                     if left and now_ms < until_ms:
-                        send_to_next(now_ms)
+                        send_to_next_broker(now_ms)
                     return
                 done(result, now_ms)
 
             in_flight[broker] = self.send_request(
-                broker, request, version, on_response, now_ms=now_ms,
-                timeout_ms=until_ms - now_ms, on_late=on_response_late if left else None,
+                broker, request, version, accept_first_response, now_ms=now_ms,
+                timeout_ms=until_ms - now_ms, on_late=on_response_overdue if left else None,
             )  # fmt: skip
 
-        send_to_next(now_ms)
+        send_to_next_broker(now_ms)
 
     def send_to_leader(
         self,
@@ -312,10 +313,10 @@ class Exchange(PendingRequests):
             for view in self.topics.values()
         )
         request = metadata_request(sorted(self.topics), may_create=may_create)
-        done, brokers = self._handle_metadata_response, self._metadata_brokers()
+        done, brokers = self._handle_metadata_response, self._brokers_to_ask_for_metadata()
         self.send_to_any(request, METADATA_VERSION, done, now_ms=now_ms, brokers=brokers)
 
-    def _metadata_brokers(self) -> list[int]:
+    def _brokers_to_ask_for_metadata(self) -> list[int]:
         """Return the brokers for the next Metadata request, in order. After a failure, the first
         place rotates through all brokers, including the bootstrap brokers."""
         if not self._has_no_response:
@@ -332,7 +333,7 @@ class Exchange(PendingRequests):
         has_others = not set(self._first_brokers) <= set(self.brokers)
         return has_others and all(id in self.lost_because for id in self.brokers)
 
-    def refresh_soon(self, now_ms: int, pause_ms: int = 0) -> None:
+    def refresh_metadata_soon(self, now_ms: int, pause_ms: int = 0) -> None:
         """Request Metadata after a pause of at least `pause_ms`. The pause grows while Metadata
         remains incomplete."""
         since_ms = now_ms if self._incomplete_since_ms is None else self._incomplete_since_ms
@@ -358,7 +359,7 @@ class Exchange(PendingRequests):
             self._has_no_response = True
             self._incomplete_since_ms = now_ms - self.waits.record_failure(CLUSTER, now_ms)
             self.try_another_broker()
-            self.refresh_soon(now_ms)
+            self.refresh_metadata_soon(now_ms)
             return
         self.waits.end(CLUSTER)
         self._has_no_response = False
@@ -408,7 +409,7 @@ class Exchange(PendingRequests):
             # Topics were added by `track_topic` after this request was sent.
             self.refresh_metadata(now_ms)
         elif faults_ms:
-            self.refresh_soon(now_ms)
+            self.refresh_metadata_soon(now_ms)
         if self.topics:
             self._schedule_refresh(now_ms + self.timeouts.metadata_ms)
         self.on_metadata(now_ms)

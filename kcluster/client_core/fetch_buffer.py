@@ -76,7 +76,7 @@ class FetchBuffer:
         self.size_bytes += batch.encoded_bytes
         self.update_readiness(state)
 
-    def give_back(self, state: AssignedPartition, records: list[Record]) -> None:
+    def put_back_records(self, state: AssignedPartition, records: list[Record]) -> None:
         """Put back the records last taken from this partition, so that the next `take` returns
         them."""
         state.batches.appendleft(_PutBackRecords(records))
@@ -91,7 +91,7 @@ class FetchBuffer:
         else:
             self._ready.pop(state.tp, None)
 
-    def drop(self, state: AssignedPartition) -> None:
+    def drop_and_rewind(self, state: AssignedPartition) -> None:
         """Drop the records of a partition, and set its position back to the first of them."""
         if state.batches:
             state.rewind_to(state.batches[0].next_offset)
@@ -121,7 +121,7 @@ class FetchBuffer:
             if buffered >= self._settings.buffer_records > state.buffered:
                 self.has_made_room = True
             if batch.problem:
-                self.drop(state)
+                self.drop_and_rewind(state)
                 self.damaged.append((state, batch.problem))
             elif not batch.records_left:
                 state.batches.popleft()

@@ -12,7 +12,7 @@ from kcluster.basics.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core.fetched_batch import OLD_FORMAT
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
-from kcluster.wire.records.batches import MAGIC, BatchHeader, check_crc, iter_batches
+from kcluster.wire.records.batches import MAGIC, BatchHeader, has_valid_crc, iter_batches
 
 FETCH_VERSION: Final = 12
 """The last version that names topics. Later ones have topic ids in their place (KIP-516)."""
@@ -53,7 +53,7 @@ class ResponseBatch(msgspec.Struct, frozen=True, gc=False):
     @property
     def is_intact(self) -> bool:
         """Whether the CRC is correct. Each call computes it."""
-        return check_crc(self.data, 0, len(self.data))
+        return has_valid_crc(self.data, 0, len(self.data))
 
     @property
     def has_records(self) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.errors import ErrorCode, RemoteProtocolError
-from kcluster.wire.records.batches import BatchHeader, Record, read_sized_parts
+from kcluster.wire.records.batches import BatchHeader, Record, read_sized_chunks
 from kcluster.wire.records.search import RecordSearch
 
 BATCH_OVERHEAD_BYTES: Final = 500
@@ -47,7 +47,7 @@ class FetchedBatch:
         """The memory of the part that was decoded last."""
         self._first = 0
         self._unread = header.record_count
-        read = read_sized_parts if search is None else search.read_sized_parts
+        read = read_sized_chunks if search is None else search.read_matching_chunks
         self._parts = read(bytes(batch))
         self._records: list[Record] = []
 

@@ -18,8 +18,8 @@ shares a lock with it. Every attribute can have changed after that. The owner ma
 
 - With `asks_before_revoking`, a partition leaves `membership.owned` only after `revoke_now`, unless
   it is lost. So the program can process its records and commit their offsets for `rebalance_ms`.
-- `take` returns no record of a partition that is to be revoked, or was lost. This also holds after
-  the process was suspended for longer than its session; see `StallDetector` in `member.py`.
+- `take_records` returns no record of a partition that is to be revoked, or was lost. This also
+  holds after the process was suspended for longer than its session; see `ProcessPauseDetector`.
 - `events` has all changes in order, until the owner removes them. Each is added after it happened.
 """
 
@@ -37,13 +37,13 @@ from kcluster.client_core.classic_membership import (
     MembershipSettings,
     MemberState,
 )
+from kcluster.client_core.committed_offsets import GroupOffsets
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec, OffsetSpecType
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.coordinator_connection import CoordinatorConnection
-from kcluster.client_core.exchange import Exchange
-from kcluster.client_core.offsets import GroupOffsets
-from kcluster.client_core.topic_pattern import TopicPattern
+from kcluster.client_core.exchange import BrokerExchange
+from kcluster.client_core.topic_pattern import TopicPatternWatcher
 from kcluster.errors import ApiError
 
 REVOKE_MS: Final = 5_000
@@ -51,11 +51,13 @@ REVOKE_MS: Final = 5_000
 records since the last commit are delivered again."""
 
 TAKEN_RECORDS: Final = 500
-"""How many records `take` returns at most, unless it is called with a limit (`max.poll.records`). A
-program that needs more than `rebalance_ms` for them leaves the group, and gets the same again."""
+"""How many records `take_records` returns at most, unless it is called with a limit
+(`max.poll.records`). A program that needs more than `rebalance_ms` for them leaves the group, and
+gets the same again."""
 
 GAPS_MS: Final = 100
-"""How often all partitions are checked for offsets without records; see `_skip_trailing_gaps`."""
+"""How often all partitions are checked for offsets without records; see
+`_advance_commits_past_gaps`."""
 
 COMMITTING: Final = frozenset({MemberState.STABLE, MemberState.GIVING_UP})
 """The states in which the group accepts commits of this member."""
@@ -93,7 +95,7 @@ class _Revocation:
 class GroupConsumerCore:
     def __init__(
         self,
-        exchange: Exchange,
+        exchange: BrokerExchange,
         group: str,
         topics: list[str] | re.Pattern[str],
         start: OffsetSpec,
@@ -109,14 +111,17 @@ class GroupConsumerCore:
         self.events: list[PartitionsAssigned | PartitionsRevoked] = []
         """Assigned and revoked partitions, oldest first. The caller removes the events."""
         self.asks_before_revoking = False
-        """Keep partitions that are to be revoked in `revoking` until the owner calls `revoke_now`,
-        but at most for `rebalance_ms`. The program may still process their records, and can commit
-        their offsets before."""
+        """Keep partitions that are to be revoked in `partitions_to_revoke` until the owner calls
+        `revoke_now`, but at most for `rebalance_ms`. The program may still process their records,
+        and can commit their offsets before."""
         self.consumer = ConsumerCore(exchange, consumer)
         self.coordination = CoordinatorConnection(exchange, group)
-        self._pattern: TopicPattern | None = None
+        self._pattern: TopicPatternWatcher | None = None
         if isinstance(topics, re.Pattern):
-            self._pattern, topics = TopicPattern(exchange, topics, self._on_topics_listed), []
+            self._pattern, topics = (
+                TopicPatternWatcher(exchange, topics, self._on_topics_listed),
+                [],
+            )
         self._awaits_topics = False
         """Whether this member joins as soon as it knows which topics match its pattern."""
         self.membership: ClassicMembership | ConsumerMembership
@@ -153,7 +158,7 @@ class GroupConsumerCore:
         self._revocation: _Revocation | None = None
         self._poll_by_ms: int | None = None
         """When this member leaves the group, unless the program polls before."""
-        exchange.on_metadata = self.pump
+        exchange.on_metadata = self.send_due_requests
 
     # --- called by the owner
 
@@ -167,34 +172,34 @@ class GroupConsumerCore:
             self._awaits_topics = True
             self._pattern.list_topics(now_ms)
 
-    def record_poll(self, now_ms: int) -> None:
+    def reset_poll_timer(self, now_ms: int) -> None:
         """Record that the program is polling. Call this when a poll begins, and before each of its
         waits.
 
         Heartbeats do not show whether the program still works. So a member that was not polled for
         `rebalance_ms` leaves the group and loses its partitions, and joins again with this call."""
-        if not self.is_out:
+        if not self.is_out_of_group:
             self._poll_by_ms = now_ms + self.membership.settings.rebalance_ms
-            self.membership.check_for_stall(now_ms)
+            self.membership.check_for_process_pause(now_ms)
             self.membership.rejoin_after_poll_timeout(now_ms)
 
     def leave(self, now_ms: int) -> None:
         self._poll_by_ms, self._awaits_topics = None, False
         self.membership.leave(now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
-    def take(self, limit: int | None = None) -> list[ConsumerRecord]:
+    def take_records(self, limit: int | None = None) -> list[ConsumerRecord]:
         """Return fetched records, at most `limit`. There are none while this member cannot be sure
         that it still has its partitions, because the client was suspended."""
         if not self.membership.presence.is_sure:
             return []
-        taken = self.consumer.take(TAKEN_RECORDS if limit is None else limit)
+        taken = self.consumer.take_records(TAKEN_RECORDS if limit is None else limit)
         self._undone.update(self.consumer.buffer.last_taken)
         return taken
 
-    def give_back(self, taken: list[ConsumerRecord]) -> None:
-        """Put back the last records of the last `take`, so that they are not committed."""
-        for tp, offset in self.consumer.give_back(taken).items():
+    def put_back_records(self, taken: list[ConsumerRecord]) -> None:
+        """Put back the last records of the last `take_records`, so that they are not committed."""
+        for tp, offset in self.consumer.put_back_records(taken).items():
             if tp in self._undone:
                 self._undone[tp] = offset - 1
 
@@ -212,9 +217,9 @@ class GroupConsumerCore:
             if tp in self.membership.owned:
                 self.offsets.set_next_commit(tp, offset)
                 self._moved.add(tp)
-        self._skip_trailing_gaps(list(self.offsets.uncommitted))
+        self._advance_commits_past_gaps(list(self.offsets.uncommitted))
         self._commit_at_ms = now_ms
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     def on_transaction_commit(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Record that a transaction has committed these offsets."""
@@ -232,18 +237,19 @@ class GroupConsumerCore:
         self.consumer.seek(tp, start)
 
     @property
-    def revoking(self) -> list[TopicPartition]:
+    def partitions_to_revoke(self) -> list[TopicPartition]:
         """Partitions that wait for `revoke_now` before they are given up. See
         `asks_before_revoking`."""
         revocation = self._revocation
         return [] if revocation is None or revocation.has_stopped else list(revocation.partitions)
 
     def revoke_now(self, now_ms: int, partitions: list[TopicPartition] | None = None) -> None:
-        """Give up the partitions in `revoking`, once their offsets are committed, or after
-        `REVOKE_MS`.
+        """Give up the partitions in `partitions_to_revoke`, once their offsets are committed, or
+        after `REVOKE_MS`.
 
-        `partitions`: what `revoking` has returned. If it has changed since, nothing happens: the
-        partitions were lost, and the program does not know yet that others are to be revoked."""
+        `partitions`: what `partitions_to_revoke` has returned. If it has changed since, nothing
+        happens: the partitions were lost, and the program does not know yet that others are to be
+        revoked."""
         revocation = self._revocation
         if revocation is None or revocation.has_stopped:
             return
@@ -260,18 +266,18 @@ class GroupConsumerCore:
             tp, offset = consumed.tp, consumed.record.offset
             # Ignore records that were taken in an earlier generation: the member that had the
             # partition in between may have committed a higher offset.
-            if tp in reading and offset >= self.consumer.begin_offset(tp) >= 0:
+            if tp in reading and offset >= self.consumer.first_read_offset(tp) >= 0:
                 self.offsets.mark_processed(tp, offset + 1)
                 self._moved.discard(tp)
                 if self._undone.get(tp, offset) <= offset:
                     self._undone.pop(tp, None)
 
     @property
-    def is_out(self) -> bool:
+    def is_out_of_group(self) -> bool:
         return self.membership.state is MemberState.OUT and not self._awaits_topics
 
     @property
-    def problem(self) -> ApiError | None:
+    def fatal_error(self) -> ApiError | None:
         """Why this consumer is no longer a member, if that is so. Topics and partitions that cannot
         be read are in `consumer.problems`."""
         return self.membership.problem
@@ -290,7 +296,7 @@ class GroupConsumerCore:
         deadlines = [
             self.consumer.next_deadline(),
             self.membership.next_deadline(),
-            self.offsets.fetch_deadline(),
+            self.offsets.next_offset_fetch_ms(),
             self._poll_by_ms,
         ]
         commit_ms = self.offsets.commit_deadline()
@@ -304,23 +310,23 @@ class GroupConsumerCore:
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
-    def pump(self, now_ms: int) -> None:
+    def send_due_requests(self, now_ms: int) -> None:
         if self._poll_by_ms is not None and now_ms >= self._poll_by_ms:
             self._poll_by_ms = None
             self.membership.leave_until_next_poll(now_ms)
         self._report_missing_topics(now_ms)
-        self.membership.pump(now_ms)
+        self.membership.send_due_requests(now_ms)
         self.offsets.fetch_committed(now_ms)
-        self.consumer.pump(now_ms)
-        for tp in [tp for tp in self._unplaced if self.consumer.begin_offset(tp) >= 0]:
+        self.consumer.send_due_requests(now_ms)
+        for tp in [tp for tp in self._unplaced if self.consumer.first_read_offset(tp) >= 0]:
             self._unplaced.discard(tp)
-            self.offsets.mark_processed(tp, self.consumer.begin_offset(tp))
+            self.offsets.mark_processed(tp, self.consumer.first_read_offset(tp))
             self._commit_at_ms = now_ms
         if now_ms >= self._gaps_at_ms:
             self._gaps_at_ms = now_ms + GAPS_MS
-            self._skip_trailing_gaps(self.consumer.assignment)
+            self._advance_commits_past_gaps(self.consumer.assignment)
         if now_ms >= self._commit_at_ms and self._may_commit() and self.offsets.commit(now_ms):
             self._commit_at_ms = now_ms + self._commit_ms
         self._continue_revocation(now_ms)
@@ -379,9 +385,9 @@ class GroupConsumerCore:
         else:
             self._unplaced.add(tp)
             start = self.consumer.start_position_for(tp, self._start)
-        self.offsets.epochs[tp] = self.consumer.add(tp, start, now_ms, epoch)
+        self.offsets.epochs[tp] = self.consumer.add_partition(tp, start, now_ms, epoch)
 
-    def _skip_trailing_gaps(self, partitions: Iterable[TopicPartition]) -> None:
+    def _advance_commits_past_gaps(self, partitions: Iterable[TopicPartition]) -> None:
         """Move the offset to commit to the fetch position, in partitions whose fetched records are
         all processed. After the last record there may be offsets without one, because of compaction
         or the marker of a transaction; without this, the group would have a lag."""
@@ -389,13 +395,16 @@ class GroupConsumerCore:
             return  # This commit could arrive after that of a transaction, and replace it.
         for tp in partitions:
             if tp not in self._undone and tp not in self._moved:
-                at, position = self.offsets.position(tp), self.consumer.drained_position(tp)
+                at, position = (
+                    self.offsets.processed_offset(tp),
+                    self.consumer.position_if_buffer_empty(tp),
+                )
                 if at is not None and at < position:
                     self.offsets.mark_processed(tp, position)
 
     def _stop_reading(self, partitions: list[TopicPartition]) -> None:
-        self._skip_trailing_gaps(partitions)
-        self.consumer.remove(partitions)
+        self._advance_commits_past_gaps(partitions)
+        self.consumer.remove_partitions(partitions)
         for tp in partitions:
             self._unplaced.discard(tp)
             self._moved.discard(tp)

@@ -1,8 +1,9 @@
 """Assigns partitions to the members of a classic group. The member that leads the group does this.
 
-`begin` requests Metadata of all topics that any member subscribes to. Once `is_ready` returns True,
-`assign` distributes the partitions. Later, `partition_counts_changed` returns True when the number
-of partitions has changed, and the leader then starts a rebalance.
+`prepare_assignment` requests Metadata of all topics that any member subscribes to. Once
+`is_ready_to_assign` returns True, `assign` distributes the partitions. Later,
+`partition_counts_changed` returns True when the number of partitions has changed, and the leader
+then starts a rebalance.
 
 A static leader that comes back is told to keep the assignment of its group (KIP-814). It then waits
 for the same Metadata, so that it notices later changes, and assigns nothing.
@@ -15,7 +16,7 @@ from collections.abc import Iterable
 
 from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core.assignors import ASSIGNORS
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.member import MembershipSettings
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
@@ -29,7 +30,7 @@ from kcluster.wire.messages.sync_group import SyncGroupRequestAssignment
 
 
 class GroupLeader:
-    def __init__(self, exchange: Exchange, settings: MembershipSettings) -> None:
+    def __init__(self, exchange: BrokerExchange, settings: MembershipSettings) -> None:
         self._exchange = exchange
         self._settings = settings
         self._members: list[tuple[str, Subscription]] = []
@@ -43,7 +44,7 @@ class GroupLeader:
         """The number of partitions of each topic at the last assignment."""
         self._recount_at_ms = 0
 
-    def begin(self, response: JoinGroupResponse, now_ms: int) -> int:
+    def prepare_assignment(self, response: JoinGroupResponse, now_ms: int) -> int:
         """Prepare an assignment for the members in this response.
 
         Returns when to assign at the latest, in ms."""
@@ -61,7 +62,7 @@ class GroupLeader:
         self._until_ms = now_ms + self._settings.assign_ms
         return self._until_ms
 
-    def is_ready(self, now_ms: int) -> bool:
+    def is_ready_to_assign(self, now_ms: int) -> bool:
         """Whether the partitions of all topics are known, or the time to wait for that is over."""
         if now_ms >= self._until_ms:
             return True
@@ -79,7 +80,7 @@ class GroupLeader:
             for member, partitions in assignment.items()
         ]
 
-    def on_assignment_kept(self, partitions: Iterable[TopicPartition]) -> None:
+    def on_static_leader_rejoined(self, partitions: Iterable[TopicPartition]) -> None:
         """Record the partitions of this static leader after it rejoined and kept the group's
         previous assignment (KIP-814).
 

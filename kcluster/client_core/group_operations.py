@@ -14,6 +14,13 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Operation, Pause, SendRequest
+from kcluster.client_core.committed_offsets import (
+    OFFSET_COMMIT_VERSION,
+    OFFSET_FETCH_VERSION,
+    offset_commit_request,
+    offset_fetch_request,
+    only_group,
+)
 from kcluster.client_core.coordinator_connection import NOT_YET
 from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
@@ -25,21 +32,14 @@ from kcluster.client_core.coordinator_operations import (
     names_by_coordinator,
     send_to_all_coordinators,
     send_to_coordinator,
-    split_keys,
+    split_into_chunks,
 )
-from kcluster.client_core.group_types import (
+from kcluster.client_core.group_descriptions import (
     KNOWN_TYPES,
     describe_request,
     group_from_description,
     group_from_listing,
     parse_listings,
-)
-from kcluster.client_core.offsets import (
-    OFFSET_COMMIT_VERSION,
-    OFFSET_FETCH_VERSION,
-    offset_commit_request,
-    offset_fetch_request,
-    only_group,
 )
 from kcluster.client_core.operations import (
     EARLIEST,
@@ -105,7 +105,7 @@ def describe_group(group: str) -> Operation[r.Group]:
         described = yield from _describe_listed_group(listed)
         if described is not None:
             return described
-        yield _pause_for_group(group)
+        yield _describe_retry_pause(group)
 
 
 def _find_listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | None, int]]:
@@ -141,14 +141,14 @@ def describe_groups(
             # A request of its own shows why a group was left out.
             group = described.get(listing.group) or (yield from _describe_listed_group(listing))
             if group is None:
-                yield _pause_for_group(listing.group)
+                yield _describe_retry_pause(listing.group)
                 break
             results.append(group)
         else:
             return (yield from _add_offsets_and_lag(results, chosen)) if with_offsets else results
 
 
-def _pause_for_group(group: str) -> Pause:
+def _describe_retry_pause(group: str) -> Pause:
     return Pause(why=f"the coordinator of group {group} has not described it yet")
 
 
@@ -180,7 +180,7 @@ def _send_describe_requests(listed: Iterable[r.GroupListing]) -> Operation[list[
         names.setdefault((listing.coordinator, listing.type), []).append(listing.group)
     responses = yield [
         SendRequest(coordinator, describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
-        for (coordinator, type), some in split_keys(names)
+        for (coordinator, type), some in split_into_chunks(names)
     ]
     return [group for response in responses if response is not None for group in response.groups]
 
@@ -217,15 +217,17 @@ def committed_offsets_by_group(
 ) -> Operation[dict[str, dict[TopicPartition, int]]]:
     """Return the committed offsets of listed groups, by group name. Groups with an error in a
     partition are left out (`committed` raises that error), and so are those that
-    `fetch_listed_offsets` leaves out."""
+    `fetch_offsets_of_groups` leaves out."""
     return {
         name: {tp: part.committed_offset for tp, part in parts.items()}
-        for name, parts in (yield from fetch_listed_offsets(listed)).items()
+        for name, parts in (yield from fetch_offsets_of_groups(listed)).items()
         if not any(part.error_code for part in parts.values())
     }
 
 
-def fetch_listed_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str, FetchedOffsets]]:
+def fetch_offsets_of_groups(
+    listed: Iterable[r.GroupListing],
+) -> Operation[dict[str, FetchedOffsets]]:
     """Fetch the committed offsets of listed groups, by group name. Share groups are left out, and
     so are groups with an error, such as those that have moved since."""
     names = names_by_coordinator(group for group in listed if group.type != SHARE)
@@ -237,13 +239,13 @@ def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str
     """Fetch the committed offsets of these groups, with one request for many groups of a
     coordinator (KIP-709, Kafka 3.0)."""
 
-    def build_request(some: list[str]) -> of.OffsetFetchRequest:
-        groups = [of.OffsetFetchRequestGroup(group_id=name, topics=None) for name in some]
+    def build_offset_fetch(group_ids: list[str]) -> of.OffsetFetchRequest:
+        groups = [of.OffsetFetchRequestGroup(group_id=name, topics=None) for name in group_ids]
         return of.OffsetFetchRequest(groups=groups)
 
     responses = yield [
-        SendRequest(coordinator, build_request(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
-        for coordinator, some in split_keys(names)
+        SendRequest(coordinator, build_offset_fetch(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
+        for coordinator, some in split_into_chunks(names)
     ]
     return {
         group.group_id: _committed_partitions(group)
@@ -259,7 +261,7 @@ def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str,
     before Kafka 3.0 need it. `names` has the groups by coordinator. Groups with an error or without
     a response are left out."""
     fetched = {}
-    for coordinator, some in split_keys(names):
+    for coordinator, some in split_into_chunks(names):
         requests = [offset_fetch_request(name, None, require_stable=False) for name in some]
         responses = yield [
             SendRequest(coordinator, request, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS)
@@ -327,14 +329,14 @@ def fetch_group_offsets(group: str) -> Operation[FetchedOffsets]:
 def _send_offset_fetch(
     group: str, partitions: list[TopicPartition] | None, *, require_stable: bool
 ) -> Operation[tuple[int, FetchedOffsets]]:
-    def error_code_of(response: of.OffsetFetchResponse) -> int:
+    def offset_fetch_error_code(response: of.OffsetFetchResponse) -> int:
         part = only_group(response)
         codes = (entry.error_code for entry in _committed_partitions(part).values())
         return part.error_code or next((code for code in codes if code in NOT_YET), 0)
 
     request = offset_fetch_request(group, partitions, require_stable=require_stable)
     response, _ = yield from send_to_coordinator(
-        GROUPS, group, request, error_code_of, OFFSET_FETCH_VERSION, is_read_only=True
+        GROUPS, group, request, offset_fetch_error_code, OFFSET_FETCH_VERSION, is_read_only=True
     )
     part = only_group(response)
     return part.error_code, _committed_partitions(part)
@@ -421,7 +423,7 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
     coordinators = yield from keys_by_coordinator(GROUPS, names)
     responses = yield [
         SendRequest(broker, dg.DeleteGroupsRequest(groups_names=some))
-        for broker, some in split_keys(coordinators)
+        for broker, some in split_into_chunks(coordinators)
     ]
     received = [response for response in responses if response is not None]
     results = {result.group_id: result for response in received for result in response.results}

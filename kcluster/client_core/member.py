@@ -84,7 +84,7 @@ class MembershipSettings:
             )
 
 
-class StallDetector:
+class ProcessPauseDetector:
     """Detects that the client was suspended for so long that it may no longer be in its group.
 
     The coordinator removes a member that is suspended for longer than its session, as after Ctrl-Z,
@@ -100,7 +100,7 @@ class StallDetector:
         self._doubts_since_ms = 0
         """When the client resumed after a stall. It only matters while `is_sure` is False."""
 
-    def detect_stall(self, now_ms: int, absence_ms: int) -> bool:
+    def detect_pause(self, now_ms: int, absence_ms: int) -> bool:
         """Record that the client is running. Return True if it has not run for `absence_ms`, so
         that the coordinator has to confirm the membership."""
         has_stood_still = now_ms - self._ran_ms >= absence_ms
@@ -155,7 +155,7 @@ class Member(ABC):
         """The partitions of this member, including those that it is giving up."""
         self.problem: ApiError | None = None
         """The permanent error that ended the membership, if any."""
-        self.presence = StallDetector()
+        self.presence = ProcessPauseDetector()
         self._owner = owner
         self._is_asking = False
         """Whether a request is in flight."""
@@ -166,7 +166,7 @@ class Member(ABC):
         self._round = 0
         """A counter that increases with each call of `_enter_state`. Responses to earlier requests
         are ignored."""
-        coordination.on_found = self.pump
+        coordination.on_found = self.send_due_requests
 
     # --- called by the owner
 
@@ -189,18 +189,19 @@ class Member(ABC):
         if self.state is MemberState.AWAY:
             self._finish_leaving(now_ms)
         elif self.state is not MemberState.GIVING_UP:
-            # During a revocation, its callback `on_revoked` continues with leaving.
+            # During a revocation, `continue_after_revocation` goes on with leaving.
             self._begin_revocation(sorted(self.owned), now_ms)
 
-    def check_for_stall(self, now_ms: int) -> None:
+    def check_for_process_pause(self, now_ms: int) -> None:
         """Record that the client is running. If it was suspended for long, schedule a heartbeat at
-        once, to learn whether it is still a member; see `StallDetector`."""
-        has_stood_still = self.presence.detect_stall(now_ms, self._stall_limit_ms())
+        once, to learn whether it is still a member; see `ProcessPauseDetector`."""
+        has_stood_still = self.presence.detect_pause(now_ms, self._max_process_pause_ms())
         if has_stood_still and self.state in (MemberState.STABLE, MemberState.GIVING_UP):
             self._at_ms = now_ms
 
     def next_deadline(self) -> int | None:
-        """When to call `pump`. None while this waits for a response or for the coordinator."""
+        """When to call `send_due_requests`. None while this waits for a response or for the
+        coordinator."""
         at_ms = None if self._is_asking or not self.coordination.is_known else self._at_ms
         if self.state is MemberState.LEAVING:
             return self._leave_by_ms if at_ms is None else min(at_ms, self._leave_by_ms)
@@ -209,12 +210,12 @@ class Member(ABC):
     # --- for each protocol to define
 
     @abstractmethod
-    def pump(self, now_ms: int) -> None:
+    def send_due_requests(self, now_ms: int) -> None:
         """Take the membership steps that are due, such as finding the coordinator or sending a
         heartbeat."""
 
     @abstractmethod
-    def _stall_limit_ms(self) -> int:
+    def _max_process_pause_ms(self) -> int:
         """Return how long the client may be suspended before the coordinator may have removed this
         member."""
 
@@ -241,13 +242,13 @@ class Member(ABC):
 
     def _join(self, now_ms: int) -> None:
         self._enter_state(MemberState.JOINING, now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     def _revoke_partitions(self, partitions: list[TopicPartition], now_ms: int) -> None:
         """Have the owner give up these partitions, then call `_on_partitions_revoked`."""
         began = self._round
 
-        def on_revoked(now_ms: int) -> None:
+        def continue_after_revocation(now_ms: int) -> None:
             self.owned.difference_update(partitions)
             if self._round != began:
                 return
@@ -258,9 +259,9 @@ class Member(ABC):
                 self._on_partitions_revoked(now_ms)
 
         if partitions:
-            self._owner.revoke(partitions, now_ms, on_revoked)
+            self._owner.revoke(partitions, now_ms, continue_after_revocation)
         else:
-            on_revoked(now_ms)
+            continue_after_revocation(now_ms)
 
     def _lose_partitions(self, now_ms: int) -> None:
         if self.owned:

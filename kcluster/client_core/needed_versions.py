@@ -105,7 +105,7 @@ def _fields_lost_in_version(
     and the fields that contain such fields. Produce and Fetch usually have none, so their
     partitions are not visited."""
 
-    def is_affected(field: MessageField) -> bool:
+    def is_or_has_lost_field(field: MessageField) -> bool:
         if wanted not in field.versions or field.name in DISPENSABLE.get(api, ()):
             return False
         if version not in field.versions:
@@ -114,4 +114,4 @@ def _fields_lost_in_version(
             return False
         return bool(_fields_lost_in_version(api, field.type, version, wanted))
 
-    return tuple(filter(is_affected, fields_of(cls)))
+    return tuple(filter(is_or_has_lost_field, fields_of(cls)))

@@ -59,7 +59,7 @@ class VersionNegotiator:
         """(lowest, highest) supported version, by connection and API key."""
         self._pending: dict[int, _PendingApiVersions] = {}
 
-    def prepare(self, request: OutgoingRequest) -> list[OutgoingRequest]:
+    def set_version_or_queue(self, request: OutgoingRequest) -> list[OutgoingRequest]:
         """Return the requests to send now: this one in a supported version, ApiVersions, or none.
 
         Raises ApiError when the broker does not support the request."""

@@ -1,7 +1,8 @@
 """Keeps released names working after they were renamed. tests/released_names.txt lists them all.
 
-A function with a new name among its parameters also accepts the old one. `client/arguments.py` does
-this for the constructors of the clients, and `accepts_old_names` for a dataclass.
+A function with a new name among its parameters also accepts the old one.
+`client/argument_checks.py` does this for the constructors of the clients, and `accepts_old_names`
+for a dataclass.
 
 A few old names are declared beside the new ones. Type checkers need that for the fields of
 `ProducerSettings` and for `BegunFault` and `AsyncBegunFault`, which no package exports.
@@ -46,20 +47,20 @@ NEW_NAMES: Final = {
 T = TypeVar("T")
 
 
-class OldArguments(TypedDict, total=False):
+class OldArgumentNames(TypedDict, total=False):
     """The old names of the arguments of all clients, for type checkers."""
 
     where: Any
     patience: Any
 
 
-class OldProducerArguments(OldArguments, total=False):
+class OldProducerArgumentNames(OldArgumentNames, total=False):
     is_idempotent: bool
     delivery_ms: int
     creates_topics: bool
 
 
-class _OldMembers:
+class _OldNameAliases:
     """The base of mixins that declare methods and properties as `old_name: Any = "new_name"`. A
     class that inherits from such a mixin gets each of these members under its old name, too."""
 
@@ -68,31 +69,31 @@ class _OldMembers:
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
         for mixin in cls.__bases__:
-            if _OldMembers in mixin.__bases__:
+            if _OldNameAliases in mixin.__bases__:
                 for old_name in mixin.__annotations__:
                     setattr(cls, old_name, getattr(cls, getattr(mixin, old_name)))
 
 
-class OldAdminMembers(_OldMembers):
+class OldAdminAliases(_OldNameAliases):
     ids: Any = "broker_ids"
     led: Any = "partitions_with_leader"
 
 
-class OldConsumerMembers(_OldMembers):
+class OldConsumerAliases(_OldNameAliases):
     beginnings: Any = "beginning_offsets"
     ends: Any = "end_offsets"
 
 
-class OldDeliveryMembers(_OldMembers):
+class OldDeliveryAliases(_OldNameAliases):
     __slots__ = ()
-    placed: Any = "_placed"
+    placed: Any = "_set_batch_position"
 
 
-class OldFaultMembers(_OldMembers):
+class OldFaultAliases(_OldNameAliases):
     struck: Any = "hit_count"
 
 
-def with_new_names(
+def rename_old_arguments(
     function: str, given: dict[str, Any], parameters: Container[str], by_position: Container[str]
 ) -> dict[str, Any]:
     """Return the keyword arguments of a call, with each old argument name replaced by its new name,
@@ -118,7 +119,7 @@ def accepts_old_names(dataclass: type[T]) -> type[T]:
         if given.keys() > set(fields):  # `replace` gives all fields besides the changed ones
             replaced = {NEW_NAMES.get(name) for name in given}
             given = {name: value for name, value in given.items() if name not in replaced}
-        given = with_new_names(dataclass.__name__, given, fields, fields[: len(args)])
+        given = rename_old_arguments(dataclass.__name__, given, fields, fields[: len(args)])
         initialize(self, *args, **given)
 
     dataclass.__init__ = init_with_old_names  # type: ignore[assignment,method-assign]

@@ -60,7 +60,7 @@ K = TypeVar("K")
 # --- requests -----------------------------------------------------------------------------
 
 
-def send_once(
+def send_until_response(
     broker: int, request: Message, version: int | None = None, timeout_ms: int | None = None
 ) -> Operation[Any]:
     """Send a request to this broker, or to any (ANY), and return the first response, whatever its
@@ -86,7 +86,9 @@ def send_with_retries(
     try:
         while True:
             is_in_flight = True
-            response = yield from send_once(receiver, attempts.request, timeout_ms=timeout_ms)
+            response = yield from send_until_response(
+                receiver, attempts.request, timeout_ms=timeout_ms
+            )
             is_in_flight = False
             if (pause := attempts.handle_response(response)) is None:
                 return attempts.response
@@ -132,14 +134,14 @@ def collect_errors(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
     }
 
 
-class RetryReason:
+class LastRetryError:
     """Remembers why an operation waits. If the operation times out inside the `with` block, that
     reason is raised in place of REQUEST_TIMED_OUT."""
 
     def __init__(self) -> None:
         self.error: ApiError | None = None
 
-    def __enter__(self) -> RetryReason:
+    def __enter__(self) -> LastRetryError:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -147,7 +149,7 @@ class RetryReason:
         if is_late and self.error is not None:
             raise self.error from None
 
-    def wait(self, code: int, message: str | None = None) -> Operation[None]:
+    def record_and_back_off(self, code: int, message: str | None = None) -> Operation[None]:
         """Pause the operation before a retry, and remember this error as the reason to raise if it
         times out."""
         self.error = ApiError(ErrorCode(code), message)
@@ -192,19 +194,19 @@ def _to_partition(part: m.MetadataResponsePartition) -> r.Partition:
 
 def fetch_metadata(names: Iterable[str] | None) -> Operation[m.MetadataResponse]:
     """Request Metadata about these topics, or about all (None), without creating any."""
-    return send_once(ANY, metadata_request(names), METADATA_VERSION)
+    return send_until_response(ANY, metadata_request(names), METADATA_VERSION)
 
 
 def _fetch_complete_metadata(names: Sequence[str] | None) -> Operation[m.MetadataResponse]:
     """Request Metadata until no topic has a transient error, as new topics do."""
-    with RetryReason() as reason:
+    with LastRetryError() as reason:
         while True:
             response = yield from fetch_metadata(names)
             failing = (entry for entry in response.topics if entry.error_code in TRANSIENT)
             if (topic := next(failing, None)) is None:
                 return response
             code = ErrorCode(topic.error_code)
-            yield from reason.wait(code, f"topic {topic.name}: {code.name}")
+            yield from reason.record_and_back_off(code, f"topic {topic.name}: {code.name}")
 
 
 def _missing_topic_message(topic: m.MetadataResponseTopic) -> str | None:
@@ -415,10 +417,10 @@ def offsets(
     Raises ApiError when a partition does not exist or has no leader."""
     isolation = isolation_level_code(isolation_level)
 
-    def build_request(some: list[TopicPartition]) -> Message:
-        return partition_requests.list_offsets_request(dict.fromkeys(some, at), isolation)
+    def build_list_offsets(of_leader: list[TopicPartition]) -> Message:
+        return partition_requests.list_offsets_request(dict.fromkeys(of_leader, at), isolation)
 
-    results = yield from send_to_leaders(partitions, build_request)
+    results = yield from send_to_leaders(partitions, build_list_offsets)
     return {
         tp: r.Offset(part.offset, part.timestamp, leader) for tp, (part, leader) in results.items()
     }
@@ -432,15 +434,17 @@ def delete_records(
     Returns for each partition its new log start offset, or an ApiError if it was refused there. So
     some partitions can succeed while others fail."""
 
-    def partition_entry(tp: TopicPartition) -> dr.DeleteRecordsPartition:
+    def delete_records_entry(tp: TopicPartition) -> dr.DeleteRecordsPartition:
         return dr.DeleteRecordsPartition(partition_index=tp.partition, offset=before[tp])
 
-    def build_request(some: list[TopicPartition]) -> Message:
-        topics = build_request_topics(some, dr.DeleteRecordsTopic, partition_entry)
+    def build_delete_records(of_leader: list[TopicPartition]) -> Message:
+        topics = build_request_topics(of_leader, dr.DeleteRecordsTopic, delete_records_entry)
         return dr.DeleteRecordsRequest(topics=topics, timeout_ms=timeout_ms)
 
     response_ms = timeout_ms + 5_000
-    results = yield from send_to_leaders(before, build_request, response_ms, returns_errors=True)
+    results = yield from send_to_leaders(
+        before, build_delete_records, response_ms, returns_errors=True
+    )
     return {
         tp: r.Offset(part.low_watermark, -1, leader)
         if not part.error_code
@@ -462,7 +466,7 @@ def send_to_leaders(
     `topics_of` returns the topics of a response."""
     left = sorted(set(partitions))
     results: dict[TopicPartition, tuple[Any, int]] = {}
-    with RetryReason() as reason:
+    with LastRetryError() as reason:
         while left:
             leaders = yield from _find_leaders(left)
             by_leader: dict[int, list[TopicPartition]] = {}

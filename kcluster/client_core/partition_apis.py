@@ -11,8 +11,8 @@ from functools import partial
 from typing import Any, Final
 
 from kcluster.basics.model import READ_COMMITTED, TopicId, TopicPartition
+from kcluster.client_core import committed_offsets
 from kcluster.client_core import fetch_requests as fr
-from kcluster.client_core import offsets
 from kcluster.client_core.partition_requests import (
     LIST_OFFSETS_VERSION,
     build_request_topics,
@@ -91,7 +91,7 @@ def _list_offsets_api(isolation_level: int) -> PartitionApi:
 def _build_offset_commit(group: str, commits: Arguments, _ids: TopicIds) -> Message:
     metadata = {tp: text for tp, (_, text) in commits.items()}
     next_offsets = {tp: at for tp, (at, _) in commits.items()}
-    return offsets.offset_commit_request(group, next_offsets, metadata)
+    return committed_offsets.offset_commit_request(group, next_offsets, metadata)
 
 
 def _response_parts(response: Any) -> Parts:
@@ -112,7 +112,7 @@ def offset_fetch_api(group: str, action: str) -> PartitionApi:
     need no argument."""
 
     def build_offset_fetch(partitions: Arguments, _ids: TopicIds) -> Message:
-        return offsets.offset_fetch_request(group, partitions, require_stable=False)
+        return committed_offsets.offset_fetch_request(group, partitions, require_stable=False)
 
     return PartitionApi(action, 7, build_offset_fetch, _response_parts, group=group)
 

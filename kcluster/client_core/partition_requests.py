@@ -46,10 +46,10 @@ def list_offsets_request(
 ) -> lo.ListOffsetsRequest:
     """Build a request for the offsets that belong to timestamps, or to LATEST or EARLIEST."""
 
-    def partition_entry(tp: TopicPartition) -> lo.ListOffsetsPartition:
+    def list_offsets_entry(tp: TopicPartition) -> lo.ListOffsetsPartition:
         return lo.ListOffsetsPartition(partition_index=tp.partition, timestamp=timestamps[tp])
 
-    topics = build_request_topics(timestamps, lo.ListOffsetsTopic, partition_entry)
+    topics = build_request_topics(timestamps, lo.ListOffsetsTopic, list_offsets_entry)
     return lo.ListOffsetsRequest(
         replica_id=replica_id, isolation_level=isolation_level, topics=topics
     )

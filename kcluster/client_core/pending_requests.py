@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.waits import RetryWaits
+from kcluster.client_core.retry_waits import OngoingRetries
 from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
 
@@ -28,7 +28,7 @@ SECOND_CONNECTIONS: Final = 1 << 30
 """A broker id plus this number stands for a second connection to that broker."""
 
 
-def second_connection(broker_id: int) -> int:
+def second_connection_id(broker_id: int) -> int:
     """The id of the second connection to a broker. It carries requests that must not wait behind a
     Fetch, such as heartbeats, since a broker responds to the requests of a connection in order."""
     # Bootstrap addresses have negative ids, and no second connection.
@@ -114,7 +114,7 @@ class PendingRequests:
         self.lost_because: dict[int, str] = {}
         """Why the connection to a broker was lost or could not be opened, by broker id. The entry
         is removed when the broker responds again."""
-        self.waits = RetryWaits()
+        self.waits = OngoingRetries()
         self.state_of: Callable[[int], str] = lambda broker_id: ""
         """A function that returns the state that keeps a broker from responding, in one word such
         as "paused", or "" if none is known."""
@@ -155,7 +155,7 @@ class PendingRequests:
         self._pending[correlation] = PendingRequest(
             broker_id, request, now_ms, due_ms, deadline_ms, done, on_late, partitions
         )
-        response = api_of(request).response
+        response = api_of(request).response_class
         self.outgoing.append(OutgoingRequest(broker_id, correlation, request, version, response))
         return correlation
 
@@ -242,10 +242,10 @@ class PendingRequests:
         deadlines += [at_ms for at_ms, _ in self._later]
         return min(deadlines, default=None)
 
-    def in_flight(self) -> int:
+    def in_flight_count(self) -> int:
         return len(self._pending)
 
-    def pending(self) -> Iterable[PendingRequest]:
+    def in_flight_requests(self) -> Iterable[PendingRequest]:
         """Requests without a response, the oldest first."""
         return self._pending.values()
 

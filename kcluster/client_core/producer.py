@@ -30,7 +30,7 @@ from typing import Final
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.acks_zero import AcksZeroTracker
 from kcluster.client_core.deliveries import DeliveredBatch, Delivery, FailedBatch, ProducerBatch
-from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange
+from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, BrokerExchange
 from kcluster.client_core.partitioner import murmur2
 from kcluster.client_core.produce_requests import produce_request, split_into_requests
 from kcluster.client_core.producer_id import NO_PRODUCER, IdempotentProducerId
@@ -69,7 +69,9 @@ EVENTS_MAX: Final = 10_000
 
 
 class ProducerCore:
-    def __init__(self, exchange: Exchange, settings: ProducerSettings, random: Random) -> None:
+    def __init__(
+        self, exchange: BrokerExchange, settings: ProducerSettings, random: Random
+    ) -> None:
         """Create the state machine of a producer. `random` chooses partitions for records without a
         key."""
         self.settings = settings
@@ -105,7 +107,7 @@ class ProducerCore:
     def is_idle(self) -> bool:
         """Whether all records are acknowledged or have failed. With acks=0, after a call of
         `flush`: whether the brokers have received them."""
-        return not (self.buffered_bytes or self._unacknowledged.is_waiting)
+        return not (self.buffered_bytes or self._unacknowledged.awaits_confirmation)
 
     def send(
         self,
@@ -158,7 +160,7 @@ class ProducerCore:
         _close_batches(self._partitions, now_ms)
         for topic in self._unplaced:
             self._topics[topic].is_flushed = True
-        self.pump(now_ms)
+        self.send_ready_batches(now_ms)
 
     def unfinished_deliveries(self) -> list[Delivery]:
         """Return the records that are neither acknowledged nor failed: those that belong to no
@@ -170,7 +172,7 @@ class ProducerCore:
             deliveries += [Delivery(batch, batch.count - 1) for batch in state.batches]
         return deliveries
 
-    def fail_inherited_records(self) -> None:
+    def fail_records_after_fork(self) -> None:
         """Fail all unfinished records in a forked child process, because the parent sends them."""
         code = ErrorCode.NETWORK_EXCEPTION
         message = "the parent of this process sends the record, and learns the result"
@@ -178,7 +180,7 @@ class ProducerCore:
             batch = unfinished._batch
             if batch is None:
                 batch = ProducerBatch(TopicPartition("", -1), 0, 0)
-                unfinished._placed(batch, 0)
+                unfinished._set_batch_position(batch, 0)
             batch.complete(FailedBatch(*batch.tp, batch.count, code, message))
 
     def next_deadline(self) -> int | None:
@@ -197,9 +199,9 @@ class ProducerCore:
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
-        self.pump(now_ms)
+        self.send_ready_batches(now_ms)
 
-    def pump(self, now_ms: int) -> None:
+    def send_ready_batches(self, now_ms: int) -> None:
         """Send the batches that are ready, and give up those whose deadline is over."""
         transactions = self.transactions
         if transactions is not None and transactions.must_drop_records and self.buffered_bytes:
@@ -217,9 +219,9 @@ class ProducerCore:
             for group in split_into_requests(states, self.settings.request_bytes):
                 self._send_produce(leader, group, now_ms)
         if transactions is not None:
-            transactions.pump(now_ms, is_drained=not self.buffered_bytes)
+            transactions.send_next_request(now_ms, is_drained=not self.buffered_bytes)
         if not self.buffered_bytes:
-            self._unacknowledged.pump(now_ms)
+            self._unacknowledged.send_receipt_probes(now_ms)
 
     def _on_metadata(self, now_ms: int) -> None:
         """Drop unused topics, and retry at once in partitions that have a new leader."""
@@ -238,14 +240,14 @@ class ProducerCore:
                     continue
                 if leader.leader_epoch != state.waits_since_epoch:
                     state.waits_until_ms = min(state.waits_until_ms, now_ms)
-        self.pump(now_ms)
+        self.send_ready_batches(now_ms)
 
     def _resume_sending(self, now_ms: int) -> None:
         """Send the batches that were waiting for a producer id, or for their partitions to be added
         to the transaction."""
         for state in self._partitions:
             state.waits_until_ms = now_ms
-        self.pump(now_ms)
+        self.send_ready_batches(now_ms)
 
     # --- adding records to batches
 
@@ -296,7 +298,7 @@ class ProducerCore:
         failed = ProducerBatch(TopicPartition(topic, -1), 0, 0)
         failed.count = len(waiting)
         for record in waiting:
-            record.delivery._placed(failed, 0)
+            record.delivery._set_batch_position(failed, 0)
             if record.on_delivery is not None:
                 failed.callbacks.append((record.on_delivery, record.delivery))
         self._complete_batch(failed, FailedBatch(topic, -1, len(waiting), code, message))
@@ -382,9 +384,9 @@ class ProducerCore:
             if self._fail_if_partition_missing(state, batch, now_ms):
                 return self._prepare_oldest_batch(state, now_ms) if state.batches else None
             pause_ms = self._back_off(state, now_ms, ErrorCode.LEADER_NOT_AVAILABLE)
-            self.exchange.refresh_soon(now_ms, pause_ms)
+            self.exchange.refresh_metadata_soon(now_ms, pause_ms)
             return None
-        if not self._may_write(state, now_ms):
+        if not self._ensure_id_and_txn_partition(state, now_ms):
             state.waits_until_ms = now_ms + self.exchange.timeouts.backoff_ms
             return None
         if batch.payload is None:
@@ -414,7 +416,7 @@ class ProducerCore:
         self._fail_oldest_batch(state, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
         return True
 
-    def _may_write(self, state: PartitionState, now_ms: int) -> bool:
+    def _ensure_id_and_txn_partition(self, state: PartitionState, now_ms: int) -> bool:
         """Whether the producer id is known, and the partition belongs to the transaction. If not,
         request what is missing; `_resume_sending` is called when it is there."""
         if isinstance(self._id, ProducerTransactions):
@@ -446,13 +448,13 @@ class ProducerCore:
             [state.tp for state in states],
             request,
             PRODUCE_VERSION if self.transactions is None else self.transactions.produce_version,
-            lambda response, now_ms: self._on_response(leader, states, response, now_ms),
+            lambda response, now_ms: self._on_produce_response(leader, states, response, now_ms),
             now_ms=now_ms,
             # Longer than the broker's own timeout, so that the broker's response arrives in time.
             timeout_ms=self.settings.request_ms + 1000,
         )
 
-    def _on_response(
+    def _on_produce_response(
         self,
         leader: int,
         states: list[PartitionState],
@@ -466,7 +468,7 @@ class ProducerCore:
             self.exchange.refresh_metadata(now_ms)
             for state in states:
                 self._back_off(state, now_ms)
-            self.pump(now_ms)
+            self.send_ready_batches(now_ms)
             return
         parts = {
             (topic.name, part.index): part
@@ -493,7 +495,7 @@ class ProducerCore:
                 if self.transactions is not None:
                     self.transactions.handle_write_error(ProduceRequest, code, message, now_ms)
                 self._fail_oldest_batch(state, code, message)
-        self.pump(now_ms)
+        self.send_ready_batches(now_ms)
 
     def _schedule_batch_retry(
         self, state: PartitionState, part: PartitionProduceResponse, code: ErrorCode, now_ms: int
@@ -530,8 +532,8 @@ class ProducerCore:
         because the leader's log lacks earlier batches."""
         batch = state.batches[0]
         if batch.producer == self._id.current:
-            self._id.renew()
-        batch.reopen()
+            self._id.invalidate_id()
+        batch.reopen_for_new_sequence()
         self._back_off(state, now_ms, code)
 
     def _split_large_batch(self, state: PartitionState, now_ms: int) -> None:
@@ -549,7 +551,7 @@ class ProducerCore:
         batch = state.batches.popleft()
         if batch.payload is not None and batch.producer == self._id.current:
             # The broker may or may not have this batch, so the next sequence number is unknown.
-            self._id.renew()
+            self._id.invalidate_id()
         self._complete_batch(batch, FailedBatch(*state.tp, batch.count, code, message))
 
     def _fail_unsent_records(self, code: ErrorCode, message: str) -> None:
@@ -570,7 +572,7 @@ class ProducerCore:
         batch.complete(outcome)
         if self.transactions is not None and isinstance(outcome, FailedBatch):
             outcome.is_told = True  # by the error of the transaction
-            self.transactions.fail(outcome.code, outcome.message)
+            self.transactions.set_abortable_error(outcome.code, outcome.message)
         self.callbacks += batch.callbacks
         batch.callbacks = []
         self.events.append(outcome)

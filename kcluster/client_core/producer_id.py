@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
@@ -31,7 +31,7 @@ NO_PRODUCER: Final = ProducerId(-1, -1)
 class IdempotentProducerId:
     def __init__(
         self,
-        exchange: Exchange,
+        exchange: BrokerExchange,
         pump: Callable[[int], None],
         refused: Callable[[ErrorCode, str], None],
     ) -> None:
@@ -45,7 +45,7 @@ class IdempotentProducerId:
         self._is_asking = False
         self._ask_at_ms = 0
 
-    def renew(self) -> None:
+    def invalidate_id(self) -> None:
         """Discard the current producer id, because its next sequence number is not known. The
         producer then requests a new one before it sends another batch."""
         self.current = NO_PRODUCER

@@ -27,7 +27,7 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core.coordinator_connection import TRANSACTION, CoordinatorConnection
-from kcluster.client_core.exchange import API_VERSIONS_VERSION, Exchange, api_versions_request
+from kcluster.client_core.exchange import API_VERSIONS_VERSION, BrokerExchange, api_versions_request
 from kcluster.client_core.producer_id import INIT_PRODUCER_ID_VERSION, NO_PRODUCER, ProducerId
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.client_core.transaction_errors import (
@@ -74,7 +74,7 @@ class TransactionPhase(enum.Enum):
 
 class ProducerTransactions:
     def __init__(
-        self, exchange: Exchange, settings: ProducerSettings, pump: Callable[[int], None]
+        self, exchange: BrokerExchange, settings: ProducerSettings, pump: Callable[[int], None]
     ) -> None:
         """Create the transaction state of a producer. The callback `pump(now_ms)` must call `pump`
         of this object, and send the records of partitions that were added to the transaction."""
@@ -120,7 +120,7 @@ class ProducerTransactions:
         self._commit_by_ms = 0
 
     @property
-    def is_ready(self) -> bool:
+    def can_begin(self) -> bool:
         """Whether `begin` can be called."""
         return self.state is TransactionPhase.READY and not self._is_stale and self.problem is None
 
@@ -142,7 +142,7 @@ class ProducerTransactions:
         return has_failed or self.state is TransactionPhase.ABORTING
 
     def begin(self, now_ms: int) -> None:
-        assert self.is_ready, self.state
+        assert self.can_begin, self.state
         self.state, self.failure = TransactionPhase.OPEN, None
         self._began_ms, self._commits_sent = now_ms, 0
 
@@ -188,25 +188,25 @@ class ProducerTransactions:
     def send_offsets(
         self, member: ConsumerGroupMetadata, offsets: Mapping[TopicPartition, int]
     ) -> None:
-        """Commit these offsets with the open transaction. `has_sent_offsets` says when the group
-        coordinator has them."""
+        """Commit these offsets with the open transaction. `is_send_offsets_done` says when the
+        group coordinator has them."""
         self.check_open()
         if self._protocol == 2:
             self._groups.add(member.group)
-        self._offsets.send(member, offsets)
+        self._offsets.queue_offsets(member, offsets)
 
     @property
-    def has_sent_offsets(self) -> bool:
+    def is_send_offsets_done(self) -> bool:
         """Whether the offsets of `send_offsets` need no more waiting: the group coordinator has
         them, or the transaction can only be aborted."""
         return self._offsets.member is None or self.must_drop_records
 
-    def renew(self) -> None:
+    def invalidate_id(self) -> None:
         """Use a new producer epoch for the next transaction: a batch was given up that may have
         been written, so the next sequence number of its partition is not known (KIP-360)."""
         self._is_stale = True
 
-    def fail(self, code: ErrorCode, message: str) -> None:
+    def set_abortable_error(self, code: ErrorCode, message: str) -> None:
         """Mark the open transaction as failed, so that it can only be aborted. This follows a
         refused record, or a request that the coordinator has refused."""
         may_commit = self.state in (TransactionPhase.OPEN, TransactionPhase.COMMITTING)
@@ -220,7 +220,7 @@ class ProducerTransactions:
         is_committing = self.state is TransactionPhase.COMMITTING and not self.problem
         return self._commit_by_ms if is_committing else None
 
-    def pump(self, now_ms: int, *, is_drained: bool) -> None:
+    def send_next_request(self, now_ms: int, *, is_drained: bool) -> None:
         """Send the next request of the transaction protocol, if one is due. `is_drained` says that
         no record waits for its acknowledgement."""
         if self.problem is not None:
@@ -232,11 +232,11 @@ class ProducerTransactions:
             self._on_commit_timeout(now_ms)
         if self.state is TransactionPhase.ABORTING and not self._may_be_added:
             self._missing.clear()
-            self._offsets.drop()
+            self._offsets.drop_unsent()
         member = self._offsets.member
         is_group_missing = member is not None and member.group not in self._groups
         if not is_group_missing:
-            self._offsets.pump(now_ms, self.current)
+            self._offsets.send_commit_if_due(now_ms, self.current)
         if self._is_asking or now_ms < self._ask_at_ms:
             return
         is_ending = self.state in (TransactionPhase.COMMITTING, TransactionPhase.ABORTING)
@@ -257,17 +257,19 @@ class ProducerTransactions:
         if self._coordination.is_known:
             ask(now_ms)
         else:
-            self._coordination.find(now_ms)
+            self._coordination.find_if_unknown(now_ms)
 
     # --- requests to the coordinator
 
     def _send_api_versions(self, now_ms: int) -> None:
-        def on_versions(response: ApiVersionsResponse) -> None:
+        def choose_txn_protocol(response: ApiVersionsResponse) -> None:
             levels = {entry.name: entry.max_version_level for entry in response.finalized_features}
             self._protocol = 2 if levels.get(TRANSACTION_VERSION, 0) >= 2 else 1
             self._offsets.version = 5 if self._protocol == 2 else 4
 
-        self._send_request(api_versions_request(), API_VERSIONS_VERSION, on_versions, now_ms)
+        self._send_request(
+            api_versions_request(), API_VERSIONS_VERSION, choose_txn_protocol, now_ms
+        )
 
     def _send_init_producer_id(self, now_ms: int) -> None:
         def on_producer_id(response: InitProducerIdResponse) -> None:
@@ -369,7 +371,7 @@ class ProducerTransactions:
         if action_for_error(request, code) is ErrorAction.STOP:
             self._fail_fatally(code, now_ms)
         else:
-            self.fail(code, message)
+            self.set_abortable_error(code, message)
 
     def _handle_coordinator_error(
         self, request: type[Message], code: ErrorCode, now_ms: int
@@ -387,7 +389,7 @@ class ProducerTransactions:
             self._fail_fatally(code, now_ms)
         else:
             self._missing.clear()
-            self._offsets.drop()
+            self._offsets.drop_unsent()
             self._may_be_added = False
             if code is ErrorCode.UNKNOWN_PRODUCER_ID:
                 self._is_stale = True
@@ -395,7 +397,7 @@ class ProducerTransactions:
                     # The coordinator has no transaction of this producer.
                     self.partitions.clear()
                     self._groups.clear()
-            self.fail(code, f"the transaction coordinator responds with {code.name}")
+            self.set_abortable_error(code, f"the transaction coordinator responds with {code.name}")
 
     def _schedule_retry(self, code: ErrorCode, now_ms: int) -> None:
         """Send the refused request again after a pause."""
@@ -415,7 +417,7 @@ class ProducerTransactions:
             self._fail_fatally(ErrorCode.REQUEST_TIMED_OUT, now_ms)
         else:
             why = "its partitions or records were not acknowledged in time"
-            self.fail(ErrorCode.REQUEST_TIMED_OUT, why)
+            self.set_abortable_error(ErrorCode.REQUEST_TIMED_OUT, why)
 
     def _fail_fatally(self, code: ErrorCode, now_ms: int) -> None:
         """Set `problem` to the error that keeps this producer from continuing."""

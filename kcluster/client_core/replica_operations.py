@@ -56,10 +56,10 @@ def try_alter_partition_reassignments(
     """Start or cancel reassignments with one request, and return the errors of the partitions that
     are refused. Raises ApiError when the whole request is refused."""
 
-    def partition_entry(tp: TopicPartition) -> ar.ReassignablePartition:
+    def reassignment_entry(tp: TopicPartition) -> ar.ReassignablePartition:
         return ar.ReassignablePartition(tp.partition, targets[tp])
 
-    topics = build_request_topics(targets, ar.ReassignableTopic, partition_entry)
+    topics = build_request_topics(targets, ar.ReassignableTopic, reassignment_entry)
     request = ar.AlterPartitionReassignmentsRequest(topics=topics, timeout_ms=ORDER_MS)
     response = yield from send_with_retries(ANY, request)
     raise_for_result(response)

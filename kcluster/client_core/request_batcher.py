@@ -16,11 +16,11 @@ from kcluster.client_core.admin import (
     AdminCore,
     Future,
     Operation,
-    OperationStopped,
+    OperationError,
     Pause,
     SendRequest,
 )
-from kcluster.client_core.exchange import Exchange, Timeouts, second_connection
+from kcluster.client_core.exchange import BrokerExchange, Timeouts, second_connection_id
 from kcluster.client_core.fetch_requests import FETCH_VERSION
 from kcluster.client_core.partition_apis import FETCHES, PRODUCE, PartitionApi
 from kcluster.errors import DENIALS, RETRIABLE, ErrorCode, error_name
@@ -63,9 +63,9 @@ class _PartitionRequest(Future[Any]):
 class PartitionRequestBatcher(AdminCore):
     def __init__(self, name: str, brokers: list[int], *, gives_up: bool, hint: str = "") -> None:
         """Create the state machine for the cluster that messages call `name`. With `gives_up`, an
-        operation that has waited GIVE_UP_MS for a response gets OperationStopped with this
+        operation that has waited GIVE_UP_MS for a response gets OperationError with this
         `hint`."""
-        super().__init__(Exchange(brokers, PATIENCE))
+        super().__init__(BrokerExchange(brokers, PATIENCE))
         self.name, self.gives_up, self._hint = name, gives_up, hint
         self.exchange.on_metadata = self._on_metadata
         self.now_ms = 0
@@ -91,18 +91,18 @@ class PartitionRequestBatcher(AdminCore):
         """Queue a request for one partition, and return a future for its part of the response.
 
         Only the part of a Produce may have an error code, and that of a Fetch OFFSET_OUT_OF_RANGE.
-        Other errors raise OperationStopped. Operations of any core can wait for the future, once
-        `refresh` has been called for the topic.
+        Other errors raise OperationError. Operations of any core can wait for the future, once
+        `refresh_metadata` has been called for the topic.
         """
         self._waiting.append(entry := _PartitionRequest(api, tp, argument, self.now_ms))
         return entry
 
-    def pause(self) -> Pause:
+    def retry_pause(self) -> Pause:
         """Return a `Pause` step of up to RETRY_MS, for an operation to yield before a retry. All
         pauses end together, so that the retries of many partitions share one request."""
         return Pause(RETRY_MS - self.now_ms % RETRY_MS)
 
-    def refresh(self, topics: list[str]) -> Operation[None]:
+    def refresh_metadata(self, topics: list[str]) -> Operation[None]:
         """Wait for new Metadata about these topics."""
         for topic in topics:
             self.exchange.track_topic(topic, self.now_ms)
@@ -112,10 +112,10 @@ class PartitionRequestBatcher(AdminCore):
             self.exchange.refresh_metadata(self.now_ms)
             yield future
 
-    def ensure_same_topic(self, topic: str) -> Operation[None]:
-        """Raise OperationStopped if the topic was deleted. ListOffsets has no topic ids, so its
+    def check_topic_not_deleted(self, topic: str) -> Operation[None]:
+        """Raise OperationError if the topic was deleted. ListOffsets has no topic ids, so its
         response may be about a new topic of the same name."""
-        yield from self.refresh([topic])
+        yield from self.refresh_metadata([topic])
         if stopped := self._topic_deleted_error(topic):
             raise stopped
 
@@ -142,7 +142,7 @@ class PartitionRequestBatcher(AdminCore):
         ]
         reasons += [
             f"{self.exchange.broker_label(pending.broker_id)} does not respond"
-            for pending in self.exchange.pending()
+            for pending in self.exchange.in_flight_requests()
             if pending.asked_ms < since_ms
         ]
         return (self.exchange.why_unreachable() or reasons[0]) if reasons else ""
@@ -181,7 +181,7 @@ class PartitionRequestBatcher(AdminCore):
         for future, _ in refreshes:
             future.end()
 
-    def _fatal_error_for(self, entry: _PartitionRequest) -> OperationStopped | None:
+    def _fatal_error_for(self, entry: _PartitionRequest) -> OperationError | None:
         if (error := self.exchange.topics[entry.tp.topic].error) in DENIALS:
             return self._refusal_error(entry.api, error)
         if stopped := self._topic_deleted_error(entry.tp.topic):
@@ -193,24 +193,24 @@ class PartitionRequestBatcher(AdminCore):
             return self._timeout_error(entry.why)
         return None
 
-    def _topic_deleted_error(self, topic: str) -> OperationStopped | None:
+    def _topic_deleted_error(self, topic: str) -> OperationError | None:
         view = self.exchange.topics[topic]
         if view.error and self.exchange.is_topic_missing(view, self.now_ms):
-            return OperationStopped(f"the topic was deleted in {self.name}")
+            return OperationError(f"the topic was deleted in {self.name}")
         if not view.error and self._ids.setdefault(topic, TopicId(view.topic_id)) != view.topic_id:
-            return OperationStopped(f"the topic was deleted in {self.name}, and created again")
+            return OperationError(f"the topic was deleted in {self.name}, and created again")
         return None
 
-    def _timeout_error(self, why: str) -> OperationStopped:
+    def _timeout_error(self, why: str) -> OperationError:
         why = self.exchange.why_unreachable() or why
         text = f"{self.name} has not responded for {GIVE_UP_MS // 1000} s: {why}"
-        return OperationStopped(text, self._hint)
+        return OperationError(text, self._hint)
 
-    def _refusal_error(self, api: PartitionApi, code: int) -> OperationStopped:
+    def _refusal_error(self, api: PartitionApi, code: int) -> OperationError:
         if code in DENIALS:
-            return OperationStopped(f"{self.name} does not let this user {api.action}")
+            return OperationError(f"{self.name} does not let this user {api.action}")
         text = f"{self.name} responds with {error_name(code)} to a request to {api.action}"
-        return OperationStopped(text)
+        return OperationError(text)
 
     def _broker_for(self, entry: _PartitionRequest) -> int:
         if entry.tp.topic not in self._ids:
@@ -257,7 +257,7 @@ class PartitionRequestBatcher(AdminCore):
 
         def on_response(response: Any, now_ms: int) -> None:
             self._in_flight[lane] -= 1
-            self._adapt_size_limit(size, has_response=response is not None)
+            self._adapt_produce_size_limit(size, has_response=response is not None)
             parts = {
                 (names.get(topic, topic), index): part
                 for topic, index, part in (() if response is None else api.parts(response))
@@ -267,7 +267,7 @@ class PartitionRequestBatcher(AdminCore):
                 self._handle_partition_result(entry, parts.get(tp), code, now_ms)
 
         self.exchange.send_to_leader(
-            broker if api.has_records else second_connection(broker),
+            broker if api.has_records else second_connection_id(broker),
             () if api.group else list(sent),
             api.build({tp: entry.argument for tp, entry in sent.items()}, self._ids),
             min(api.version, FETCH_VERSION) if ZERO_TOPIC_ID in names else api.version,
@@ -276,7 +276,7 @@ class PartitionRequestBatcher(AdminCore):
         )
         return left
 
-    def _adapt_size_limit(self, size: int, *, has_response: bool) -> None:
+    def _adapt_produce_size_limit(self, size: int, *, has_response: bool) -> None:
         """Lower the size limit of Produce requests after a lost one. A broker closes the connection
         for a request that is too large, and gives no reason: Kafka above
         `socket.request.max.bytes`, Event Hubs above 1,046,528 bytes ("Apache Kafka client
@@ -298,7 +298,7 @@ class PartitionRequestBatcher(AdminCore):
             first_ms, _, _ = self._unwritten.pop(entry.tp, (now_ms, now_ms, code))
             if code in RETRIABLE:
                 self._unwritten[entry.tp] = (first_ms, now_ms, code)
-                self.exchange.refresh_soon(now_ms)
+                self.exchange.refresh_metadata_soon(now_ms)
             entry.end(part or PartitionProduceResponse(error_code=code))
         elif api in FETCHES and not code and not _has_complete_batch(part.records):
             # The batch did not fit behind those of other partitions, so this one is first next.
@@ -321,4 +321,4 @@ class PartitionRequestBatcher(AdminCore):
             self._failing_since_ms = now_ms
         entry.why, entry.due_ms = f"it responds with {error_name(code)}", now_ms + RETRY_MS
         self._waiting.append(entry)
-        self.exchange.refresh_soon(now_ms)
+        self.exchange.refresh_metadata_soon(now_ms)

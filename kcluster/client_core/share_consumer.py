@@ -26,7 +26,7 @@ from typing import Any, Final
 
 from kcluster.basics.model import NO_LEADER, TopicId, TopicPartition, pluralize
 from kcluster.client_core.coordinator_connection import CoordinatorConnection
-from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, OutgoingRequest
+from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, BrokerExchange, OutgoingRequest
 from kcluster.client_core.member import MembershipSettings, MemberState
 from kcluster.client_core.share_membership import ShareMembership
 from kcluster.client_core.share_records import (
@@ -36,7 +36,7 @@ from kcluster.client_core.share_records import (
     AcquiredRecord,
 )
 from kcluster.client_core.share_session import ResponseParts, SharePartition, ShareSession
-from kcluster.client_core.topic_pattern import TopicPattern
+from kcluster.client_core.topic_pattern import TopicPatternWatcher
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.wire.error_responses import error_response
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
@@ -106,7 +106,7 @@ class _LockedRecords:
 class ShareConsumerCore:
     def __init__(
         self,
-        exchange: Exchange,
+        exchange: BrokerExchange,
         group: str,
         topics: list[str] | re.Pattern[str],
         member_id: str,
@@ -122,9 +122,12 @@ class ShareConsumerCore:
         """Missing topics, damaged batches and refused fetches. The caller removes them."""
         self.lock_ms: int | None = None
         """The lock duration that a broker has named last."""
-        self._pattern: TopicPattern | None = None
+        self._pattern: TopicPatternWatcher | None = None
         if isinstance(topics, re.Pattern):
-            self._pattern, topics = TopicPattern(exchange, topics, self._on_topics_listed), []
+            self._pattern, topics = (
+                TopicPatternWatcher(exchange, topics, self._on_topics_listed),
+                [],
+            )
         self.membership = ShareMembership(
             CoordinatorConnection(exchange, group), topics,
             MembershipSettings(leave_ms=settings.close_ms), member_id,
@@ -170,14 +173,14 @@ class ShareConsumerCore:
 
         Renewed records are returned once more, before any others. Raises UsageError while a
         returned record has no acknowledgement."""
-        taken = self.take(now_ms, limit)
+        taken = self.take_records(now_ms, limit)
         self.membership.rejoin_after_poll_timeout(now_ms)
         if not (taken or self._holding or self._buffered or limit == 0 or self.is_closing):
             self._send_fetches(None if wants_more else limit, now_ms)
         self.commit(now_ms)
         return taken
 
-    def take(self, now_ms: int, limit: int | None = None) -> list[AcquiredRecord]:
+    def take_records(self, now_ms: int, limit: int | None = None) -> list[AcquiredRecord]:
         """Return buffered or renewed records as `poll` does, but without sending a request."""
         settings = self.settings
         self._poll_by_ms = now_ms + settings.max_poll_ms
@@ -201,11 +204,13 @@ class ShareConsumerCore:
                 break
             self._buffered.popleft()
         if self._buffered and not taken and room:
-            self.exchange.call_at(now_ms, self.pump)  # Only records of other members were decoded.
+            self.exchange.call_at(
+                now_ms, self.send_due_requests
+            )  # Only records of other members were decoded.
         return taken
 
-    def give_back(self, taken: list[AcquiredRecord]) -> None:
-        """Put back these records of the last `take`. They are returned again, like renewed
+    def put_back_records(self, taken: list[AcquiredRecord]) -> None:
+        """Put back these records of the last `take_records`. They are returned again, like renewed
         records."""
         for locked in self._holding:
             for record in taken:
@@ -257,12 +262,12 @@ class ShareConsumerCore:
 
     def commit(self, now_ms: int) -> None:
         """Send the pending acknowledgements now. All have their results once
-        `unconfirmed_partitions` is empty."""
+        `partitions_with_pending_acks` is empty."""
         self._send_at_ms = now_ms
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     @property
-    def unconfirmed_partitions(self) -> set[TopicPartition]:
+    def partitions_with_pending_acks(self) -> set[TopicPartition]:
         """The partitions with acknowledgements that have no result yet."""
         partitions = {locked.partition.tp for locked in self._holding if locked.to_renew}
         for session in self._sessions.values():
@@ -270,7 +275,7 @@ class ShareConsumerCore:
         return partitions
 
     @property
-    def has_unsent(self) -> bool:
+    def has_unsent_acks(self) -> bool:
         """Whether acknowledgements are waiting, and the time to send them is already scheduled."""
         return self._send_at_ms is not None
 
@@ -282,7 +287,7 @@ class ShareConsumerCore:
             self._buffered.clear()
             self._holding.clear()
             self.membership.leave(now_ms)
-            self.pump(now_ms)
+            self.send_due_requests(now_ms)
 
     @property
     def is_closing(self) -> bool:
@@ -293,11 +298,11 @@ class ShareConsumerCore:
         return self.is_closing and not self._sessions and self.membership.state is MemberState.OUT
 
     @property
-    def problem(self) -> ApiError | None:
+    def fatal_error(self) -> ApiError | None:
         """Why this consumer is no longer a member, if that is so."""
         return self.membership.problem
 
-    def unsupported(self, outgoing: OutgoingRequest, _: ApiError) -> None:
+    def on_unsupported_request(self, outgoing: OutgoingRequest, _: ApiError) -> None:
         """Handle a request whose API the broker lacks. That counts as the error
         UNSUPPORTED_VERSION, which a broker returns when its share groups are turned off."""
         request = outgoing.request
@@ -317,14 +322,14 @@ class ShareConsumerCore:
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
-    def pump(self, now_ms: int) -> None:
+    def send_due_requests(self, now_ms: int) -> None:
         """Send the heartbeats and acknowledgements that are due."""
         if self._poll_by_ms is not None and now_ms >= self._poll_by_ms:
             self._poll_by_ms = None
             self.membership.leave_until_next_poll(now_ms)
-        self.membership.pump(now_ms)
+        self.membership.send_due_requests(now_ms)
         while self._buffered and self._drop_if_lock_expiring(self._buffered[0], now_ms):
             self._buffered.popleft()
         if self._send_at_ms is not None and now_ms >= self._send_at_ms:
@@ -337,7 +342,7 @@ class ShareConsumerCore:
         self._due = {session for session in self._due if not session.is_over}
         for broker_id, session in list(self._sessions.items()):
             if self._close_by_ms is not None and now_ms >= self._close_by_ms:
-                session.give_up()
+                session.fail_pending_acks_and_end()
             if session.is_over:
                 del self._sessions[broker_id]
             elif self.is_closing and not session.is_asking:
@@ -359,7 +364,7 @@ class ShareConsumerCore:
         if self._pattern is None:
             topics = self.membership.topics
             self.problems += self.exchange.missing_topic_errors(topics, self._missing, now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     # --- buffered and held records
 
@@ -452,7 +457,7 @@ class ShareConsumerCore:
         for (_, tp), data in parts.items():
             if data.error_code in NOT_THE_LEADER and not self._update_leader_from_error(tp, data):
                 self.exchange.refresh_metadata(now_ms)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)
 
     def _update_leader_from_error(self, tp: TopicPartition, data: Any) -> bool:
         """Take the leader from the error of a partition. Returns whether it is a new one."""
@@ -539,9 +544,11 @@ class ShareConsumerCore:
         until_ms = now_ms + exchange.timeouts.pause_ms(waited_ms)
         if until_ms != self._wakes_at_ms:
             self._wakes_at_ms = until_ms
-            exchange.call_at(until_ms, self.pump)  # The owner polls again after this deadline.
+            exchange.call_at(
+                until_ms, self.send_due_requests
+            )  # The owner polls again after this deadline.
         self._delayed_until_ms[tp] = until_ms
-        exchange.refresh_soon(now_ms)
+        exchange.refresh_metadata_soon(now_ms)
         if code not in TEMPORARY and self._reported.get(tp) is not code:
             self._reported[tp] = code
             self.problems.append(ApiError(code, f"{tp}: {why or code.name}"))
@@ -579,4 +586,4 @@ class ShareConsumerCore:
                     release_at_ms = now_ms + (self.lock_ms or INT32_MAX) // 2
                     locked = _LockedRecords(session, partition, batches, release_at_ms)
                     self._buffered.append(locked)
-        self.pump(now_ms)
+        self.send_due_requests(now_ms)

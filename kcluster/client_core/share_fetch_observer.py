@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import ShareFetchRequest, ShareFetchResponse
@@ -29,8 +29,8 @@ class Acquisition(NamedTuple):
 OnResponse = Callable[[list[Acquisition]], None]
 
 
-class ObservedExchange(Exchange):
-    """An `Exchange` that reports each ShareFetch and its result, for a member that reads one
+class FetchReportingExchange(BrokerExchange):
+    """An `BrokerExchange` that reports each ShareFetch and its result, for a member that reads one
     topic."""
 
     def __init__(self, brokers: list[int], on_fetch: Callable[[list[int]], OnResponse]) -> None:

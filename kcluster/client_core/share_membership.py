@@ -68,7 +68,7 @@ class ShareMembership(ConsumerMembership):
         if is_whole:
             self._assignment = None
         else:
-            self.exchange.refresh_soon(now_ms)
+            self.exchange.refresh_metadata_soon(now_ms)
 
     def _build_heartbeat(
         self, *, with_all_fields: bool, with_owned_partitions: bool

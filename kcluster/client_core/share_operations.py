@@ -18,7 +18,7 @@ from kcluster.client_core.coordinator_operations import (
     GROUPS,
     names_by_coordinator,
     send_to_coordinator,
-    split_keys,
+    split_into_chunks,
 )
 from kcluster.client_core.exchange import NOT_THE_LEADER
 from kcluster.client_core.operations import raise_for_result
@@ -64,7 +64,7 @@ def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[s
     have moved since they were listed."""
     responses = yield [
         SendRequest(coordinator, _describe_offsets_request(some), timeout_ms=FIRST_TIMEOUT_MS)
-        for coordinator, some in split_keys(names_by_coordinator(listed))
+        for coordinator, some in split_into_chunks(names_by_coordinator(listed))
     ]
     return {
         group.group_id: _parse_start_offsets(group)
@@ -113,10 +113,12 @@ def _parse_start_offsets(group: so.DescribeShareGroupOffsetsResponseGroup) -> St
 def alter_start_offsets(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
     """Set start offsets of a group without members. A group that does not exist is created."""
 
-    def partition_entry(tp: TopicPartition) -> ao.AlterShareGroupOffsetsRequestPartition:
+    def start_offset_entry(tp: TopicPartition) -> ao.AlterShareGroupOffsetsRequestPartition:
         return ao.AlterShareGroupOffsetsRequestPartition(tp.partition, start_offset=offsets[tp])
 
-    topics = build_request_topics(offsets, ao.AlterShareGroupOffsetsRequestTopic, partition_entry)
+    topics = build_request_topics(
+        offsets, ao.AlterShareGroupOffsetsRequestTopic, start_offset_entry
+    )
     request = ao.AlterShareGroupOffsetsRequest(group_id=group, topics=topics)
 
     def error_code_of(response: ao.AlterShareGroupOffsetsResponse) -> int:

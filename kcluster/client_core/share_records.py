@@ -22,7 +22,7 @@ from kcluster.client_core.fetched_batch import RECORD_OVERHEAD_BYTES
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import PartitionData
-from kcluster.wire.records.batches import Record, check_crc, iter_batches, read_sized_parts
+from kcluster.wire.records.batches import Record, has_valid_crc, iter_batches, read_sized_chunks
 
 END: Final = 1 << 63
 """A value above every offset."""
@@ -151,10 +151,10 @@ class AcquiredBatches:
             if not self.left or end_offset <= self.left[0][0]:
                 continue
             try:
-                if not check_crc(buffer, position, header.size):
+                if not has_valid_crc(buffer, position, header.size):
                     raise RemoteProtocolError("its CRC is wrong")
                 if header.record_count and not header.is_control:
-                    yield from read_sized_parts(bytes(buffer[position : position + header.size]))
+                    yield from read_sized_chunks(bytes(buffer[position : position + header.size]))
             except RemoteProtocolError as error:
                 self.skip_to(header.base_offset, AcknowledgeType.GAP)
                 self.skip_to(end_offset, AcknowledgeType.REJECT)

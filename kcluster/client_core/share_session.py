@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
 from kcluster.basics.model import TopicId, TopicPartition
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.share_records import AcknowledgeOutcome, AcknowledgeResult
 from kcluster.errors import DENIALS, ApiError, ErrorCode
 from kcluster.wire.messages import share_acknowledge as sa
@@ -56,7 +56,7 @@ ResponseParts = Mapping[SharePartition, Any]
 class ShareSession:
     def __init__(
         self,
-        exchange: Exchange,
+        exchange: BrokerExchange,
         broker_id: int,
         group: str,
         member_id: str,
@@ -87,16 +87,16 @@ class ShareSession:
             first = ranges.pop()[0]
         ranges.append((first, last, kind))
         if self.is_over:
-            self.end()
+            self.mark_ended()
 
-    def end(self) -> None:
+    def mark_ended(self) -> None:
         """Mark this share session as ended, so that it sends no more requests. The unsent
         acknowledgements are reported as refused."""
         self.is_over = True
         waiting, self.waiting = self.waiting, {}
         why = f"the session with broker {self.broker_id} has ended, and with it the lock"
         for partition, ranges in waiting.items():
-            self._report_ranges(partition, ranges, ErrorCode.SHARE_SESSION_NOT_FOUND, why)
+            self._report_ack_outcome(partition, ranges, ErrorCode.SHARE_SESSION_NOT_FOUND, why)
 
     def fetch(
         self,
@@ -183,7 +183,7 @@ class ShareSession:
             if response is None:
                 self._exchange.avoid_broker(self.broker_id)
             if response is None or response.error_code or self.epoch == CLOSES:
-                self.end()
+                self.mark_ended()
             self.epoch = self.epoch % EPOCH_MAX + 1
             done(response, parts, now_ms)
 
@@ -193,10 +193,10 @@ class ShareSession:
             now_ms=now_ms, timeout_ms=wait_ms + self._exchange.timeouts.request_ms, wait_ms=wait_ms,
         )  # fmt: skip
 
-    def give_up(self) -> None:
+    def fail_pending_acks_and_end(self) -> None:
         """Stop waiting for the broker, and report the acknowledgements that have no result."""
         self._report_acknowledge_results(None, {})
-        self.end()
+        self.mark_ended()
 
     def _report_acknowledge_results(self, response: Any, parts: ResponseParts) -> None:
         """Report the results of the acknowledgements that were sent with the last request.
@@ -213,9 +213,9 @@ class ShareSession:
                 code, why = data.acknowledge_error_code, data.acknowledge_error_message
             else:
                 code, why = data.error_code, data.error_message
-            self._report_ranges(partition, ranges, ErrorCode(code), why)
+            self._report_ack_outcome(partition, ranges, ErrorCode(code), why)
 
-    def _report_ranges(
+    def _report_ack_outcome(
         self,
         partition: SharePartition,
         ranges: list[tuple[int, int, AcknowledgeType]],

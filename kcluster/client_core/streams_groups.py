@@ -86,14 +86,14 @@ def add_topic_metadata(groups: list[r.Group]) -> Operation[list[r.Group]]:
     missing = {topic.name for topic in response.topics if topic.error_code == unknown}
     existing = leaders_in_metadata(response)
 
-    def complete_group(group: r.Group) -> r.Group:
+    def with_topic_metadata(group: r.Group) -> r.Group:
         lacking = unclear[group.group] & missing if group.state == r.NOT_READY else set()
         # Kafka creates no internal topic while a source topic is missing (InternalTopicManager).
         lacking = lacking & {name for part in group.topology for name in part.sources} or lacking
         members = [_keep_existing_partitions(member, existing) for member in group.members]
         return replace(group, members=members, missing_topics=sorted(lacking))
 
-    return [complete_group(group) if group.group in unclear else group for group in groups]
+    return [with_topic_metadata(group) if group.group in unclear else group for group in groups]
 
 
 def _keep_existing_partitions(

@@ -10,14 +10,19 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection
 
-from kcluster.client_core.exchange import CLUSTER, METADATA_VERSION, Exchange, metadata_request
+from kcluster.client_core.exchange import (
+    CLUSTER,
+    METADATA_VERSION,
+    BrokerExchange,
+    metadata_request,
+)
 from kcluster.wire.messages.metadata import MetadataResponse
 
 
-class TopicPattern:
+class TopicPatternWatcher:
     def __init__(
         self,
-        exchange: Exchange,
+        exchange: BrokerExchange,
         pattern: re.Pattern[str],
         on_listed: Callable[[list[str], int], None],
     ) -> None:

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.coordinator_connection import CoordinatorConnection
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.producer_id import ProducerId
 from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.wire.codec.message import Message
@@ -43,7 +43,7 @@ class ConsumerGroupMetadata:
 class TransactionOffsets:
     def __init__(
         self,
-        exchange: Exchange,
+        exchange: BrokerExchange,
         transactional_id: str,
         pump: Callable[[int], None],
         refused: Callable[[type[Message], ErrorCode, str, int], None],
@@ -65,19 +65,21 @@ class TransactionOffsets:
         self._is_asking = False
         self._ask_at_ms = 0
 
-    def send(self, member: ConsumerGroupMetadata, offsets: Mapping[TopicPartition, int]) -> None:
-        """Queue these offsets for the next `pump` to commit in the transaction. Each is the next
-        offset to read in its partition. The attribute `member` is None again when the coordinator
-        has them."""
+    def queue_offsets(
+        self, member: ConsumerGroupMetadata, offsets: Mapping[TopicPartition, int]
+    ) -> None:
+        """Queue these offsets for the next `send_commit_if_due` to commit in the transaction. Each
+        is the next offset to read in its partition. The attribute `member` is None again when the
+        coordinator has them."""
         assert self.member is None
         self.member, self._offsets = member, offsets
 
-    def drop(self) -> None:
+    def drop_unsent(self) -> None:
         """Forget the offsets, unless they are in a request without a response."""
         if not self._is_asking:
             self.member = None
 
-    def pump(self, now_ms: int, producer: ProducerId) -> None:
+    def send_commit_if_due(self, now_ms: int, producer: ProducerId) -> None:
         """Send TxnOffsetCommit for the queued offsets if it is due, or first look up the group
         coordinator."""
         member = self.member
@@ -95,7 +97,7 @@ class TransactionOffsets:
         elif coordination.is_known:
             self._send_txn_offset_commit(member, coordination, producer, now_ms)
         else:
-            coordination.find(now_ms)
+            coordination.find_if_unknown(now_ms)
 
     def _send_txn_offset_commit(
         self,

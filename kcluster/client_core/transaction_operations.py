@@ -22,9 +22,9 @@ from kcluster.client_core.coordinator_operations import (
     TRANSACTIONS,
     send_to_all_coordinators,
     send_to_coordinator,
-    split_keys,
+    split_into_chunks,
 )
-from kcluster.client_core.operations import RetryReason, raise_for_error, send_to_leaders, topics
+from kcluster.client_core.operations import LastRetryError, raise_for_error, send_to_leaders, topics
 from kcluster.client_core.partition_requests import build_request_topics
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
@@ -75,19 +75,19 @@ def describe_transactions(ids: Iterable[str] | None = None) -> Operation[list[r.
 def _describe_matching(
     is_wanted: Callable[[r.TransactionListing], bool],
 ) -> Operation[list[r.Transaction]]:
-    with RetryReason() as reason:
+    with LastRetryError() as reason:
         while True:
             ids: dict[int, list[str]] = {}
             for listing in (yield from transactions()):
                 if is_wanted(listing):
                     ids.setdefault(listing.coordinator, []).append(listing.transactional_id)
-            parts = split_keys(ids)
+            parts = split_into_chunks(ids)
             requests = [(id, dt.DescribeTransactionsRequest(some)) for id, some in parts]
             responses = yield [
                 SendRequest(*request, timeout_ms=FIRST_TIMEOUT_MS) for request in requests
             ]
             if None in responses:
-                yield from reason.wait(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+                yield from reason.record_and_back_off(ErrorCode.COORDINATOR_NOT_AVAILABLE)
                 continue
             states = [
                 (state, broker)
@@ -96,7 +96,7 @@ def _describe_matching(
             ]
             codes = {state.error_code for state, _ in states}
             if moved := codes & NOT_YET:
-                yield from reason.wait(min(moved))
+                yield from reason.record_and_back_off(min(moved))
                 continue
             # An id that was listed may have expired since.
             for code in codes - {ErrorCode.TRANSACTIONAL_ID_NOT_FOUND}:
@@ -211,14 +211,16 @@ def _all_online_partitions() -> Operation[list[TopicPartition]]:
 def _describe_open_producers(
     partitions: Iterable[TopicPartition],
 ) -> Operation[list[tuple[TopicPartition, dp.ProducerState]]]:
-    def build_request(some: list[TopicPartition]) -> Message:
-        topics = build_request_topics(some, dp.TopicRequest, lambda tp: tp.partition)
+    def build_describe_producers(of_leader: list[TopicPartition]) -> Message:
+        topics = build_request_topics(of_leader, dp.TopicRequest, lambda tp: tp.partition)
         return dp.DescribeProducersRequest(topics=topics)
 
     results: dict[TopicPartition, tuple[Any, int]] = {}
     left = sorted(partitions)
     while left:
-        results |= yield from send_to_leaders(left[:PARTITIONS_PER_REQUEST], build_request)
+        results |= yield from send_to_leaders(
+            left[:PARTITIONS_PER_REQUEST], build_describe_producers
+        )
         left = left[PARTITIONS_PER_REQUEST:]
     in_logs = []
     for tp, (part, _) in results.items():
@@ -242,17 +244,19 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
         why = f"it belongs to transactional id {hanging.transaction.transactional_id}"
         raise ApiError(ErrorCode.INVALID_TXN_STATE, f"{about} does not hang: {why}")
 
-    def build_request(some: list[TopicPartition]) -> Message:
+    def build_abort_marker_request(tps: list[TopicPartition]) -> Message:
         marker = wm.WritableTxnMarker(
             producer_id=hanging.producer_id,
             producer_epoch=hanging.producer_epoch,
             transaction_result=False,
-            topics=build_request_topics(some, wm.WritableTxnMarkerTopic, lambda tp: tp.partition),
+            topics=build_request_topics(tps, wm.WritableTxnMarkerTopic, lambda tp: tp.partition),
             # A producer without a marker has the epoch -1, which leaders would refuse.
             coordinator_epoch=max(hanging.coordinator_epoch, 0),
         )
         return wm.WriteTxnMarkersRequest(markers=[marker])
 
     yield from send_to_leaders(
-        [partition], build_request, topics_of=lambda response: response.markers[0].topics
+        [partition],
+        build_abort_marker_request,
+        topics_of=lambda response: response.markers[0].topics,
     )

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition, pluralize
-from kcluster.client_core.exchange import Exchange, PendingRequest
-from kcluster.client_core.waits import RetryWait, Subject
+from kcluster.client_core.exchange import BrokerExchange, PendingRequest
+from kcluster.client_core.retry_waits import OngoingRetry, Subject
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import api_of
 from kcluster.wire.messages.describe_configs import (
@@ -54,7 +54,7 @@ partition."""
 class WaitExplainer:
     """Explains why a client is waiting, in sentences for the log."""
 
-    def __init__(self, exchange: Exchange) -> None:
+    def __init__(self, exchange: BrokerExchange) -> None:
         self._exchange = exchange
         self._min_isr: dict[str, int | None] = {}
         """`min.insync.replicas` by topic. None until the response arrives, 0 if that fails."""
@@ -65,14 +65,14 @@ class WaitExplainer:
         waiting = self._exchange.waits.first_long_wait(TOLD_AFTER_MS, now_ms)
         if waiting is not None:
             return self._explain_wait(*waiting, now_ms)
-        for pending in self._exchange.pending():
-            if now_ms - pending.asked_ms >= TOLD_AFTER_MS + _max_wait_ms(pending):
+        for pending in self._exchange.in_flight_requests():
+            if now_ms - pending.asked_ms >= TOLD_AFTER_MS + _fetch_max_wait_ms(pending):
                 return self._explain_missing_response(pending)
         return None
 
     # --- in words
 
-    def _explain_wait(self, subject: Subject, wait: RetryWait, now_ms: int) -> str | None:
+    def _explain_wait(self, subject: Subject, wait: OngoingRetry, now_ms: int) -> str | None:
         if isinstance(subject, TopicPartition):
             return self._explain_partition_wait(subject, wait, now_ms)
         if wait.why:
@@ -82,7 +82,7 @@ class WaitExplainer:
         return f"no broker can be reached: {self._exchange.why_unreachable() or 'none responds'}"
 
     def _explain_partition_wait(
-        self, tp: TopicPartition, wait: RetryWait, now_ms: int
+        self, tp: TopicPartition, wait: OngoingRetry, now_ms: int
     ) -> str | None:
         exchange = self._exchange
         leader, lost = exchange.leader(tp), exchange.lost_because
@@ -138,7 +138,7 @@ class WaitExplainer:
         if topic not in self._min_isr:
             self._min_isr[topic] = None
 
-            def on_response(response: DescribeConfigsResponse | None, now_ms: int) -> None:
+            def store_min_isr(response: DescribeConfigsResponse | None, now_ms: int) -> None:
                 configs = [] if response is None else response.results[0].configs
                 values = [config.value for config in configs if config.name == MIN_ISR]
                 self._min_isr[topic] = int(values[0]) if values and values[0] else 0
@@ -149,12 +149,12 @@ class WaitExplainer:
             request = DescribeConfigsRequest(resources=[resource])
             broker, version = self._exchange.any_broker(), DESCRIBE_CONFIGS_VERSION
             self._exchange.send_request(
-                broker, request, version, on_response, now_ms=now_ms, timeout_ms=TOLD_AFTER_MS
+                broker, request, version, store_min_isr, now_ms=now_ms, timeout_ms=TOLD_AFTER_MS
             )
         return self._min_isr[topic]
 
 
-def _max_wait_ms(pending: PendingRequest) -> int:
+def _fetch_max_wait_ms(pending: PendingRequest) -> int:
     """Return how long the broker may hold this request on purpose. Only Fetch and ShareFetch allow
     that."""
     return getattr(pending.request, "max_wait_ms", 0)

@@ -10,28 +10,29 @@
 
 AsyncCluster has the same methods, as coroutines. The files:
 
-    cluster       Cluster: starts and ends it, and brings it back to an earlier state
-    spec          the options, the file and the defaults of a start, merged and checked
-    starting      starts and fills the cluster of a spec
-    clients       its methods about clients and users
-    fault_methods its methods that inject faults and repair it
-    copying       its method that copies topics from or to another cluster
-    waiting       its methods that wait for a state; `timeout` has their error
-    maintenance   its methods that restart, add and remove brokers, and move replicas
-    operations/   the steps of these methods, which the commands use too
-    running       what these methods share: connections to the processes, and the state
-    topic         Topic: writes and reads the records of one topic
-    security      users, ACLs and certificates
-    reset         makes a used cluster like a new one
-    project/      the topics, users and so on that kcluster.toml describes
-    report        the text about it for a failed test
-    connections   the Kafka clients of each thread; `process_connections` has the other connections
-    roles         finds the broker with a role, such as the leader of a partition
-    faults        breaks parts of a cluster whose processes keep running
-    chaos         breaks it by a scenario
-    program_env   the environment with which a program of the user finds it
-    unclosed      warns of a cluster that was not closed
-    asynchronous  AsyncCluster and AsyncTopic
+    cluster         Cluster: starts and ends it, and brings it back to an earlier state
+    spec            the options, the file and the defaults of a start, merged and checked
+    starting        starts and fills the cluster of a spec
+    clients         its methods about clients and users
+    fault_methods   its methods that inject faults and repair it
+    copying         its method that copies topics from or to another cluster
+    waiting         its methods that wait for a state; `timeout_error` has their error
+    maintenance     its methods that restart, add and remove brokers, and move replicas
+    operations/     the steps of these methods, which the commands use too
+    running         what these methods share: connections to the processes, and the state
+    topic           Topic: writes and reads the records of one topic
+    security        users, ACLs and certificates
+    reset           makes a used cluster like a new one
+    project/        the topics, users and so on that kcluster.toml describes
+    failure_report  the text about it for a failed test
+    connections     the Kafka clients of each thread; `process_connections` has the other
+                    connections
+    roles           finds the broker with a role, such as the leader of a partition
+    faults          breaks parts of a cluster whose processes keep running
+    chaos           breaks it by a scenario
+    program_env     the environment with which a program of the user finds it
+    unclosed        warns of a cluster that was not closed
+    asynchronous    AsyncCluster and AsyncTopic
 """
 
 from __future__ import annotations
@@ -47,14 +48,14 @@ if TYPE_CHECKING:
     from kcluster.cluster.operations.reassigner import ReassignmentProgress as ReassignmentProgress
     from kcluster.cluster.operations.reassignment_plan import Move as Move
     from kcluster.cluster.operations.restart import RestartedBroker as RestartedBroker
-    from kcluster.cluster.timeout import ClusterTimeout as ClusterTimeout
+    from kcluster.cluster.timeout_error import ClusterTimeout as ClusterTimeout
     from kcluster.cluster.topic import Topic as Topic
 
 _MODULES: Final = {
     "AsyncCluster": "kcluster.cluster.asynchronous",
     "AsyncTopic": "kcluster.cluster.asynchronous",
     "Cluster": "kcluster.cluster.cluster",
-    "ClusterTimeout": "kcluster.cluster.timeout",
+    "ClusterTimeout": "kcluster.cluster.timeout_error",
     "Move": "kcluster.cluster.operations.reassignment_plan",
     "ReassignmentProgress": "kcluster.cluster.operations.reassigner",
     "RestartedBroker": "kcluster.cluster.operations.restart",

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, S
 
 from kcluster.basics.forks import watch_for_fork
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
-from kcluster.client_core.old_names import OldFaultMembers
+from kcluster.client_core.old_names import OldFaultAliases
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.copying import IS_CANCELLED
 from kcluster.cluster.faults import Faults, InjectedFault
@@ -48,7 +48,7 @@ class _ThreadRunner:
         self._is_open = True
         watch_for_fork(self)
 
-    def forked(self) -> None:
+    def after_fork_in_child(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
 
     async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -87,12 +87,12 @@ def _wrap_cluster_method(
     """Turn a method of `Cluster` into a coroutine method."""
 
     @functools.wraps(method)
-    async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
+    async def call_in_thread(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
         # A subclass may have a method of its own.
         bound: Callable[P, T] = getattr(self._cluster, method.__name__)
         return await self._calls.run(bound, *args, **given)
 
-    return call
+    return call_in_thread
 
 
 def _wrap_cancellable(
@@ -102,7 +102,9 @@ def _wrap_cancellable(
     call waits until the method has returned, so that nothing is written afterwards."""
 
     @functools.wraps(method)
-    async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
+    async def call_in_thread_cancellably(
+        self: AsyncCluster, /, *args: P.args, **given: P.kwargs
+    ) -> T:
         bound = functools.partial(getattr(self._cluster, method.__name__), *args, **given)
         cancelled, context = threading.Event(), contextvars.Context()
         context.run(IS_CANCELLED.set, cancelled.is_set)
@@ -114,7 +116,7 @@ def _wrap_cancellable(
             await asyncio.gather(task, return_exceptions=True)
         return task.result()
 
-    return call
+    return call_in_thread_cancellably
 
 
 def _wrap_topic_method(
@@ -123,10 +125,10 @@ def _wrap_topic_method(
     """Turn a method of `Topic` into a coroutine method."""
 
     @functools.wraps(method)
-    async def call(self: AsyncTopic, /, *args: P.args, **given: P.kwargs) -> T:
+    async def call_in_thread(self: AsyncTopic, /, *args: P.args, **given: P.kwargs) -> T:
         return await self._calls.run(method, self._topic, *args, **given)
 
-    return call
+    return call_in_thread
 
 
 def _wrap_fault_method(
@@ -135,11 +137,13 @@ def _wrap_fault_method(
     """Turn a method of `Faults` into a coroutine method."""
 
     @functools.wraps(method)
-    async def call(self: AsyncFaults, /, *args: P.args, **given: P.kwargs) -> AsyncInjectedFault:
+    async def inject_fault_in_thread(
+        self: AsyncFaults, /, *args: P.args, **given: P.kwargs
+    ) -> AsyncInjectedFault:
         begun = await self._calls.run(method, self._faults, *args, **given)
         return AsyncInjectedFault(begun, self._calls)
 
-    return call
+    return inject_fault_in_thread
 
 
 class AsyncCluster:
@@ -211,22 +215,26 @@ class AsyncCluster:
 
     def producer(self, **settings: Any) -> AsyncProducer:
         """Return a new `kcluster.client.AsyncProducer` for this cluster, with these arguments."""
-        return AsyncProducer(**self._cluster.destination(settings), **settings)
+        return AsyncProducer(**self._cluster.connection_arguments(settings), **settings)
 
     def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> AsyncConsumer:
         """Return a new `kcluster.client.AsyncConsumer` for this cluster, with these arguments."""
-        return AsyncConsumer(topics=topics, **self._cluster.destination(settings), **settings)
+        return AsyncConsumer(
+            topics=topics, **self._cluster.connection_arguments(settings), **settings
+        )
 
     def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> AsyncShareConsumer:
         """Return a new `kcluster.client.AsyncShareConsumer` for this cluster, with these
         arguments."""
         from kcluster.client.async_share_consumer import AsyncShareConsumer  # noqa: PLC0415 - rare
 
-        return AsyncShareConsumer(topics=topics, **self._cluster.destination(settings), **settings)
+        return AsyncShareConsumer(
+            topics=topics, **self._cluster.connection_arguments(settings), **settings
+        )
 
     def admin(self, **settings: Any) -> AsyncAdmin:
         """Return a new `kcluster.client.AsyncAdmin` for this cluster, with these arguments."""
-        return AsyncAdmin(**self._cluster.destination(settings), **settings)
+        return AsyncAdmin(**self._cluster.connection_arguments(settings), **settings)
 
     async def topic(
         self,
@@ -245,7 +253,7 @@ class AsyncCluster:
 
     close = _wrap_cluster_method(Cluster.close)
     image = _wrap_cluster_method(Cluster.image)
-    sessions_left_s = _wrap_cluster_method(Cluster.sessions_left_s)
+    broker_sessions_left_s = _wrap_cluster_method(Cluster.broker_sessions_left_s)
     add_user = _wrap_cluster_method(Cluster.add_user)
     allow = _wrap_cluster_method(Cluster.allow)
     deny = _wrap_cluster_method(Cluster.deny)
@@ -304,7 +312,7 @@ class AsyncFaults:
     disk = _wrap_fault_method(Faults.disk)
 
 
-class AsyncInjectedFault(OldFaultMembers):
+class AsyncInjectedFault(OldFaultAliases):
     """A fault that was injected into an `AsyncCluster`. See `InjectedFault`."""
 
     def __init__(self, fault: InjectedFault, calls: _ThreadRunner) -> None:

@@ -111,7 +111,7 @@ class Chaos:
         """Wait for the worker's report. Its first progress message says that the scenario has
         begun."""
         try:
-            self.report = self._worker.result(lambda _: self._has_begun.set())
+            self.report = self._worker.wait_for_result(lambda _: self._has_begun.set())
         except KclusterError as error:
             self._error = error
         finally:
@@ -161,13 +161,13 @@ class Chaos:
 
     def end(self) -> dict[str, Any]:
         """End the scenario now, repair the cluster, and return the report as `wait` does."""
-        self._worker.stop()
+        self._worker.request_stop()
         return self.wait()
 
     def _stop(self) -> None:
         """End the scenario if it still runs. Only `wait` and `end` report how it went."""
         if self._thread.is_alive():
-            self._worker.stop()
+            self._worker.request_stop()
             self._thread.join()
 
     def __enter__(self) -> Self:

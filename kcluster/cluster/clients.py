@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from kcluster.client.admin import Admin
-from kcluster.client.arguments import checked
+from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.cluster import security
@@ -28,15 +28,15 @@ class ClientMethods(RunningCluster):
         so as `user`, by default `admin`."""
         return client_settings(self.directory, self._read_cluster_file(), user)
 
-    @checked
+    @checks_arguments
     def add_user(self, user: str, password: str | None = None) -> ClientSettings:
         """Create a user, and return the settings for its clients. A user that exists gets a
         new password. By default, the password is random."""
-        security.check_has_passwords(self.name, self.security)
+        security.require_password_auth(self.name, self.security)
         security.set_password(self.own_admin, self.security_dir, user, password)
         return self.client_settings(user)
 
-    @checked
+    @checks_arguments
     def allow(
         self,
         user: str,
@@ -51,7 +51,7 @@ class ClientMethods(RunningCluster):
         names = {"topic": topic, "group": group, "transactional_id": transactional_id}
         security.create_acl(self.own_admin, user, operation, Permission.ALLOW, names)
 
-    @checked
+    @checks_arguments
     def deny(
         self,
         user: str,
@@ -65,31 +65,31 @@ class ClientMethods(RunningCluster):
         names = {"topic": topic, "group": group, "transactional_id": transactional_id}
         security.create_acl(self.own_admin, user, operation, Permission.DENY, names)
 
-    @checked
+    @checks_arguments
     def show_certificate(self, kind: str) -> None:
         """Make the brokers present another certificate to new connections: "expired", "wrong-host",
         "other-ca" or "good"."""
-        security.show_certificate(self.security_dir, self._read_cluster_file(), kind)
+        security.switch_broker_certificate(self.security_dir, self._read_cluster_file(), kind)
 
     def producer(self, **settings: Any) -> Producer:
         """Return a new `kcluster.client.Producer` for this cluster, with these arguments."""
-        return Producer(**self.destination(settings), **settings)
+        return Producer(**self.connection_arguments(settings), **settings)
 
     def consumer(self, topics: str | Iterable[str] = (), **settings: Any) -> Consumer:
         """Return a new `kcluster.client.Consumer` for this cluster, with these arguments."""
-        return Consumer(topics=topics, **self.destination(settings), **settings)
+        return Consumer(topics=topics, **self.connection_arguments(settings), **settings)
 
     def share_consumer(self, topics: str | Iterable[str], **settings: Any) -> ShareConsumer:
         """Return a new `kcluster.client.ShareConsumer` for this cluster, with these arguments."""
         from kcluster.client.share_consumer import ShareConsumer  # noqa: PLC0415 - rarely needed
 
-        return ShareConsumer(topics=topics, **self.destination(settings), **settings)
+        return ShareConsumer(topics=topics, **self.connection_arguments(settings), **settings)
 
     def admin(self, **settings: Any) -> Admin:
         """Return a new `kcluster.client.Admin` for this cluster, with these arguments."""
-        return Admin(**self.destination(settings), **settings)
+        return Admin(**self.connection_arguments(settings), **settings)
 
-    def destination(self, settings: Mapping[str, Any]) -> dict[str, Any]:
+    def connection_arguments(self, settings: Mapping[str, Any]) -> dict[str, Any]:
         """Return the keyword arguments that connect a client with these `settings` to this cluster.
         If the cluster has TLS, authentication or ACLs, a client without a `user` has full access,
         like kcluster's commands."""

@@ -14,14 +14,14 @@ import msgspec
 
 from kcluster.basics.forks import watch_for_fork
 from kcluster.basics.model import pluralize
-from kcluster.client.arguments import checked
+from kcluster.client.argument_checks import checks_arguments
 from kcluster.cluster import security, starting, unclosed
 from kcluster.cluster.copying import CopyMethods
 from kcluster.cluster.fault_methods import FaultInjectionMethods
 from kcluster.cluster.faults import seconds_to_ms
 from kcluster.cluster.maintenance import MaintenanceMethods
 from kcluster.cluster.operations.repair import repair
-from kcluster.cluster.project.content import InitialContent
+from kcluster.cluster.project.initial_content import InitialContent
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.reset import reset, topic_exists_error
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
@@ -40,12 +40,12 @@ from kcluster.supervisor_client.find import (
     read_cluster,
     running_cluster,
 )
-from kcluster.supervisor_client.option_names import option_spelling_for, start_command
+from kcluster.supervisor_client.option_names import start_hint, use_option_spelling
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 
 # Before any thread needs these classes: see `_DECODER` in supervisor_client/find.py.
-msgspec.json.Decoder(tuple[ClusterOrigin, Snapshot, certificates.BrokerCertificate])
+msgspec.json.Decoder(tuple[ClusterOrigin, Snapshot, certificates.BrokerCertificateInfo])
 
 _numbers = itertools.count(1)
 _warn = logging.getLogger("kcluster.cluster").warning
@@ -63,7 +63,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
     that is 0, or -2 if a broker has the id 0. A wait that takes too long raises
     `kcluster.cluster.ClusterTimeout`, which is a `TimedOut` and a `TimeoutError`."""
 
-    @checked
+    @checks_arguments
     def __init__(
         self,
         brokers: int | None = None,
@@ -130,12 +130,12 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         return self
 
     def _start(self, description: ClusterSpec, metrics: int | None = None) -> None:
-        def on_line(line: starting.Line) -> None:
+        def on_supervisor_message(line: starting.Line) -> None:
             if line["type"] == "Running":
                 what, why = f"cluster {self.name} is already running", line["directory"]
-                raise UsageError(what, f"its data is in {why}", start_command(name="OTHER"))
+                raise UsageError(what, f"its data is in {why}", start_hint(name="OTHER"))
             if line["event"] == "up":
-                self._use_directory(Path(line["text"]))
+                self._load_from_directory(Path(line["text"]))
 
         self.name, self._is_ephemeral = description.name, description.directory is None
         self.schemas = Path(description.schemas) if description.schemas else None
@@ -145,8 +145,8 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         self._metrics = ExitStack()
         watch_for_fork(self)
         try:
-            with option_spelling_for(description.reader):
-                starting.start(description, self._launch, on_line)
+            with use_option_spelling(description.reader):
+                starting.start(description, self._launch, on_supervisor_message)
             if metrics is not None:
                 from kcluster.observe.metrics_server import serve_metrics  # noqa: PLC0415 - rarely needed
 
@@ -157,7 +157,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
             raise
 
     @classmethod
-    @checked
+    @checks_arguments
     def attach(cls, name: str, *, allow_reset: bool = False) -> Self:
         """Use a cluster that runs already, such as "dev" after `kcluster up`. `close` and the end
         of a `with` block leave it running. `reset` would delete its topics, so that method raises
@@ -172,7 +172,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         self = cls.__new__(cls)
         self._is_owner, self._is_ephemeral = False, cluster_file.is_ephemeral
         self.name, self._allows_reset = cluster_file.name, allow_reset
-        self._use_directory(directory)
+        self._load_from_directory(directory)
         schemas = ClusterOrigin.load(directory).schemas
         self.schemas = Path(schemas) if schemas else None
         watch_for_fork(self)
@@ -203,24 +203,26 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         self._metrics.close()
         # Data that is deleted needs no clean shutdown.
         self._launch.write(b"kill" if self._is_ephemeral else b"stop")
-        for _ in self._launch.lines():
+        for _ in self._launch.read_lines():
             pass
         self._launch.wait()
         self._launch.close()
 
     def __del__(self) -> None:
         if self._is_owner and getattr(self, "_is_open", False) and not self._is_forked_copy:
-            unclosed.warn(self, self._place)  # closing it could hang in the garbage collector
+            unclosed.warn_unclosed(
+                self, self._place
+            )  # closing it could hang in the garbage collector
 
-    def forked(self) -> None:
-        super().forked()
+    def after_fork_in_child(self) -> None:
+        super().after_fork_in_child()
         if self._is_owner:
             # The supervisor ends when the last process closes this pipe: that must be the parent.
             self._launch.close()
 
     # --- topics ---------------------------------------------------------------------------
 
-    @checked
+    @checks_arguments
     def topic(
         self,
         name: str,
@@ -258,12 +260,12 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         """End all faults, start all processes, and wait until all replicas are in sync. Topics,
         records, groups and settings stay, so clients can continue. `timeout` limits each start and
         the wait for the replicas."""
-        self._end_faults(timeout)
+        self._heal_and_start_all(timeout)
         self.wait_for_isr(timeout=timeout)
         # Saving stores the current time, at which the next report of events begins.
         ClusterOrigin.load(self.directory).save(self.directory)
 
-    def _end_faults(self, timeout: float | None = None) -> None:
+    def _heal_and_start_all(self, timeout: float | None = None) -> None:
         for scenario in self._scenarios:
             scenario._stop()
         self._scenarios = ()
@@ -291,13 +293,13 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         content = self._content_for_reset(Path(file).expanduser().absolute() if file else None)
         content.plan_for_empty_cluster(self._read_cluster_file())
         content.warn_of_changed_brokers(self._read_cluster_file(), self.directory)
-        self._end_faults()
+        self._heal_and_start_all()
         image = self.image()
         reset(image, self.own_admin, Settings(self._read_cluster_file().settings))
         if self.security.mechanisms:
             users = [name for project in content.projects for name in project.users]
             security.reset_users(image, self.own_admin, self.security_dir, users)
-        self._drop_test_connections()
+        self._close_cached_clients()
         self._unawaited_moves = ()
         try:
             content.apply(self, _warn)
@@ -315,7 +317,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
 
     # --- time -----------------------------------------------------------------------------
 
-    @checked
+    @checks_arguments
     def advance(
         self,
         *,
@@ -334,21 +336,23 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         by_ms = int((((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1000)
         if by_ms < 0:
             raise ArgumentError("the clock only moves forward, so the sum must not be negative")
-        done = self._control.advance_clock(c.AdvanceClock(by_ms, int(timeout * 1000)))
+        done = self._control_client.advance_clock(c.AdvanceClock(by_ms, int(timeout * 1000)))
         if done.unfinished:
-            raise self.timed_out(f"brokers {done.unfinished} still run tasks that are due", timeout)
+            raise self.timeout_error(
+                f"brokers {done.unfinished} still run tasks that are due", timeout
+            )
         return done.events
 
-    @checked
+    @checks_arguments
     def clean_up(self, *topics: str, timeout: float = WAIT_S) -> list[CleanedPartition]:
         """Make the brokers apply retention and compaction now, to these topics or to all. Otherwise
         they do so only periodically.
 
         Returns for each partition what was deleted, or why nothing was.
         """
-        done = clean_up_logs(self._control, self._servers, topics, int(timeout * 1000))
+        done = clean_up_logs(self._control_client, self._bus_client, topics, int(timeout * 1000))
         if done.unfinished:
-            raise self.timed_out(f"brokers {done.unfinished} still delete or compact", timeout)
+            raise self.timeout_error(f"brokers {done.unfinished} still delete or compact", timeout)
         return done.partitions
 
     # --- snapshots ------------------------------------------------------------------------
@@ -359,15 +363,15 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         if name is None:
             taken = {snapshot.name for snapshot in list_snapshots(self.directory)}
             name = next(str(number) for number in itertools.count(1) if str(number) not in taken)
-        self._control.run_command(c.SaveSnapshot(name))
+        self._control_client.run_command(c.SaveSnapshot(name))
         return name
 
     def restore(self, snapshot: str) -> None:
         """Bring the cluster back to the state of a snapshot, which can be used again. Clients lose
         their connections, and continue in the restored cluster. Only producers with a transactional
         id have to be created anew. No other thread may use this object meanwhile."""
-        self._drop_test_connections()
-        self._control.run_command(c.RestoreSnapshot(snapshot))
+        self._close_cached_clients()
+        self._control_client.run_command(c.RestoreSnapshot(snapshot))
 
     def delete_snapshot(self, snapshot: str) -> None:
         """Delete a snapshot. The cluster keeps its data. Raises NotFound for an unknown name."""

@@ -1,7 +1,7 @@
 """The connections of a `Cluster`: to its supervisor and its servers, and two Kafka clients.
 
-A connection belongs to one thread. So each thread that uses a `Cluster` has `ThreadConnections` of
-its own, and one thread can kill a broker while another one waits for a record.
+A connection belongs to one thread. So each thread that uses a `Cluster` has `PerThreadConnections`
+of its own, and one thread can kill a broker while another one waits for a record.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ they wait for."""
 PATIENCE: Final = Timeouts(request_ms=REQUEST_MS, quota_ms=QUOTA_MS)
 
 
-class ThreadConnections(ProcessConnections):
+class PerThreadConnections(ProcessConnections):
     """Adds a producer and an admin client to the connections of one thread."""
 
-    _NAMES = ("producer", "admin", "servers", "control")
+    _NAMES = ("producer", "admin", "bus_client", "control")
 
     def __init__(
         self,

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from kcluster.client.arguments import ArgumentChecker
+from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster.running import RunningCluster
 from kcluster.errors import ArgumentError
 

@@ -10,22 +10,22 @@ from typing import Any, Final, Unpack
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, process_output_id
+from kcluster.basics.model import COORDINATOR, process_id_for_json
 from kcluster.cluster import roles
 from kcluster.cluster.chaos import Chaos
 from kcluster.cluster.faults import Faults, InjectedFault, seconds_to_ms
 from kcluster.cluster.operations import kill
 from kcluster.cluster.operations.repair import ENDED
-from kcluster.cluster.roles import Role
+from kcluster.cluster.roles import RoleSelector
 from kcluster.cluster.running import RunningCluster
-from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import ArgumentError, TimedOut
-from kcluster.observe.timeline import FailoverStep
+from kcluster.observe.failover_timeline import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
 
 
-class KillOptions(Role, total=False):
+class KillOptions(RoleSelector, total=False):
     """The options of `kcluster kill-broker`, in the arguments of a method."""
 
     random: bool
@@ -39,7 +39,7 @@ class KillOptions(Role, total=False):
     timeout: float
 
 
-_NO_ROLES: Final = KillOptions.__optional_keys__ - Role.__optional_keys__
+_NO_ROLES: Final = KillOptions.__optional_keys__ - RoleSelector.__optional_keys__
 
 
 class FailoverResult(msgspec.Struct, frozen=True):
@@ -82,7 +82,7 @@ class FaultInjectionMethods(RunningCluster):
         role: Any = {name: value for name, value in options.items() if name not in _NO_ROLES}
         is_random, is_ahead = options.get("random"), options.get("pause_followers", False)
         if is_ahead:
-            roles.check_one_selector(broker=broker, **role)
+            roles.require_one_process_selector(broker=broker, **role)
         is_chosen = is_ahead or (is_random and broker is None and not role)
         plan = kill.KillPlan(
             ids=[*more] if is_chosen else [self._resolve_process(broker, role), *more],
@@ -104,12 +104,12 @@ class FaultInjectionMethods(RunningCluster):
         if result.ahead is not None:
             return FailoverResult([result.ahead.killed], [], result.ahead.lost)
         [timeline] = result.timelines
-        ids = [process_output_id(id, self._first_id) for id in timeline.victims]
+        ids = [process_id_for_json(id, self._first_id) for id in timeline.victims]
         return FailoverResult(ids, kill.failover_steps(timeline, self._first_id))
 
     def pause(
         self, broker: int | None = None, *more: int, duration: float | None = None,
-        **role: Unpack[Role],
+        **role: Unpack[RoleSelector],
     ) -> int:  # fmt: skip
         """Suspend processes with SIGSTOP, until `resume` or for `duration`. They keep their
         connections, and do nothing."""
@@ -117,21 +117,29 @@ class FaultInjectionMethods(RunningCluster):
         return self._send_process_command(c.Pause(ids, seconds_to_ms(duration)))
 
     def stop(
-        self, broker: int | None = None, *more: int, timeout: float = 30, **role: Unpack[Role]
+        self,
+        broker: int | None = None,
+        *more: int,
+        timeout: float = 30,
+        **role: Unpack[RoleSelector],
     ) -> int:
         """End processes with a controlled shutdown. One that runs after `timeout` is killed."""
         ids = [self._resolve_process(broker, role), *more]
         return self._send_process_command(c.Stop(ids, round(timeout * 1000)))
 
     def restart(
-        self, broker: int | None = None, *more: int, timeout: float = 30, **role: Unpack[Role]
+        self,
+        broker: int | None = None,
+        *more: int,
+        timeout: float = 30,
+        **role: Unpack[RoleSelector],
     ) -> int:
         """End processes with a controlled shutdown, all at once, and start them again."""
         ids = [self._resolve_process(broker, role), *more]
         return self._send_process_command(c.Restart(ids, round(timeout * 1000)))
 
     def start(
-        self, broker: int | None = None, *, timeout: float = 30, **role: Unpack[Role]
+        self, broker: int | None = None, *, timeout: float = 30, **role: Unpack[RoleSelector]
     ) -> list[int]:
         """Start a process that has exited, or all of them. Returns when they serve requests.
 
@@ -139,19 +147,19 @@ class FaultInjectionMethods(RunningCluster):
         command = partial(c.Start, timeout_ms=round(timeout * 1000))
         return self._start_or_resume(broker, role, ENDED, command)
 
-    def resume(self, broker: int | None = None, **role: Unpack[Role]) -> list[int]:
+    def resume(self, broker: int | None = None, **role: Unpack[RoleSelector]) -> list[int]:
         """Continue a paused process, or all of them."""
         return self._start_or_resume(broker, role, ("paused",), c.Resume)
 
     @property
     def fault(self) -> Faults:
         """The methods that inject network, request and disk faults."""
-        return Faults(lambda: nullcontext(self._control))
+        return Faults(lambda: nullcontext(self._control_client))
 
     def heal(self, *faults: InjectedFault) -> None:
         """End these faults. Without arguments, end all faults, continue paused processes, and
         restart brokers whose logs have failed."""
-        self._control.run_command(c.Heal([fault.number for fault in faults]))
+        self._control_client.run_command(c.Heal([fault.number for fault in faults]))
 
     def evict(self, group: str, *members: str) -> list[str]:
         """Remove these members from a group, or all, and return their member ids. A member is named
@@ -176,13 +184,13 @@ class FaultInjectionMethods(RunningCluster):
         return scenario_run
 
     def _send_process_command(self, command: ProcessCommand) -> int:
-        self._control.run_command(command)
-        return process_output_id(command.ids[0], self._first_id)
+        self._control_client.run_command(command)
+        return process_id_for_json(command.ids[0], self._first_id)
 
     def _start_or_resume(
         self,
         broker: int | None,
-        role: Role,
+        role: RoleSelector,
         states: Iterable[str],
         command: Callable[[list[int]], c.Command],
     ) -> list[int]:
@@ -192,18 +200,18 @@ class FaultInjectionMethods(RunningCluster):
         else:
             ids = self._connections.ids_in_state(*states)
         if ids:
-            self._control.run_command(command(ids))
-        return [process_output_id(id, self._first_id) for id in ids]
+            self._control_client.run_command(command(ids))
+        return [process_id_for_json(id, self._first_id) for id in ids]
 
     def _resolve_process(
-        self, broker: int | None, role: Role, states: Iterable[str] = ("running",)
+        self, broker: int | None, role: RoleSelector, states: Iterable[str] = ("running",)
     ) -> int:
         """Return the id of the named process. A follower has to be in one of these states."""
-        roles.check_one_selector(broker=broker, **role)
+        roles.require_one_process_selector(broker=broker, **role)
         if isinstance(broker, bool | str):
             raise ArgumentError(f"a broker id is a number, not {broker!r}")
         if broker is not None:
-            controller_id = process_output_id(COORDINATOR, self._first_id)
+            controller_id = process_id_for_json(COORDINATOR, self._first_id)
             return COORDINATOR if broker == controller_id else broker
         if role.get("controller"):
             return COORDINATOR

@@ -19,9 +19,9 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.model import pluralize
-from kcluster.client.arguments import checked
-from kcluster.client_core.old_names import OldFaultMembers
-from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.client.argument_checks import checks_arguments
+from kcluster.client_core.old_names import OldFaultAliases
+from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.wire.bus import control as c
@@ -37,7 +37,7 @@ Side: TypeAlias = int | str | Iterable[int | str]
 POLL_S: Final = 0.01
 
 
-class InjectedFault(OldFaultMembers):
+class InjectedFault(OldFaultAliases):
     """A fault that a method of `cluster.fault` has injected."""
 
     def __init__(self, shown: ActiveFault, command: Command) -> None:
@@ -59,7 +59,7 @@ class InjectedFault(OldFaultMembers):
     def hit_count(self) -> int:
         """How many requests have triggered the fault, also after its end. A late request counts
         from the start of its delay. Raises InvalidInput unless it is a request fault."""
-        return self._request_hits()[0]
+        return self._read_hit_status()[0]
 
     def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
         """Wait until `count` requests have triggered the fault, and return the first 20 client ids
@@ -67,7 +67,7 @@ class InjectedFault(OldFaultMembers):
         ended before."""
         deadline = clock.monotonic() + timeout
         while True:
-            struck, client_ids, is_active = self._request_hits()
+            struck, client_ids, is_active = self._read_hit_status()
             if struck >= count:
                 return client_ids
             if not is_active or clock.monotonic() >= deadline:
@@ -77,7 +77,7 @@ class InjectedFault(OldFaultMembers):
                 raise ClusterTimeout(what, self.text)
             clock.sleep(POLL_S)
 
-    def _request_hits(self) -> tuple[int, list[str], bool]:
+    def _read_hit_status(self) -> tuple[int, list[str], bool]:
         done = self._command(c.DescribeFault(self.number))
         [shown] = done.faults
         if shown.struck is None:
@@ -201,7 +201,7 @@ class Faults:
         With `after`, they take effect first. `times` is the number of requests that fail, from the
         one with the number `first` on. An error for a `topic`, or for one `partition` of it, leaves
         the rest of a request alone."""
-        from kcluster.wire.name_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
+        from kcluster.wire.code_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
 
         fault = RequestFault(
             brokers=_check_broker_ids(brokers),
@@ -220,7 +220,7 @@ class Faults:
         )
         return self._inject(fault, duration)
 
-    @checked
+    @checks_arguments
     def disk(
         self,
         *brokers: int,

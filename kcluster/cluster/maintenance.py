@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.arguments import checked
+from kcluster.client.argument_checks import checks_arguments
 from kcluster.cluster.operations.reassign import (
     check_assignment,
     choose_moves,
@@ -33,7 +33,7 @@ class MaintenanceMethods(RunningCluster):
     _unawaited_moves: Sequence[Move] = ()
     """The moves that `reassign` has started without waiting for them."""
 
-    @checked
+    @checks_arguments
     def rolling_restart(self, *brokers: int, timeout: float = 60.0) -> list[RestartedBroker]:
         """Restart these brokers, or all, one after another. Each is back in sync before the next
         one stops. Returns how long the stop, the start and getting in sync took for each broker.
@@ -44,7 +44,7 @@ class MaintenanceMethods(RunningCluster):
         longer than `timeout`."""
         return rolling_restart(self._connections, brokers, int(timeout * 1000), lambda step: None)
 
-    @checked
+    @checks_arguments
     def add_broker(self, *, rack: str | None = None, timeout: float = WAIT_S) -> int:
         """Add a broker, and return its id when it serves requests. By default, it joins the rack
         with the fewest brokers. It has no replicas until `reassign` or a new topic gives it some.
@@ -52,11 +52,11 @@ class MaintenanceMethods(RunningCluster):
         Raises UsageError when the broker does not start in time. It is then still a part of the
         cluster and of `bootstrap`, and may join later."""
         try:
-            return self._control.run_command(c.AddBroker(int(timeout * 1000), rack)).ids[0]
+            return self._control_client.run_command(c.AddBroker(int(timeout * 1000), rack)).ids[0]
         finally:
-            self._read_addresses()
+            self._reload_addresses()
 
-    @checked
+    @checks_arguments
     def remove_broker(
         self,
         broker: int,
@@ -74,10 +74,10 @@ class MaintenanceMethods(RunningCluster):
         moves = remove_broker(self._reassigner, broker, throttle, timeout_ms, is_dry_run=dry_run)
         if not dry_run:
             self._forget_moves(move.tp for move in moves)
-        self._read_addresses()
+        self._reload_addresses()
         return moves
 
-    @checked
+    @checks_arguments
     def reassign(
         self,
         *partitions: PartitionName,
@@ -111,7 +111,7 @@ class MaintenanceMethods(RunningCluster):
         if assignment is not None:
             if partitions:
                 raise ArgumentError("reassign takes either names of partitions or an assignment")
-            check_assignment(assignment, reassigner.image(), self.name)
+            check_assignment(assignment, reassigner.metadata_image(), self.name)
         moves = choose_moves(
             reassigner, partitions, to, from_brokers, replicas, assignment=assignment
         )
@@ -120,7 +120,7 @@ class MaintenanceMethods(RunningCluster):
             return moves
         self._forget_moves(move.tp for move in moves)
         if wait:
-            reassigner.wait(moves, int(timeout * 1000))
+            reassigner.wait_and_finalize(moves, int(timeout * 1000))
         else:
             self._unawaited_moves = [*self._unawaited_moves, *moves]
         return moves
@@ -129,15 +129,15 @@ class MaintenanceMethods(RunningCluster):
         """Return the reassignments that are in progress, with the bytes that they have copied."""
         return self._reassigner.progress()
 
-    @checked
+    @checks_arguments
     def wait_for_reassignments(self, timeout: float = REASSIGN_S) -> None:
         """Wait until no reassignment is in progress, and remove the throttle. Raises ClusterTimeout
         after `timeout`, and UsageError when another program has cancelled a reassignment that was
         in progress, or that this object has started."""
         moves, self._unawaited_moves = self._unawaited_moves, ()
-        self._reassigner.wait([], int(timeout * 1000), started_earlier=moves)
+        self._reassigner.wait_and_finalize([], int(timeout * 1000), started_earlier=moves)
 
-    @checked
+    @checks_arguments
     def cancel_reassignments(self, *partitions: PartitionName) -> list[TopicPartition]:
         """Cancel the reassignments of these topics and partitions, or of all, and return the
         partitions that had one. They keep their previous replicas. If a reassignment has replaced
@@ -146,11 +146,11 @@ class MaintenanceMethods(RunningCluster):
 
         Raises NotFound for an unknown name, and UsageError when the cluster refuses to cancel."""
         reassigner = self._reassigner
-        named = resolve_partition_names(partitions, reassigner.image(), self.name)
+        named = resolve_partition_names(partitions, reassigner.metadata_image(), self.name)
         self._forget_moves(named)
         return reassigner.cancel(named)
 
-    @checked
+    @checks_arguments
     def throttle_reassignments(self, bytes_per_s: int | None) -> None:
         """Change the throttle of the reassignments that are in progress; None or 0 removes it.
         Raises UsageError when there is no reassignment to throttle."""

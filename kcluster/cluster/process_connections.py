@@ -12,7 +12,7 @@ from typing import ClassVar, Final, Self
 
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import Unhealthy
-from kcluster.observe.build_status import read_image
+from kcluster.observe.build_status import request_metadata_image
 from kcluster.supervisor_client import find
 from kcluster.supervisor_client.control import BusClient, ControlClient
 
@@ -20,7 +20,7 @@ from kcluster.supervisor_client.control import BusClient, ControlClient
 class ProcessConnections:
     """The connections of one thread. Each connection is opened when it is first used."""
 
-    _NAMES: ClassVar[tuple[str, ...]] = ("servers", "control")
+    _NAMES: ClassVar[tuple[str, ...]] = ("bus_client", "control")
     """The attributes that hold a connection, in the order in which they are closed."""
 
     def __init__(self, connect: Callable[[], ControlClient]) -> None:
@@ -43,13 +43,13 @@ class ProcessConnections:
         return self.connect()
 
     @cached_property
-    def servers(self) -> BusClient:
+    def bus_client(self) -> BusClient:
         return BusClient()
 
-    def image(self) -> ClusterImage:
+    def metadata_image(self) -> ClusterImage:
         """Read the metadata of the controller, or of a broker while the controller does not run.
         Raises Unhealthy when no process responds."""
-        image = read_image(self.servers, self.control.states())
+        image = request_metadata_image(self.bus_client, self.control.process_states())
         if image is None:
             raise Unhealthy(
                 "the cluster's metadata cannot be read",
@@ -60,7 +60,7 @@ class ProcessConnections:
 
     def ids_in_state(self, *states: str) -> list[int]:
         """Return the ids of the processes that are in one of these states, such as "running"."""
-        return [process.id for process in self.control.states() if process.state in states]
+        return [process.id for process in self.control.process_states() if process.state in states]
 
     def close(self, *names: str) -> None:
         """Close the connections with these names, or all. They are opened again when needed."""

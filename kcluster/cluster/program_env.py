@@ -15,7 +15,7 @@ from typing import Final
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.client_settings import variables_of_other_cluster
+from kcluster.supervisor_client.client_settings import stale_env_variables
 from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
 
 VARIABLE: Final = "KCLUSTER_RUN"
@@ -27,7 +27,7 @@ def program_environment(cluster: Cluster, names: Sequence[str] = ()) -> dict[str
     origin = ClusterOrigin.load(cluster.directory)
     # The pytest plugin of an earlier release reads the topics and the schemas here.
     run = {"directory": str(cluster.directory), "topics": origin.topics, "schemas": origin.schemas}
-    stale = variables_of_other_cluster(os.environ)
+    stale = stale_env_variables(os.environ)
     return (
         {name: value for name, value in os.environ.items() if name not in stale}
         | cluster.client_settings().environment

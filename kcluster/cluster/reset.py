@@ -48,7 +48,7 @@ def reset(image: ClusterImage, admin: Admin, settings: Settings) -> None:
             kind = "broker" if resource == BROKER_RESOURCE else "group"
             restored = {}
             if MIN_ISR in configs and is_since(settings.like_kafka, STORES_MIN_ISR):
-                restored[MIN_ISR] = settings.text(MIN_ISR)  # The release refuses to remove it.
+                restored[MIN_ISR] = settings.get_str(MIN_ISR)  # The release refuses to remove it.
             admin.alter_configs(name, restored, sorted(configs.keys() - restored.keys()), kind)
     for entity, quotas in image.quotas.items():
         admin.alter_client_quotas(dict(entity), removed=sorted(quotas))

@@ -23,7 +23,7 @@ PartitionName = str | TopicPartition | tuple[str, int]
 """A partition: "orders-0", ("orders", 0), or "orders" for the first partition of that topic."""
 
 
-class Role(TypedDict, total=False):
+class RoleSelector(TypedDict, total=False):
     """Names a process by its role, in the arguments of a method."""
 
     leader_of: PartitionName
@@ -84,10 +84,10 @@ def followers_of(
     return sorted(followers, key=lambda follower: follower not in state.isr)
 
 
-def check_one_selector(**selectors: object) -> None:
+def require_one_process_selector(**selectors: object) -> None:
     """Raise ArgumentError unless exactly one of these arguments is given, and none is unknown."""
     what = "name one process: a broker id, leader_of, follower_of, coordinator_of or controller"
-    if unknown := sorted(selectors.keys() - {"broker", *Role.__annotations__}):
+    if unknown := sorted(selectors.keys() - {"broker", *RoleSelector.__annotations__}):
         raise ArgumentError(f"{what}; unknown: {', '.join(unknown)}")
     named = [name for name, value in selectors.items() if value is not None and value is not False]
     if len(named) != 1:

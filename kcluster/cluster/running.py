@@ -12,10 +12,10 @@ from functools import partial
 from pathlib import Path
 from typing import Self
 
-from kcluster.basics.forks import ProcessBound, check_for_fork
+from kcluster.basics.forks import ProcessBound, notify_if_forked
 from kcluster.client.admin import Admin
 from kcluster.client.producer import Producer
-from kcluster.cluster.connections import ThreadConnections
+from kcluster.cluster.connections import PerThreadConnections
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.observe.build_status import request_snapshot
@@ -64,7 +64,7 @@ class RunningCluster(ProcessBound):
         """Yield an object for the running cluster of this name, and close its connections."""
         self = cls.__new__(cls)
         self.name = name
-        self._use_directory(cluster_directory(name))
+        self._load_from_directory(cluster_directory(name))
         try:
             yield self
         finally:
@@ -89,57 +89,57 @@ class RunningCluster(ProcessBound):
             raise NotRunning(f"cluster {self.name} is not running", "its data was deleted")
         return file
 
-    def _read_addresses(self) -> None:
+    def _reload_addresses(self) -> None:
         """Set `bootstrap`, `host` and `port`, which change when brokers are added or removed."""
         file = self._read_cluster_file()
         self.bootstrap, self.host, self.port = file.bootstrap, file.local_host, file.brokers[0].port
 
-    def _use_directory(self, directory: Path) -> None:
+    def _load_from_directory(self, directory: Path) -> None:
         """Read the addresses and settings of the running cluster in this directory, to connect to
         it later."""
         self.directory, self._is_open = directory, True
         file = self._read_cluster_file()
-        self._read_addresses()
+        self._reload_addresses()
         self.security = file.security
         self._registry_url = file.registry_url
         self._first_id = file.first_id
         self._supervisor = file.control_endpoint, file.name, file.supervisor_pid
         self._has_supervisor = True
         self._local = threading.local()
-        self._connected: list[ThreadConnections] = []
+        self._connected: list[PerThreadConnections] = []
 
-    def forked(self) -> None:
-        super().forked()
+    def after_fork_in_child(self) -> None:
+        super().after_fork_in_child()
         self._local = threading.local()
         self._connected = []
 
     # --- connections ----------------------------------------------------------------------
 
     @property
-    def _connections(self) -> ThreadConnections:
+    def _connections(self) -> PerThreadConnections:
         """The connections of this thread."""
-        check_for_fork()
+        notify_if_forked()
         if not self._is_open:
             why = "it was closed, or its `with` block is over"
             raise UsageError(f"cluster {self.name} has ended", why)
-        connections: ThreadConnections | None = getattr(self._local, "connections", None)
+        connections: PerThreadConnections | None = getattr(self._local, "connections", None)
         if connections is None:
             connections = self._local.connections = self._connect()
             self._connected.append(connections)
         return connections
 
-    def _connect(self) -> ThreadConnections:
+    def _connect(self) -> PerThreadConnections:
         # No reference leads back to this object, so that it is deleted with its last user.
         supervisor = partial(lock_holder_pid, self.directory)
-        return ThreadConnections(partial(ControlClient, *self._supervisor, supervisor))
+        return PerThreadConnections(partial(ControlClient, *self._supervisor, supervisor))
 
     @property
-    def _control(self) -> ControlClient:
+    def _control_client(self) -> ControlClient:
         return self._connections.control
 
     @property
-    def _servers(self) -> BusClient:
-        return self._connections.servers
+    def _bus_client(self) -> BusClient:
+        return self._connections.bus_client
 
     @property
     def own_producer(self) -> Producer:
@@ -151,7 +151,7 @@ class RunningCluster(ProcessBound):
         """The admin client that the methods of this object use in this thread."""
         return self._connections.admin
 
-    def _drop_test_connections(self) -> None:
+    def _close_cached_clients(self) -> None:
         """Close the connections that the last test has opened: those of other threads, and this
         thread's producer. The producer caches partition counts, which may differ when a deleted
         topic is created again."""
@@ -168,18 +168,18 @@ class RunningCluster(ProcessBound):
 
     def status(self) -> ClusterSnapshot:
         """Return the state of all brokers and partitions, as `kcluster status -o json` has it."""
-        return request_snapshot(self._control, self._servers)
+        return request_snapshot(self._control_client, self._bus_client)
 
     def clients(self) -> dict[int, list[ClientConnection]]:
         """Return the open TCP connections of each running broker, by broker id. A client usually
         has several."""
-        return connected_clients(self._control, self._servers)
+        return connected_clients(self._control_client, self._bus_client)
 
     def producer_connections(self) -> dict[tuple[int, int, int], ClientConnection]:
         """Return the TCP connections that have sent records, also the last 200 closed ones of each
         running broker; by the broker's id, and the `number` and `first_write_ms` of the
         connection."""
-        return producer_connections(self._control, self._servers)
+        return producer_connections(self._control_client, self._bus_client)
 
     def events(self) -> list[ClusterEvent]:
         """Return all events of the cluster, as `kcluster events -o jsonl` has them."""
@@ -188,7 +188,7 @@ class RunningCluster(ProcessBound):
     def image(self) -> ClusterImage:
         """Return the metadata of the controller, or of a broker while the controller does not run.
         Raises Unhealthy when no process responds."""
-        return self._connections.image()
+        return self._connections.metadata_image()
 
     def _running_ids(self) -> list[int]:
         return self._connections.ids_in_state("running")

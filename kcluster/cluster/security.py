@@ -40,7 +40,7 @@ RESOURCES: Final = {
 }
 
 
-def check_has_passwords(name: str, security: Security) -> None:
+def require_password_auth(name: str, security: Security) -> None:
     """Raises UsageError when clients of this cluster cannot authenticate with a password."""
     if not set(WITH_PASSWORD) & set(security.mechanisms):
         what = f"cluster {name} has no authentication with passwords"
@@ -104,7 +104,7 @@ def matches_password(image: ClusterImage, user: str, password: str) -> bool:
     return False
 
 
-def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> None:
+def switch_broker_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> None:
     if not cluster.security.has_tls:
         raise InvalidInput(f"cluster {cluster.name} has no TLS", "", "Cluster(tls=True)")
     if kind not in certificates.KINDS:

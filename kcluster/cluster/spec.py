@@ -18,25 +18,25 @@ from kcluster.basics.limits import DEFAULT_BROKERS, FIRST_ID_MAX
 from kcluster.basics.quantities import parse_integer
 from kcluster.config.values import stringify_configs
 from kcluster.errors import ArgumentError, InvalidInput, check_choice
+from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.find import (
     BrokerEntry,
     ClusterFile,
     cluster_directory,
     read_cluster,
 )
-from kcluster.supervisor_client.like_kafka import parse_like_kafka
-from kcluster.supervisor_client.mechanisms import parse_mechanisms
 from kcluster.supervisor_client.option_names import (
     FrontEnd,
     check_start_configs,
     option_name,
-    option_spelling_for,
-    start_command,
+    start_hint,
+    use_option_spelling,
 )
+from kcluster.supervisor_client.sasl_mechanisms import parse_mechanisms
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:
-    from kcluster.cluster.project.content import InitialContent
+    from kcluster.cluster.project.initial_content import InitialContent
     from kcluster.observe.files.jsonl import InputRecord
 
 CHOICES: Final = {"restart": ("no", "on-failure", "always"), "transport": ("ipc", "tcp")}
@@ -112,7 +112,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     constructor sets it."""
 
     def __post_init__(self) -> None:
-        with option_spelling_for(self.reader):
+        with use_option_spelling(self.reader):
             self._check_options()
             self.config = stringify_configs(self.config) if self.config else None
             self._apply_project_file()
@@ -130,7 +130,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             raise ArgumentError(f"a cluster needs at least 1 broker, not {self.brokers}")
         for name, valid in CHOICES.items():
             if value := getattr(self, name):
-                hint = start_command(**{name: valid[0]})
+                hint = start_hint(**{name: valid[0]})
                 check_choice(option_name(name), value.lower(), valid, hint)
                 setattr(self, name, value.lower())
         parse_mechanisms("none" if self.auth is None else self.auth)
@@ -152,7 +152,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
                 self.warn(note)
         if not (file or self.topics or self.schemas):
             return
-        from kcluster.cluster.project.content import InitialContent  # noqa: PLC0415 - slow to import
+        from kcluster.cluster.project.initial_content import InitialContent  # noqa: PLC0415 - slow to import
         from kcluster.cluster.project.origin import ClusterOrigin  # noqa: PLC0415
 
         self.content = InitialContent.for_start(
@@ -170,7 +170,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         self.like_kafka = self.like_kafka or project.brokers.like_kafka
         stored = None if self.is_new else self.previous_cluster_file.options
         configs = dict(self.config or {}) if self.config or self.reader != "up" else None
-        self.config = self.content.broker_configs(self.name, configs, stored)
+        self.config = self.content.merge_broker_configs(self.name, configs, stored)
         needs_auth = project.users and not self.expected_cluster_file().security.mechanisms
         if needs_auth and self.auth is None:
             self.auth = "scram"
@@ -188,16 +188,16 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             if not (value.isascii() and value.isdigit()) or int(value) > FIRST_ID_MAX:
                 what = f"-X {name}={value} is not valid"
                 why = f"a broker id is a number from 0 to {FIRST_ID_MAX}"
-                raise InvalidInput(what, why, start_command(first_id=0))
+                raise InvalidInput(what, why, start_hint(first_id=0))
             if self.first_id not in (None, int(value)):
                 raise InvalidInput(
                     f"-X {name}={value} contradicts another option",
                     f"the other option sets the id of the first broker to {self.first_id}",
-                    start_command(first_id=int(value)),
+                    start_hint(first_id=int(value)),
                 )
             self.first_id = int(value)
 
-    def with_safe_defaults(self, **config: object) -> ClusterSpec:
+    def with_min_isr_and_defaults(self, **config: object) -> ClusterSpec:
         """Set these broker configs and `min.insync.replicas`, unless an option or the file has
         them, and return this spec. kcluster's guarantees need two in-sync replicas."""
         least = {"min.insync.replicas": min(len(self.expected_cluster_file().brokers), 2)}
@@ -212,7 +212,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         return cluster_directory(self.name)
 
     @property
-    def records(self) -> dict[str, list[InputRecord]]:
+    def seed_records(self) -> dict[str, list[InputRecord]]:
         """The seed records of the project's file, by topic. This is not a copy, so callers can
         change them."""
         return self.content.projects[-1].records if self.content else {}
@@ -228,7 +228,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         for a new cluster."""
         return (None if self.fresh else read_cluster(self.data_dir)) or ClusterFile(self.name)
 
-    def dropped_configs(self) -> dict[str, str]:
+    def configs_dropped_on_restart(self) -> dict[str, str]:
         """Return the broker configs of the last start that this start does not have any more."""
         configs = self.expected_cluster_file().options
         previous = self.previous_cluster_file.options
@@ -247,7 +247,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             security=Security(mechanisms=mechanisms, has_acls=has_acls),
             registry_port=int(has_registry),
             options=old.options if self.config is None else dict(self.config),
-            like_kafka=parse_like_kafka(self.like_kafka) or old.like_kafka,
+            like_kafka=parse_kafka_release(self.like_kafka) or old.like_kafka,
         )
 
     def up_request(self) -> dict[str, Any]:

@@ -54,7 +54,7 @@ def start(
 
 def read_supervisor_lines(launch: SupervisorProcess) -> Iterator[Line]:
     """Yield the lines of a supervisor. Raises UsageError for a line that is a refusal."""
-    for line in map(json.loads, launch.lines()):
+    for line in map(json.loads, launch.read_lines()):
         if line["type"] != "Progress":
             launch.wait()
         if line["type"] == "Refused":

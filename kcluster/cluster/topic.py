@@ -36,9 +36,9 @@ class ClusterOfTopic(Protocol):
 
     def image(self) -> ClusterImage: ...
 
-    def sessions_left_s(self) -> dict[int, float]: ...
+    def broker_sessions_left_s(self) -> dict[int, float]: ...
 
-    def timed_out(self, what: str, timeout: float) -> Exception: ...
+    def timeout_error(self, what: str, timeout: float) -> Exception: ...
 
 
 class Topic(ProcessBound):
@@ -81,7 +81,7 @@ class Topic(ProcessBound):
         after `timeout` seconds. Without it, the result has what consumers can read now. The default
         is 10 s, plus the rest of the session of a broker that was killed silently."""
         if timeout is None:
-            timeout = RECORDS_S + max(self._cluster.sessions_left_s().values(), default=0)
+            timeout = RECORDS_S + max(self._cluster.broker_sessions_left_s().values(), default=0)
         deadline = clock.monotonic() + timeout
         records: list[ConsumerRecord] = []
         with self._cluster.consumer(timeouts=PATIENCE) as consumer:
@@ -100,7 +100,7 @@ class Topic(ProcessBound):
             what = f"topic {self.name} was not read to its end"
         elif records:
             what += f"; the last are {[record.value for record in records[-SHOWN_MAX:]]}"
-        return self._cluster.timed_out(what, timeout)
+        return self._cluster.timeout_error(what, timeout)
 
     def partition(self, number: int) -> Partition:
         """Return the partition with this number."""

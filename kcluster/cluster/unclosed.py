@@ -14,7 +14,7 @@ def caller_location() -> str:
     return f"{frame.f_code.co_filename}:{frame.f_lineno}"
 
 
-def warn(cluster: object, created_at: str) -> None:
+def warn_unclosed(cluster: object, created_at: str) -> None:
     """Emit a ResourceWarning for an unclosed cluster. `created_at` is where it was created."""
     text = f"unclosed {cluster!r}, created at {created_at}; it runs until this process exits"
     warnings.warn(text, ResourceWarning, stacklevel=3, source=cluster)

@@ -20,10 +20,10 @@ from kcluster.cluster import roles
 from kcluster.cluster.clients import ClientMethods
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import PartitionName
-from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.observe.progress import STALLED_S, Distances, RecoveryDeadline
+from kcluster.observe.recovery_deadline import STALLED_S, Distances, RecoveryDeadline
 
 WAIT_S: Final = 30.0
 POLL_S: Final = 0.005
@@ -56,14 +56,14 @@ class WaitingMethods(ClientMethods):
         """Wait until all replicas of the partition are in sync. Without `partition`, wait for all
         partitions. Without `timeout`, the wait ends when no replica has joined its ISR for 30 s."""
 
-        def selected_states(image: ClusterImage) -> dict[TopicPartition, PartitionChanged]:
+        def awaited_partition_states(image: ClusterImage) -> dict[TopicPartition, PartitionChanged]:
             if partition is None:
                 return roles.partition_states(image)
             return dict([roles.find_partition(partition, image)])
 
         def check_in_sync(image: ClusterImage) -> str | None:
-            unnoticed = self.sessions_left_s().keys()
-            for tp, state in selected_states(image).items():
+            unnoticed = self.broker_sessions_left_s().keys()
+            for tp, state in awaited_partition_states(image).items():
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
                 if ended := sorted(unnoticed & state.isr):
@@ -71,7 +71,7 @@ class WaitingMethods(ClientMethods):
             return None
 
         def out_of_sync_flags(image: ClusterImage) -> Distances:
-            for tp, state in selected_states(image).items():
+            for tp, state in awaited_partition_states(image).items():
                 yield from (((tp, id), id not in state.isr) for id in state.replicas)
 
         self._poll_until(check_in_sync, timeout, out_of_sync_flags)
@@ -80,7 +80,7 @@ class WaitingMethods(ClientMethods):
         """Wait until the consumer group is stable and has this number of members, or none."""
         admin = self.own_admin
 
-        def check_stable(_: ClusterImage) -> Group | str:
+        def check_group_stable(_: ClusterImage) -> Group | str:
             described = admin.describe_group(group)
             is_stable = described.state == ("Stable" if members else "Empty")
             if is_stable and len(described.members) == members:
@@ -88,7 +88,7 @@ class WaitingMethods(ClientMethods):
             text = f"group {group} is {described.state} with {len(described.members)} members"
             return _add_not_ready_reason(text, described)
 
-        return self._poll_until(check_stable, timeout)
+        return self._poll_until(check_group_stable, timeout)
 
     def wait_for_no_lag(
         self, group: str, timeout: float | None = None, *, topics: Iterable[str] = ()
@@ -165,21 +165,21 @@ class WaitingMethods(ClientMethods):
     ) -> T:
         """Call `check` until it returns a result instead of a string that says what is missing.
         Without a timeout, `distances` shows whether there is progress."""
-        left_s = max(self.sessions_left_s().values(), default=0) if timeout is None else 0
+        left_s = max(self.broker_sessions_left_s().values(), default=0) if timeout is None else 0
         deadline = RecoveryDeadline(clock.monotonic() + left_s, timeout)
         while isinstance(result := check(image := self.image()), str):
             if deadline.has_passed(clock.monotonic(), distances(image)):
-                raise self.timed_out(result, STALLED_S if timeout is None else timeout)
+                raise self.timeout_error(result, STALLED_S if timeout is None else timeout)
             clock.sleep(POLL_S)
         return result
 
-    def sessions_left_s(self) -> dict[int, float]:
+    def broker_sessions_left_s(self) -> dict[int, float]:
         """Return the remaining session time in seconds, by broker id, for each broker that was
         killed silently and does not run again."""
-        processes = self._control.describe().processes if self._has_supervisor else []
+        processes = self._control_client.describe().processes if self._has_supervisor else []
         return {p.state.id: p.session_left_ms / 1000 for p in processes if p.state.has_silent_end}
 
-    def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
+    def timeout_error(self, what: str, timeout: float) -> ClusterTimeout:
         """Return the error for a wait that has timed out, with the problems of the cluster."""
         why = "; ".join(self.status().problems) or "the cluster reports no problem"
         hint = "" if self._is_ephemeral else f"kcluster events -c {self.name}"

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.config.values import Kind, normalize_value, split_list
+from kcluster.config.values import ConfigType, normalize_value, split_list
 from kcluster.errors import ApiError, ErrorCode
 
 
-class Definition(msgspec.Struct, frozen=True):
+class ConfigKey(msgspec.Struct, frozen=True):
     """The description of one setting of topics, brokers or groups."""
 
     name: str
-    kind: Kind
+    kind: ConfigType
     default: str | None
     """None if the setting has no default (null in Kafka)."""
     doc: str = ""
@@ -49,9 +49,9 @@ class Definition(msgspec.Struct, frozen=True):
             value = normalize_value(self.kind, text)
         except ValueError as error:
             raise self.invalid_value_error(text, str(error)) from None
-        if self.kind is Kind.LIST:
+        if self.kind is ConfigType.LIST:
             return self._parse_list(value)
-        if self.kind in (Kind.INT, Kind.SHORT, Kind.LONG, Kind.DOUBLE):
+        if self.kind in (ConfigType.INT, ConfigType.SHORT, ConfigType.LONG, ConfigType.DOUBLE):
             self._check_number(value)
         elif self.choices:
             return self._parse_choice(value)
@@ -64,7 +64,7 @@ class Definition(msgspec.Struct, frozen=True):
         )
 
     def _check_number(self, value: str) -> None:
-        number = float(value) if self.kind is Kind.DOUBLE else int(value)
+        number = float(value) if self.kind is ConfigType.DOUBLE else int(value)
         if self.besides is not None:
             assert self.low is not None and self.high is not None
             if number != self.besides and not self.low <= number <= self.high:
@@ -119,5 +119,5 @@ class Definition(msgspec.Struct, frozen=True):
                 )
 
 
-def index_by_name(*definitions: Definition) -> dict[str, Definition]:
+def index_by_name(*definitions: ConfigKey) -> dict[str, ConfigKey]:
     return {definition.name: definition for definition in definitions}

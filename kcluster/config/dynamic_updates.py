@@ -8,9 +8,9 @@ from typing import Final
 import msgspec
 
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
-from kcluster.config.definition import Definition
-from kcluster.config.other_releases import why_without_effect
-from kcluster.config.values import Kind
+from kcluster.config.definition import ConfigKey
+from kcluster.config.removed_settings import why_without_effect
+from kcluster.config.values import ConfigType
 from kcluster.errors import ApiError, ErrorCode
 
 RETENTION: Final = ("log.retention.ms", *SYNONYMS["log.retention.ms"])
@@ -26,7 +26,7 @@ _OF_LISTENERS_OF_ALL_BROKERS: Final = (
 )  # fmt: skip
 
 
-def listener_setting(name: str) -> Definition | None:
+def unprefixed_definition(name: str) -> ConfigKey | None:
     """Return the setting that `listener.name.LISTENER.SETTING` or
     `listener.name.LISTENER.MECHANISM.SETTING` stands for, or None for any other name."""
     match = _OF_A_LISTENER.fullmatch(name)
@@ -35,7 +35,7 @@ def listener_setting(name: str) -> Definition | None:
     return BROKER_SETTINGS.get(match[1]) or BROKER_SETTINGS.get(match[1].partition(".")[2])
 
 
-def definition_to_describe(name: str) -> Definition:
+def definition_to_describe(name: str) -> ConfigKey:
     """Return a broker setting's definition as DescribeConfigs shows it.
 
     As in Kafka, a listener's setting has the type of the plain setting and is shown as read-only,
@@ -43,9 +43,9 @@ def definition_to_describe(name: str) -> Definition:
     """
     if name in BROKER_SETTINGS:
         return BROKER_SETTINGS[name]
-    plain = listener_setting(name)
+    plain = unprefixed_definition(name)
     if plain is None:
-        return Definition(name, Kind.UNKNOWN, None, no_effect=why_without_effect(name))
+        return ConfigKey(name, ConfigType.UNKNOWN, None, no_effect=why_without_effect(name))
     no_effect = plain.no_effect or plain.refused or FOR_ALL_LISTENERS
     return msgspec.structs.replace(plain, name=name, is_dynamic=False, no_effect=no_effect)
 
@@ -79,7 +79,7 @@ def check_broker_change(name: str, value: str, *, is_for_all_brokers: bool) -> s
     return value
 
 
-def _parse_dynamic_value(name: str, definition: Definition, value: str) -> str:
+def _parse_dynamic_value(name: str, definition: ConfigKey, value: str) -> str:
     if not definition.is_dynamic:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Cannot update these configs dynamically: [{name}]"
@@ -88,13 +88,13 @@ def _parse_dynamic_value(name: str, definition: Definition, value: str) -> str:
         parsed = definition.parse(value)
     except ApiError as error:
         raise ApiError(ErrorCode.INVALID_REQUEST, error.message) from None
-    check_retention(name, parsed)
+    reject_zero_retention(name, parsed)
     if definition.refused and parsed != (definition.default or ""):
         raise ApiError(ErrorCode.INVALID_REQUEST, f"{name} cannot be set: {definition.refused}")
     return parsed
 
 
-def check_retention(name: str, value: str) -> None:
+def reject_zero_retention(name: str, value: str) -> None:
     """Raise ApiError INVALID_REQUEST for a retention time of 0. Only topics may have that, not
     brokers (`KafkaConfig.getLogRetentionTimeMillis`)."""
     if name in RETENTION and int(value) == 0:

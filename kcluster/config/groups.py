@@ -13,12 +13,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from kcluster.config.brokers import BROKER_SETTINGS
-from kcluster.config.definition import Definition, index_by_name
+from kcluster.config.definition import ConfigKey, index_by_name
 from kcluster.config.unsupported import ONLY_STICKY
-from kcluster.config.values import LONG_MAX, Kind, split_list
+from kcluster.config.values import LONG_MAX, ConfigType, split_list
 from kcluster.errors import ApiError, ErrorCode
 
-_B, _S, _I = Kind.BOOLEAN, Kind.STRING, Kind.INT
+_B, _S, _I = ConfigType.BOOLEAN, ConfigType.STRING, ConfigType.INT
 
 _KINDS: Final = ("consumer", "share", "streams")
 
@@ -33,79 +33,79 @@ _BY_DURATION: Final = (
 )
 
 
-def _override(name: str, *, doc: str = "", no_effect: str = "") -> Definition:
+def _override_key(name: str, *, doc: str = "", no_effect: str = "") -> ConfigKey:
     """Define the group setting that overrides the broker setting `group.NAME`. It has the same
     type, default and lowest value."""
     broker = BROKER_SETTINGS[f"group.{name}"]
-    definition = Definition(name, broker.kind, broker.default, doc, broker.low, no_effect=no_effect)
+    definition = ConfigKey(name, broker.kind, broker.default, doc, broker.low, no_effect=no_effect)
     return replace(definition, synonym=broker.name, is_listed=broker.is_listed)
 
 
 GROUP_SETTINGS: Final = index_by_name(
-    _override("consumer.assignment.interval.ms", no_effect=AT_ONCE,
+    _override_key("consumer.assignment.interval.ms", no_effect=AT_ONCE,
          doc="The time between two assignments of a group."),
-    _override("consumer.heartbeat.interval.ms",
+    _override_key("consumer.heartbeat.interval.ms",
          doc="How often the members of the group send a heartbeat."),
-    _override("consumer.session.timeout.ms",
+    _override_key("consumer.session.timeout.ms",
          doc="A member of the group that has sent no heartbeat for this time is removed."),
-    Definition(DEAD_LETTER_COPY, _B, "false",
+    ConfigKey(DEAD_LETTER_COPY, _B, "false",
          doc="Whether a record in the dead-letter topic has the key and value of the original."),
-    Definition(DEAD_LETTER_TOPIC, _S, "",
+    ConfigKey(DEAD_LETTER_TOPIC, _S, "",
          doc="The topic that gets a record for each one that the share group rejects, or has "
          "delivered too often (KIP-1191)."),
-    _override("share.assignment.interval.ms", no_effect=AT_ONCE,
+    _override_key("share.assignment.interval.ms", no_effect=AT_ONCE,
          doc="The time between two assignments of a share group."),
-    Definition("share.auto.offset.reset", _S, "latest",
+    ConfigKey("share.auto.offset.reset", _S, "latest",
          doc="Where a share group begins in a partition that it has not read: latest, earliest, "
          "or by_duration:PT1H for the records of the last hour (an ISO 8601 duration)."),
-    _override("share.delivery.count.limit",
+    _override_key("share.delivery.count.limit",
          doc="A record that was delivered this often, and not accepted, is archived."),
-    _override("share.heartbeat.interval.ms",
+    _override_key("share.heartbeat.interval.ms",
          doc="How often the members of the share group send a heartbeat."),
-    Definition("share.isolation.level", _S, "read_uncommitted",
+    ConfigKey("share.isolation.level", _S, "read_uncommitted",
          choices=("read_committed", "read_uncommitted"),
          doc="With read_committed, the share group gets no records of open or aborted "
          "transactions."),
-    _override("share.partition.max.record.locks",
+    _override_key("share.partition.max.record.locks",
          doc="The largest number of records of one partition that the share group has in flight."),
-    _override("share.record.lock.duration.ms",
+    _override_key("share.record.lock.duration.ms",
          doc="How long a member holds a record before it is delivered again."),
-    Definition("share.renew.acknowledge.enable", _B, "true",
+    ConfigKey("share.renew.acknowledge.enable", _B, "true",
          doc="Whether a member may renew the lock of a record that it holds (KIP-1222)."),
-    _override("share.session.timeout.ms",
+    _override_key("share.session.timeout.ms",
          doc="A member of the share group that has sent no heartbeat for this time is removed."),
-    _override("streams.acceptable.recovery.lag",
+    _override_key("streams.acceptable.recovery.lag",
          doc="The lag, in offsets, up to which members count a task as caught up."),
-    _override("streams.assignment.interval.ms", no_effect=AT_ONCE),
-    Definition("streams.assignor.name", _S, "sticky", choices=("sticky",), no_effect=ONLY_STICKY,
+    _override_key("streams.assignment.interval.ms", no_effect=AT_ONCE),
+    ConfigKey("streams.assignor.name", _S, "sticky", choices=("sticky",), no_effect=ONLY_STICKY,
          synonym="group.streams.assignors"),
-    _override("streams.heartbeat.interval.ms",
+    _override_key("streams.heartbeat.interval.ms",
          doc="How often the members of the streams group send a heartbeat."),
-    _override("streams.initial.rebalance.delay.ms",
+    _override_key("streams.initial.rebalance.delay.ms",
          doc="How long the streams group waits for more members before it first assigns tasks."),
-    _override("streams.num.standby.replicas",
+    _override_key("streams.num.standby.replicas",
          doc="The number of standby tasks for each stateful task."),
-    _override("streams.num.warmup.replicas", no_effect=ONLY_STICKY),
-    _override(RACK_TAGS,
+    _override_key("streams.num.warmup.replicas", no_effect=ONLY_STICKY),
+    _override_key(RACK_TAGS,
          doc="The client tags that members are asked to have. As in Kafka, the assignor ignores "
          "them."),
-    _override("streams.session.timeout.ms",
+    _override_key("streams.session.timeout.ms",
          doc="A member of the streams group that has sent no heartbeat for this time is removed."),
-    _override("streams.task.offset.interval.ms",
+    _override_key("streams.task.offset.interval.ms",
          doc="How often the members report the offsets of their tasks."),
-    *(_override(f"{kind}.assignor.offload.enable", no_effect=AT_ONCE) for kind in _KINDS),
+    *(_override_key(f"{kind}.assignor.offload.enable", no_effect=AT_ONCE) for kind in _KINDS),
 )  # fmt: skip
 
 _NO_METRICS: Final = "kcluster collects no metrics from clients (KIP-714)."
 CLIENT_METRICS_SETTINGS: Final = index_by_name(
-    Definition("interval.ms", _I, "300000", no_effect=_NO_METRICS),
-    Definition("match", Kind.LIST, "", no_effect=_NO_METRICS),
-    Definition("metrics", Kind.LIST, "", no_effect=_NO_METRICS),
+    ConfigKey("interval.ms", _I, "300000", no_effect=_NO_METRICS),
+    ConfigKey("match", ConfigType.LIST, "", no_effect=_NO_METRICS),
+    ConfigKey("metrics", ConfigType.LIST, "", no_effect=_NO_METRICS),
 )
 
 
 def check_group_config(
-    name: str, value: str, definitions: Mapping[str, Definition] = GROUP_SETTINGS
+    name: str, value: str, definitions: Mapping[str, ConfigKey] = GROUP_SETTINGS
 ) -> str:
     """Validate one setting of a group, and return its value as Kafka shows it. Raises ApiError
     INVALID_CONFIG."""
@@ -119,7 +119,7 @@ def check_group_config(
         raise ApiError(ErrorCode.INVALID_CONFIG, f"{name} must not contain duplicate tag keys.")
     if name == "share.auto.offset.reset":
         try:
-            reset_duration_ms(parsed)
+            offset_reset_duration_ms(parsed)
         except ValueError:
             raise definition.invalid_value_error(
                 parsed,
@@ -129,7 +129,7 @@ def check_group_config(
     return parsed
 
 
-def reset_duration_ms(value: str) -> int | None:
+def offset_reset_duration_ms(value: str) -> int | None:
     """Return the duration in a value of `share.auto.offset.reset`, or None for earliest and latest.
 
     The syntax is that of `java.time.Duration.parse`, in which the whole and each part may have a

@@ -92,15 +92,15 @@ def _translate_next(text: str, position: int) -> tuple[str, int]:
     if match := _NAMED.match(text, position):
         return f"(?P<{match[2]}>" if match[1] == "(?" else f"(?P={match[2]})", match.end()
     if match := _CLASS.match(text, position):
-        return f"[{match[1]}{_translate_class(match[2])}]", match.end()
+        return f"[{match[1]}{_translate_char_class(match[2])}]", match.end()
     if match := _PROPERTY.match(text, position):
-        return f"[{_translate_class(match[0])}]", match.end()
+        return f"[{_translate_char_class(match[0])}]", match.end()
     if text.startswith((r"\z", r"\Z"), position):
         return r"\Z", position + 2
     raise _unsupported_error(text, position)
 
 
-def _translate_class(text: str) -> str:
+def _translate_char_class(text: str) -> str:
     """Translate the contents of a character class, which are given without the brackets."""
     members = []
     position = 0

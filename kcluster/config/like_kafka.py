@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.config.brokers import BROKER_SETTINGS
-from kcluster.config.definition import Definition
+from kcluster.config.definition import ConfigKey
 from kcluster.config.groups import GROUP_SETTINGS
 from kcluster.config.releases import Release
 from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
@@ -88,9 +88,9 @@ _ADDED: Final = {
 class SettingDefinitions(msgspec.Struct, frozen=True):
     """The settings that a cluster has, by name."""
 
-    brokers: Mapping[str, Definition]
-    topics: Mapping[str, Definition]
-    groups: Mapping[str, Definition]
+    brokers: Mapping[str, ConfigKey]
+    topics: Mapping[str, ConfigKey]
+    groups: Mapping[str, ConfigKey]
 
 
 @functools.cache
@@ -114,8 +114,8 @@ def definitions_of(release: Release | None) -> SettingDefinitions:
 
 
 def _with_defaults(
-    definitions: dict[str, Definition], defaults: Mapping[str, str]
-) -> dict[str, Definition]:
+    definitions: dict[str, ConfigKey], defaults: Mapping[str, str]
+) -> dict[str, ConfigKey]:
     return definitions | {
         name: replace(definitions[name], default=default, is_listed=True)
         for name, default in defaults.items()

@@ -66,29 +66,29 @@ class Settings:
         heartbeat_ms = self.group_int(f"{group_type}.heartbeat.interval.ms", overrides)
         return session_ms, heartbeat_ms if heartbeat_ms < session_ms else session_ms // 3
 
-    def text(self, name: str) -> str:
+    def get_str(self, name: str) -> str:
         for layer in (self.dynamic, self._static):
             if name in layer:
                 return layer[name]
         return self._defaults[name]
 
     def int(self, name: str) -> int:
-        return int(self.text(name))
+        return int(self.get_str(name))
 
     def bool(self, name: str) -> bool:
-        return self.text(name).lower() == "true"
+        return self.get_str(name).lower() == "true"
 
-    def topic_text(self, name: str, overrides: Mapping[str, str]) -> str:
+    def topic_value(self, name: str, overrides: Mapping[str, str]) -> str:
         """Return the effective value of a topic's setting. `overrides` are the topic's own
         settings."""
         if name in overrides:
             return overrides[name]
         definition = self.definitions.topics.get(name) or TOPIC_SETTINGS[name]
-        return self.text(definition.synonym) if definition.synonym else definition.default or ""
+        return self.get_str(definition.synonym) if definition.synonym else definition.default or ""
 
     def topic_values(self, overrides: Mapping[str, str]) -> dict[str, str]:
         """Return the effective values of all settings of a topic."""
-        return {name: self.topic_text(name, overrides) for name in TOPIC_SETTINGS}
+        return {name: self.topic_value(name, overrides) for name in TOPIC_SETTINGS}
 
     def log_config(self, overrides: Mapping[str, str]) -> LogConfig:
         """Return the settings for the logs of a topic. The last result is cached, because thousands
@@ -104,7 +104,7 @@ class Settings:
             overrides = {**dict.fromkeys(limits, overrides[TIMESTAMP_DIFFERENCE]), **overrides}
 
         def string_setting(name: str) -> str:
-            return self.topic_text(name, overrides)
+            return self.topic_value(name, overrides)
 
         def int_setting(name: str) -> int:
             return int(string_setting(name))

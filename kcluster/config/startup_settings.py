@@ -1,7 +1,7 @@
 """Checks the settings that a cluster is started with: `kcluster up -X`, and configuration files.
 
 Users copy them from other clusters. So names are also accepted as container images have them in
-their environment (`KAFKA_LOG_RETENTION_HOURS`), and so are the settings of `other_releases`.
+their environment (`KAFKA_LOG_RETENTION_HOURS`), and so are the settings of `removed_settings`.
 """
 
 from __future__ import annotations
@@ -13,11 +13,20 @@ from typing import Final
 import msgspec
 
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
-from kcluster.config.dynamic_updates import FOR_ALL_LISTENERS, check_retention, listener_setting
-from kcluster.config.other_releases import ONCE_LOOSER, RENAMED, modernize_value, why_without_effect
+from kcluster.config.dynamic_updates import (
+    FOR_ALL_LISTENERS,
+    reject_zero_retention,
+    unprefixed_definition,
+)
+from kcluster.config.principal_settings import principal_setting_error
+from kcluster.config.removed_settings import (
+    ONCE_LOOSER,
+    RENAMED,
+    modernize_value,
+    why_without_effect,
+)
 from kcluster.config.settings import Settings
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_conflicts
-from kcluster.config.users import user_setting_problem
 from kcluster.errors import ApiError, InvalidInput
 
 ORDERED: Final = (
@@ -89,8 +98,10 @@ def parse_settings(given: Mapping[str, str]) -> StartupSettings:
     """Sort the settings for a start into accepted ones, those without effect, and refused ones."""
     start = StartupSettings({}, {}, [])
     # An old name comes first, so that today's name replaces its value.
-    for typed, value in sorted(given.items(), key=lambda item: kafka_name(item[0]) not in RENAMED):
-        name = kafka_name(typed)
+    for typed, value in sorted(
+        given.items(), key=lambda item: env_to_kafka_name(item[0]) not in RENAMED
+    ):
+        name = env_to_kafka_name(typed)
         for todays in RENAMED.get(name, (name,)):
             try:
                 why = _add_setting(start, todays, modernize_value(name, value))
@@ -124,7 +135,7 @@ def _add_setting(settings: StartupSettings, name: str, value: str) -> str:
         return _REMOVED[name]
     definition = BROKER_SETTINGS.get(name)
     if definition is None:
-        return _add_other_setting(settings, name)
+        return _add_undefined_setting(settings, name)
     try:
         parsed = definition.parse(value)
     except ApiError:
@@ -136,8 +147,8 @@ def _add_setting(settings: StartupSettings, name: str, value: str) -> str:
     holds = parsed == (definition.default or "") and name not in _SET_ELSEWHERE
     if definition.refused and name not in BROKER_ID and not holds:
         return definition.refused
-    check_retention(name, parsed)
-    if why := user_setting_problem(name, parsed):
+    reject_zero_retention(name, parsed)
+    if why := principal_setting_error(name, parsed):
         return why
     settings.options[name] = parsed
     if definition.no_effect:
@@ -145,10 +156,10 @@ def _add_setting(settings: StartupSettings, name: str, value: str) -> str:
     return ""
 
 
-def _add_other_setting(settings: StartupSettings, name: str) -> str:
+def _add_undefined_setting(settings: StartupSettings, name: str) -> str:
     """Add a setting of one listener or of another Kafka release to `settings`. Returns why it is
     refused, as an unknown one is, or "" if it is accepted."""
-    definition = listener_setting(name)
+    definition = unprefixed_definition(name)
     if definition is None:
         no_effect = why_without_effect(name)
     elif definition.refused:
@@ -202,16 +213,16 @@ def merge_settings(base: Mapping[str, str], overrides: Mapping[str, str]) -> dic
 
 def canonical_name(given_name: str) -> str:
     """Return the one name that stands for a setting and all its synonyms."""
-    name = kafka_name(given_name)
+    name = env_to_kafka_name(given_name)
     return next((main for main, others in SYNONYMS.items() if name in others), name)
 
 
-def weakens_security(name: str, old: str) -> bool:
+def reset_weakens_security(name: str, old: str) -> bool:
     """Whether a cluster may admit more clients when this setting returns to its default."""
     return name in _RESTRICTING and old != (BROKER_SETTINGS[name].default or "")
 
 
-def kafka_name(given_name: str) -> str:
+def env_to_kafka_name(given_name: str) -> str:
     """Return Kafka's name of a setting that may have the form of an environment variable.
 
     These have the prefix `KAFKA_` or `KAFKA_CFG_`, and `_` for `.`, `__` for `_`, `___` for `-`."""

@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.config.definition import Definition
-from kcluster.config.values import Kind
+from kcluster.config.definition import ConfigKey
+from kcluster.config.values import ConfigType
 
 ONLY_STICKY: Final = "Streams groups always have the assignor `sticky`, without warm-up tasks."
 
@@ -307,17 +307,17 @@ _INTERNAL: Final = (
 """Internal settings of Kafka, which DescribeConfigs never returns."""
 
 
-def ignored_settings() -> Iterator[Definition]:
+def ignored_settings() -> Iterator[ConfigKey]:
     """Yield the definitions of the settings that are accepted and have no effect."""
     for reason, rows in _WITHOUT_EFFECT.items():
         for row in rows.strip().splitlines():
             yield _parse_row(row, no_effect=reason)
     for name in _INTERNAL:
         reason = "This setting belongs to Apache Kafka's own code."
-        yield Definition(name, Kind.STRING, None, no_effect=reason, is_listed=False)
+        yield ConfigKey(name, ConfigType.STRING, None, no_effect=reason, is_listed=False)
 
 
-def refused_settings() -> Iterator[Definition]:
+def refused_settings() -> Iterator[ConfigKey]:
     """Yield the definitions of the settings that are refused unless they have their default
     value."""
     for reason, rows in _REFUSED.items():
@@ -325,13 +325,13 @@ def refused_settings() -> Iterator[Definition]:
             yield _parse_row(row, refused=reason)
 
 
-def _parse_row(row: str, *, no_effect: str = "", refused: str = "") -> Definition:
+def _parse_row(row: str, *, no_effect: str = "", refused: str = "") -> ConfigKey:
     name, kind, default, *rest = row.split()
     allowed = next((word for word in rest if word not in ("dynamic", "internal")), "")
     low, has_range, high = allowed.partition("..")
-    return Definition(
+    return ConfigKey(
         name,
-        Kind[kind.upper()],
+        ConfigType[kind.upper()],
         {"null": None, "''": ""}.get(default, default),
         low=int(low) if has_range else None,
         high=int(high) if high else None,

@@ -17,7 +17,7 @@ LONG_MAX: Final = 2**63 - 1
 INT_MAX: Final = 2**31 - 1
 
 
-class Kind(enum.Enum):
+class ConfigType(enum.Enum):
     """The types of settings, by their numbers in DescribeConfigs (KIP-569)."""
 
     UNKNOWN = 0
@@ -32,7 +32,7 @@ class Kind(enum.Enum):
     PASSWORD = 9
 
 
-BITS: Final = {Kind.SHORT: 16, Kind.INT: 32, Kind.LONG: 64}
+BITS: Final = {ConfigType.SHORT: 16, ConfigType.INT: 32, ConfigType.LONG: 64}
 
 BLANKS: Final = "".join(map(chr, range(33)))
 """The characters that Java's `String.trim` removes."""
@@ -41,7 +41,7 @@ _WHOLE_NUMBER: Final = re.compile(r"[+-]?\d+")
 _NUMBER: Final = re.compile(r"([+-]?(?:NaN|Infinity|(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?))[fFdD]?")
 
 
-def normalize_value(kind: Kind, text: str) -> str:
+def normalize_value(kind: ConfigType, text: str) -> str:
     """Convert a value to the text that Kafka shows for it. Raises ValueError, with Kafka's message,
     if it is not a value of this type."""
     text = text.strip(BLANKS)
@@ -50,16 +50,16 @@ def normalize_value(kind: Kind, text: str) -> str:
         if not _WHOLE_NUMBER.fullmatch(text) or not -half <= int(text) < half:
             raise ValueError(f"Not a number of type {kind.name}")
         return str(int(text))
-    if kind is Kind.BOOLEAN:
+    if kind is ConfigType.BOOLEAN:
         if text.lower() not in ("true", "false"):
             raise ValueError("Expected value to be either true or false")
         return text.lower()
-    if kind is Kind.DOUBLE:
+    if kind is ConfigType.DOUBLE:
         match = _NUMBER.fullmatch(text)
         if match is None:
             raise ValueError("Not a number of type DOUBLE")
         return _format_java_double(float(match[1]))
-    if kind is Kind.LIST:
+    if kind is ConfigType.LIST:
         return ",".join(split_list(text))
     return text
 

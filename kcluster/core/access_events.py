@@ -52,7 +52,7 @@ class AccessFailureReporter:
         reported_ms = self._recent.get(failure)
         if reported_ms is not None and turn.now_ms - reported_ms < SAME_MS:
             return
-        if not self._rate_limit.allows(turn.now_ms):
+        if not self._rate_limit.try_acquire(turn.now_ms):
             return
         self._recent.pop(failure, None)
         if len(self._recent) >= RECENT_MAX:

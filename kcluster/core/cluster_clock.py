@@ -22,7 +22,7 @@ JUMPS_MAX: Final = 1000
 younger than they are, so none is deleted too early."""
 
 
-class Jump(NamedTuple):
+class ClockJump(NamedTuple):
     at_ms: int
     """The real time of the jump."""
     by_ms: int
@@ -30,11 +30,11 @@ class Jump(NamedTuple):
 
 class ClusterClock:
     """Translates between real time and the cluster's time, which users can move forward. It is
-    immutable: `advanced` returns a new clock."""
+    immutable: `with_jump` returns a new clock."""
 
     __slots__ = ("_sums", "_times", "ahead_ms", "jumps")
 
-    def __init__(self, jumps: tuple[Jump, ...] = ()) -> None:
+    def __init__(self, jumps: tuple[ClockJump, ...] = ()) -> None:
         self.jumps = jumps
         """The jumps, oldest first."""
         self._times = [jump.at_ms for jump in jumps]
@@ -42,29 +42,29 @@ class ClusterClock:
         self.ahead_ms = self._sums[-1]
         """How far the clock is ahead of the real time now."""
 
-    def advanced(self, at_ms: int, by_ms: int) -> ClusterClock:
+    def with_jump(self, at_ms: int, by_ms: int) -> ClusterClock:
         """Return a copy of this clock with another jump. The real time may have been set back since
         the last one."""
         jumps = self.jumps
         if jumps:
             at_ms = max(at_ms, jumps[-1].at_ms)
         if len(jumps) >= JUMPS_MAX:
-            jumps = (Jump(jumps[0].at_ms, jumps[0].by_ms + jumps[1].by_ms), *jumps[2:])
-        return ClusterClock((*jumps, Jump(at_ms, by_ms)))
+            jumps = (ClockJump(jumps[0].at_ms, jumps[0].by_ms + jumps[1].by_ms), *jumps[2:])
+        return ClusterClock((*jumps, ClockJump(at_ms, by_ms)))
 
-    def cluster_ms(self, real_ms: int) -> int:
+    def to_cluster_ms(self, real_ms: int) -> int:
         """Return the cluster's time at the real time `real_ms`. A record from the millisecond of a
         jump was written before it: a program that has waited for the jump writes later."""
         return real_ms + self._sums[bisect_left(self._times, real_ms)]
 
-    def real_ms(self, shown_ms: int) -> int:
-        """Return the first real time at which the cluster's clock showed `shown_ms` or more."""
+    def to_real_ms(self, cluster_ms: int) -> int:
+        """Return the first real time at which the cluster's clock showed `cluster_ms` or more."""
         for number in range(len(self._times), 0, -1):
             at_ms = self._times[number - 1]
-            if shown_ms - self._sums[number - 1] > at_ms:
+            if cluster_ms - self._sums[number - 1] > at_ms:
                 # The time is after this jump, or the jump has skipped it.
-                return max(shown_ms - self._sums[number], at_ms + 1)
-        return shown_ms
+                return max(cluster_ms - self._sums[number], at_ms + 1)
+        return cluster_ms
 
 
 REAL_TIME: Final = ClusterClock()

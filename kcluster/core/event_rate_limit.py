@@ -21,7 +21,7 @@ class EventRateLimit:
         self._count = 0
         self._is_high = False
 
-    def allows(self, now_ms: int) -> bool:
+    def try_acquire(self, now_ms: int) -> bool:
         """Count an event. Returns whether it is reported."""
         passed_ms = now_ms - self._begun_ms
         if passed_ms >= PERIOD_MS:

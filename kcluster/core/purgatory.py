@@ -1,7 +1,7 @@
 """Requests that wait until an offset is committed or a condition holds, but not past a deadline.
 
     Deadlines      waiter -> bucket of waiters with similar deadlines; a timer for the first bucket
-    OffsetQueue    (required offset, waiter) of one partition, in order
+    OffsetWaitQueue    (required offset, waiter) of one partition, in order
 
 A broker may have hundreds of thousands of produce requests per second, and hardly any reaches its
 deadline. A deadline therefore costs only an insertion into a dict and a removal: waiters are
@@ -98,7 +98,7 @@ class Deadlines:
     def _arm_timer(self, turn: Turn, due_ms: int) -> None:
         if not self._armed or due_ms < self._armed[-1]:
             self._armed.append(due_ms)
-            turn.after(due_ms - turn.now_ms, self._expired(due_ms))
+            turn.set_timer(due_ms - turn.now_ms, self._expired(due_ms))
 
     def remove(self, waiter: Waiter) -> None:
         """Cancel a waiter's deadline without calling its `expire`. Does nothing if it has none."""
@@ -111,7 +111,7 @@ class Deadlines:
             del bucket[waiter]
             self.count -= 1
 
-    def postpone(self, turn: Turn, min_wait_ms: int) -> None:
+    def postpone_near_deadlines(self, turn: Turn, min_wait_ms: int) -> None:
         """Move all deadlines within the next `min_wait_ms` to `min_wait_ms` from now."""
         until_ms = turn.now_ms + min_wait_ms
         early = [(due_ms, bucket) for due_ms, bucket in self._buckets.items() if due_ms < until_ms]
@@ -142,13 +142,13 @@ class Deadlines:
 
 class OffsetWaiter(Protocol):
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
-        """Handle the end of a wait for an offset. `index` is the value given to `OffsetQueue.add`,
-        by which a request tells its waits apart. `error` is NONE if the offset was reached, and
-        otherwise says why it will not be."""
+        """Handle the end of a wait for an offset. `index` is the value given to
+        `OffsetWaitQueue.add`, by which a request tells its waits apart. `error` is NONE if the
+        offset was reached, and otherwise says why it will not be."""
         ...
 
 
-class OffsetQueue:
+class OffsetWaitQueue:
     """The requests that wait until a partition reaches an offset, in the order of these offsets.
 
     An offset is exclusive: a request that waits for 10 needs the records up to 9."""

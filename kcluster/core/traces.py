@@ -13,11 +13,12 @@ from typing import Final
 import msgspec
 
 
-class Cause:
+class ControllerCause:
     """Why the controller fenced a broker, elected a leader or changed an ISR.
 
     Journals contain these values, and tools read them, so they must not change. The texts for users
-    are in `kcluster/processes/supervisor/event_texts.py` and `kcluster/observe/causes.py`.
+    are in
+    `kcluster/processes/supervisor/event_recorder.py` and `kcluster/observe/partition_history.py`.
     """
 
     PROCESS_ENDED: Final = "died"
@@ -109,8 +110,8 @@ class IsrShrunk(PartitionTrace, frozen=True):
     before: list[int]
     isr: list[int]
     cause: str
-    """One of `Cause` when the controller traces the change. The leader of the partition traces it
-    as well, and does not know the cause: it has "granted by the controller" here."""
+    """One of `ControllerCause` when the controller traces the change. The leader of the partition
+    traces it as well, and does not know the cause: it has "granted by the controller" here."""
 
 
 class IsrExpanded(PartitionTrace, frozen=True):
@@ -130,7 +131,7 @@ class Elected(PartitionTrace, frozen=True):
     source: str
     """How the leader was chosen: isr, elr, unclean, lossy, preferred or none."""
     cause: str = ""
-    """One of `Cause`; empty if the journal lacks it."""
+    """One of `ControllerCause`; empty if the journal lacks it."""
 
 
 class ReassignmentStarted(PartitionTrace, frozen=True):
@@ -167,7 +168,7 @@ class ReplicaMovedAway(PartitionTrace, frozen=True):
 class BrokerFenced(Trace, frozen=True):
     broker_id: int
     cause: str
-    """One of `Cause`."""
+    """One of `ControllerCause`."""
     silent_ms: int = -1
     """Time since the broker's last message; -1 when the controller has received none from it."""
 
@@ -305,9 +306,9 @@ def shorten_text(text: str) -> str:
     return text if len(text) <= TEXT_MAX else f"{text[:half]}…{text[-half:]}"
 
 
-class MemberChange:
+class MemberChangeKind:
     """What a member of a group has done. Journals contain these values, and tools read them, so
-    they must not change. The texts for users are in `rebalance_texts.py`."""
+    they must not change. The texts for users are in `group_event_texts.py`."""
 
     JOINED: Final = "joined"
     JOINED_AGAIN: Final = "joined again"
@@ -344,7 +345,7 @@ class MemberChanged(MemberTrace, frozen=True):
     member: str
     member_id: str
     change: str
-    """One of `MemberChange`."""
+    """One of `MemberChangeKind`."""
     detail: str = ""
     """The topics of a new subscription, or the reason that the client has given (KIP-800)."""
     waited_ms: int = -1
@@ -463,10 +464,11 @@ class ShareGroupChanged(Trace, frozen=True):
     member: str
     """The name of the member that caused it (`model.member_name`); empty when topics did."""
     change: str
-    """What that member has done: JOINED, SUBSCRIBED, LEFT or SESSION_EXPIRED of `MemberChange`."""
+    """What that member has done: JOINED, SUBSCRIBED, LEFT or SESSION_EXPIRED of
+    `MemberChangeKind`."""
 
 
-class ReturnCause:
+class ShareReleaseCause:
     """Why a member of a share group no longer holds records that it has not accepted. Journals
     contain these values, and tools read them, so they must not change."""
 
@@ -490,7 +492,7 @@ class RecordsReturned(PartitionTrace, frozen=True):
     member: str
     """The name of the member (`model.member_name`)."""
     cause: str
-    """A value of `ReturnCause`."""
+    """A value of `ShareReleaseCause`."""
     is_archived: bool
 
 

@@ -6,12 +6,12 @@ A *core* is the state machine of a process. It does no I/O: it takes events, and
 operations, messages, replies and timers that it needs into a `Turn`, which is reused. `run_turn`
 then lets a `World` carry them out. The broker, the controller and the simulator all use it.
 
-The order of `run_turn` is what makes the cluster safe: `settle` runs after all writes have
+The order of `run_turn` is what makes the cluster safe: `after_writes` runs after all writes have
 returned from `write(2)`. Only then are records counted, pushed to followers or acknowledged. When
 a write fails, its log removes the records before any other process has received them.
 
 Disk operations are carried out in the order in which they were added to the turn. Consecutive
-appends to one file share one `Append`, so each log is written with one pwritev per turn.
+appends to one file share one `AppendToFile`, so each log is written with one pwritev per turn.
 """
 
 from __future__ import annotations
@@ -99,8 +99,8 @@ class MessageReceived(msgspec.Struct):
 
 
 class SyncCompleted(msgspec.Struct):
-    """A `Sync` has ended. If `errno` is 0, everything that was appended to `path` before the `Sync`
-    is durable."""
+    """A `SyncFile` has ended. If `errno` is 0, everything that was appended to `path` before the
+    `SyncFile` is durable."""
 
     path: str
     token: int
@@ -117,7 +117,7 @@ class ProcessStalled(msgspec.Struct):
 
 
 class Timer:
-    """Base class of the events that a core schedules with `Turn.after`."""
+    """Base class of the events that a core schedules with `Turn.set_timer`."""
 
     __slots__ = ()
 
@@ -137,14 +137,15 @@ Event = (
 
 
 class AppendOwner(Protocol):
-    """The object that made an `Append`. It is called with the result before any other code."""
+    """The object that made an `AppendToFile`. It is called with the result before any other
+    code."""
 
-    def on_written(self, turn: Turn, append: Append) -> None: ...
+    def on_written(self, turn: Turn, append: AppendToFile) -> None: ...
 
-    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None: ...
+    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None: ...
 
 
-class Append(msgspec.Struct):
+class AppendToFile(msgspec.Struct):
     """Write `buffers` to a file from `position` on. The file is created when it is missing."""
 
     path: str
@@ -154,7 +155,7 @@ class Append(msgspec.Struct):
     size: int = 0
 
 
-class Replace(msgspec.Struct):
+class ReplaceFile(msgspec.Struct):
     """Replace the whole content of a small file atomically (temporary file, then rename).
 
     With `durable`, the next operation starts only when the new content is synced to disk.
@@ -187,7 +188,7 @@ class Delete(msgspec.Struct):
     a `SyncCompleted` event with token 0."""
 
 
-class Sync(msgspec.Struct):
+class SyncFile(msgspec.Struct):
     """Make `path`, its name, and deletions in its directory durable. A later turn receives
     `SyncCompleted(path, token)`. Only one sync of a file runs at a time; a second one waits."""
 
@@ -197,7 +198,7 @@ class Sync(msgspec.Struct):
     """Another file of the same directory, which is made durable before `path`."""
 
 
-DiskOperation = Append | Replace | Truncate | Rename | Delete | Sync
+DiskOperation = AppendToFile | ReplaceFile | Truncate | Rename | Delete | SyncFile
 
 
 class FileSpan(msgspec.Struct):
@@ -223,7 +224,7 @@ class Reply(msgspec.Struct):
     """The client has authenticated. From now on its requests may be as large as those of others."""
 
 
-class Send(msgspec.Struct):
+class OutgoingMessage(msgspec.Struct):
     """Send a message to `target` (broker id, COORDINATOR, SUPERVISOR or a control connection).
 
     It is delivered at most once: it may be lost, and is dropped when the target does not exist.
@@ -252,7 +253,7 @@ class Turn:
         """The cluster's clock, which says how `wall_ms` differs from the real time. It is kept for
         later turns."""
         self.disk: list[DiskOperation] = []
-        self.sends: list[Send] = []
+        self.sends: list[OutgoingMessage] = []
         self.replies: list[Reply] = []
         self.closes: list[int] = []
         """Connections to close after their replies have been sent."""
@@ -268,13 +269,15 @@ class Turn:
         """Use `clock` as the cluster's clock from now on, and update `wall_ms` to what it shows."""
         self.wall_ms, self.clock = self.real_ms + clock.ahead_ms, clock
 
-    def append(self, path: str, position: int, owner: AppendOwner, buffer: Buffer) -> Append:
+    def append_to_file(
+        self, path: str, position: int, owner: AppendOwner, buffer: Buffer
+    ) -> AppendToFile:
         """Add `buffer` at `position` of a file. If it continues the last append to this file, the
         two become one operation.
 
         Returns the operation that contains the buffer. Its owner may still empty it."""
         for operation in reversed(self.disk):
-            if type(operation) is not Append:
+            if type(operation) is not AppendToFile:
                 break
             if operation.path == path:
                 if operation.position + operation.size != position:
@@ -282,11 +285,11 @@ class Turn:
                 operation.buffers.append(buffer)
                 operation.size += len(buffer)
                 return operation
-        operation = Append(path, position, owner, [buffer], len(buffer))
+        operation = AppendToFile(path, position, owner, [buffer], len(buffer))
         self.disk.append(operation)
         return operation
 
-    def rename(self, source: str, target: str) -> None:
+    def rename_file(self, source: str, target: str) -> None:
         """Rename a file that replies of this turn may refer to. Replies are sent after the disk
         operations, so they are changed to refer to the new name."""
         for reply in self.replies:
@@ -296,19 +299,19 @@ class Turn:
         self.disk.append(Rename(source, target))
 
     def send(self, target: int, message: Message, payload: Sequence[Buffer] = ()) -> None:
-        self.sends.append(Send(target, message, payload))
+        self.sends.append(OutgoingMessage(target, message, payload))
 
     def reply(self, connection: int, parts: list[ResponsePart], mute_ms: int = 0) -> None:
         self.replies.append(Reply(connection, parts, mute_ms))
 
-    def after(self, delay_ms: int, timer: Timer) -> None:
+    def set_timer(self, delay_ms: int, timer: Timer) -> None:
         """Schedule `timer`, which is delivered as an event `delay_ms` from now."""
         self.timers.append((self.now_ms + delay_ms, timer))
 
-    def at_next_interval(self, interval_ms: int, timer: Timer) -> None:
+    def set_aligned_timer(self, interval_ms: int, timer: Timer) -> None:
         """Schedule `timer` for the next multiple of `interval_ms`. Periodic tasks that do this wake
         an idle process together."""
-        self.after(interval_ms - self.now_ms % interval_ms, timer)
+        self.set_timer(interval_ms - self.now_ms % interval_ms, timer)
 
     def trace(self, trace: Any) -> None:
         self.traces.append(trace)
@@ -325,7 +328,7 @@ class Turn:
 # --- the environment of a core ------------------------------------------------------------
 
 
-class Volume(msgspec.Struct, frozen=True):
+class VolumeInfo(msgspec.Struct, frozen=True):
     """The file system on which a process keeps its files."""
 
     path: str
@@ -350,7 +353,7 @@ class Files(Protocol):
         """Sorted names of the directory's entries; empty when there is no such directory."""
         ...
 
-    def volume(self) -> Volume: ...
+    def volume(self) -> VolumeInfo: ...
 
 
 class World(Protocol):
@@ -363,11 +366,11 @@ class World(Protocol):
         ...
 
     def perform(self, operation: DiskOperation) -> int:
-        """Carry out one disk operation. Returns 0, or the errno of its failure. A `Sync` is only
-        started here."""
+        """Carry out one disk operation. Returns 0, or the errno of its failure. A `SyncFile` is
+        only started here."""
         ...
 
-    def send(self, sends: list[Send]) -> None: ...
+    def send(self, sends: list[OutgoingMessage]) -> None: ...
 
     def reply(self, replies: list[Reply], closes: list[int]) -> None: ...
 
@@ -380,15 +383,16 @@ class World(Protocol):
         ...
 
 
-class Core(Protocol):
+class StateMachine(Protocol):
     """The state machine of a process. It takes events, does no I/O, and writes its output into a
     `Turn`."""
 
     def handle(self, event: Event, turn: Turn) -> None:
-        """Process one event. Its disk operations are carried out before `settle` is called."""
+        """Process one event. Its disk operations are carried out before `after_writes` is
+        called."""
         ...
 
-    def settle(self, turn: Turn) -> None:
+    def after_writes(self, turn: Turn) -> None:
         """Act on the results of this turn's writes, which have all ended: raise high watermarks,
         push to followers, and respond to requests.
 
@@ -402,10 +406,11 @@ class Core(Protocol):
 
 
 SETTLE_ROUNDS = 8
-"""How often `settle` may ask for more disk operations in one turn; beyond that it is a bug."""
+"""How often `after_writes` may ask for more disk operations in one turn; beyond that it is a
+bug."""
 
 
-def run_turn(core: Core, events: Sequence[Event], turn: Turn, world: World) -> None:
+def run_turn(core: StateMachine, events: Sequence[Event], turn: Turn, world: World) -> None:
     """Run one pass of the event loop: give all `events` to the state machine `core`, and let
     `world` carry out the disk operations, messages, replies and timers that result."""
     turn.now_ms, real_ms = world.clock()
@@ -416,7 +421,7 @@ def run_turn(core: Core, events: Sequence[Event], turn: Turn, world: World) -> N
     for _ in range(SETTLE_ROUNDS):
         if turn.disk:
             _perform_disk_operations(core, turn, world)
-        core.settle(turn)
+        core.after_writes(turn)
         if not turn.disk:
             break
     else:
@@ -437,12 +442,12 @@ def run_turn(core: Core, events: Sequence[Event], turn: Turn, world: World) -> N
     world.release_buffers()
 
 
-def _perform_disk_operations(core: Core, turn: Turn, world: World) -> None:
+def _perform_disk_operations(core: StateMachine, turn: Turn, world: World) -> None:
     operations = turn.disk
     turn.disk = []
     for operation in operations:
         errno = world.perform(operation)
-        if type(operation) is Append:
+        if type(operation) is AppendToFile:
             if errno:
                 operation.owner.on_write_failed(turn, operation, errno)
             else:

@@ -1,29 +1,29 @@
 """This package reports the state of a cluster, and explains what has happened in it.
 
-remote/          the state and the events of any Kafka cluster, from Kafka's own requests
-files/           reads and checks the files of a cluster
-snapshot         the state of all brokers and partitions as one value
-build_status     makes a snapshot from what the processes report
-watch            keeps a snapshot up to date with what the processes send
-clients          which Kafka clients are connected to each broker
-problems         what is wrong with a cluster, in words
-shortages        what a broker has run out of, in words
-held_back        open transactions that block read_committed consumers
-held_back_texts  describes those transactions in words
-metrics          a snapshot as Prometheus metrics
-metrics_server   serves these metrics over HTTP
-failover         kills brokers, and follows what that causes
-progress         decides how long to wait for a cluster that recovers
-local_time       the times of events, for users
-event_traces     events as structs with typed fields
-timeline         the steps of a failover, from events
-outages          what each fault did, from events
-outage_texts     describes an outage in one sentence
-causes           why a partition is as it is, from the journal of events
-rebalances       why a group has rebalanced, from the same journal
-redeliveries     which records of share groups came back or were archived, from the same journal
-shares           the records that share groups have in flight, and who holds them
-leaderships      when brokers began to lead a partition, and with which log
-process_history  the last events of each process
-fault_history    the faults in a journal, as causes of what followed
+remote/            the state and the events of any Kafka cluster, from Kafka's own requests
+files/             reads and checks the files of a cluster
+snapshot           the state of all brokers and partitions as one value
+build_status       makes a snapshot from what the processes report
+watch              keeps a snapshot up to date with what the processes send
+clients            which Kafka clients are connected to each broker
+problems           what is wrong with a cluster, in words
+shortages          what a broker has run out of, in words
+held_back          open transactions that block read_committed consumers
+held_back_texts    describes those transactions in words
+metrics            a snapshot as Prometheus metrics
+metrics_server     serves these metrics over HTTP
+failover           kills brokers, and follows what that causes
+recovery_deadline  decides how long to wait for a cluster that recovers
+local_time         the times of events, for users
+event_traces       events as structs with typed fields
+failover_timeline  the steps of a failover, from events
+outages            what each fault did, from events
+outage_texts       describes an outage in one sentence
+partition_history  why a partition is as it is, from the journal of events
+rebalances         why a group has rebalanced, from the same journal
+redeliveries       which records of share groups came back or were archived, from the same journal
+share_groups       the records that share groups have in flight, and who holds them
+leaderships        when brokers began to lead a partition, and with which log
+process_history    the last events of each process
+fault_history      the faults in a journal, as causes of what followed
 """

@@ -29,7 +29,7 @@ from kcluster.observe.held_back import (
     find_blocking_transaction,
     last_stable_offset,
 )
-from kcluster.observe.problems import PartitionCounts, describe_problems
+from kcluster.observe.problems import PartitionProblemCounts, describe_problems
 from kcluster.observe.shortages import shortage_texts
 from kcluster.observe.snapshot import (
     MIN_ISR,
@@ -85,7 +85,7 @@ def request_snapshot(control: ControlClient, servers: BusClient) -> ClusterSnaps
     """Query all processes. Raises UsageError when the supervisor does not respond."""
     description = control.describe()
     states = [info.state for info in description.processes]
-    image = read_image(servers, states)
+    image = request_metadata_image(servers, states)
     return build_snapshot(description, image, request_broker_reports(servers, states))
 
 
@@ -163,7 +163,9 @@ def build_snapshot(
     )
 
 
-def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
+def request_metadata_image(
+    servers: BusClient, states: list[bus.ProcessState]
+) -> ClusterImage | None:
     """Request the metadata image from the coordinator. If it does not respond, return the newest
     image of the brokers, or None if no process responds."""
     coordinator = [s for s in states if s.id == COORDINATOR and s.state == "running"]
@@ -222,7 +224,7 @@ class PartitionStatusCache:
     def __init__(self) -> None:
         self.statuses: list[PartitionStatus] = []
         """Ordered by topic and number. It is replaced when a partition has changed."""
-        self.counts = PartitionCounts()
+        self.counts = PartitionProblemCounts()
         self.leads: dict[int, int] = {}
         """For each broker, how many partitions it leads."""
         self.assigned: dict[int, int] = {}
@@ -325,7 +327,7 @@ class PartitionStatusCache:
         )
 
     def _update_totals(self) -> None:
-        counts = self.counts = PartitionCounts()
+        counts = self.counts = PartitionProblemCounts()
         leads: Counter[int] = Counter()
         assigned: Counter[int] = Counter()
         lags: dict[int, int] = {}

@@ -33,7 +33,7 @@ def connected_clients(
 
     kcluster's commands are not among them, because they use ZeroMQ. A broker that does not respond
     in time is left out. Raises UsageError when the supervisor does not respond."""
-    running = running_brokers(control.states())
+    running = running_brokers(control.process_states())
     connections = {}
     responses = servers.request_all(running, monitoring.DescribeConnections)
     for id, (response, _) in sorted(responses.items()):
@@ -48,7 +48,7 @@ def producer_connections(
     """Return the TCP connections that have sent records to a running broker, including recently
     closed ones. The keys are the broker's id, and the `number` and `first_write_ms` of the
     connection."""
-    running = running_brokers(control.states())
+    running = running_brokers(control.process_states())
     connections: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
     responses = servers.request_all(running, monitoring.DescribeConnections, PRODUCERS_MS)
     for id, (response, _) in responses.items():

@@ -1,6 +1,6 @@
 """Reads events back as structs, so that code can match on classes with typed fields. No I/O.
 
-    trace --> event_texts.py --> ClusterEvent with `fields` --> `trace_of` --> trace
+    trace --> event_recorder.py --> ClusterEvent with `fields` --> `trace_of` --> trace
 
 The events of server processes have their classes in `kcluster/core/traces.py`. Those of the
 supervisor are here. Each class has the name of its event, and the names of its `fields`.
@@ -118,10 +118,10 @@ def convert_event(event: ClusterEvent, kind: type[T]) -> T:
     """Convert a journal event to the typed struct `kind`. The caller must know from `trace_of` that
     the event has this type."""
     place = {"topic": event.topic, "partition": event.partition}
-    return msgspec.convert(_fields_of_earlier_releases(event) | event.fields | place, kind)
+    return msgspec.convert(_derive_missing_fields(event) | event.fields | place, kind)
 
 
-def _fields_of_earlier_releases(event: ClusterEvent) -> dict[str, bool]:
+def _derive_missing_fields(event: ClusterEvent) -> dict[str, bool]:
     """Return the boolean fields that older releases did not store, derived from the text fields of
     the event. Old journals do not change, so matching their wording is safe. A field that the event
     does have takes precedence."""

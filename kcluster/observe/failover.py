@@ -13,8 +13,8 @@ from functools import cached_property
 
 from kcluster.basics import clock
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.observe.build_status import read_image
-from kcluster.observe.timeline import STAGES, Timeline
+from kcluster.observe.build_status import request_metadata_image
+from kcluster.observe.failover_timeline import STAGES, Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
@@ -24,7 +24,7 @@ PATIENCE_MS = 200
 """How often the deadline is checked while no events arrive."""
 
 
-class Failover:
+class FailoverRunner:
     """Kills processes, one command after another, and records the timeline of each failover."""
 
     def __init__(
@@ -43,20 +43,20 @@ class Failover:
         self._last_seq = -1
 
     @cached_property
-    def _events(self) -> Iterator[list[ClusterEvent]]:
+    def _event_stream(self) -> Iterator[list[ClusterEvent]]:
         """The stream of the supervisor's events. It is subscribed at first use, because a kill that
         does not wait for the failover needs no events."""
         events = self._follower.follow_events(-1, PATIENCE_MS)
         next(events)
         return events
 
-    def kill(self, command: c.Kill, until: str, timeout_ms: int) -> Timeline:
+    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Timeline:
         """Kill the processes that `command` names, and return the timeline of the failover when it
         reaches the stage `until` or times out; the timeline shows which. With "none" for `until`,
         do not wait. Raises UsageError when the supervisor refuses the kill."""
         image = None
         if until in STAGES:
-            _ = self._events  # The events begin before the image is read.
+            _ = self._event_stream  # The events begin before the image is read.
             image = self._read_state()[0]
         timeline = Timeline(command.ids, image)
         timeline.add_kill(self._control.run_command(command).moments)
@@ -67,7 +67,7 @@ class Failover:
             timeline.add_events(events)
             is_late = clock.monotonic() > deadline
             if not timeline.is_reached(until) and (is_late or not is_whole):
-                timeline.add_state(*self._read_state(), clock.monotonic_ns())
+                timeline.infer_missed_steps(*self._read_state(), clock.monotonic_ns())
             if is_late or self._is_over() or timeline.is_reached(until):
                 break
         return timeline
@@ -82,12 +82,12 @@ class Failover:
     def _next_events(self) -> Iterator[tuple[list[ClusterEvent], bool]]:
         """Yield (new events, whether no events are missing before them)."""
         yield [], True
-        for events in self._events:
+        for events in self._event_stream:
             is_whole = not events or self._last_seq < 0 or events[0].seq == self._last_seq + 1
             if events:
                 self._last_seq = events[-1].seq
             yield events, is_whole
 
     def _read_state(self) -> tuple[ClusterImage | None, list[bus.ProcessState]]:
-        states = self._control.states()
-        return read_image(self._servers, states), states
+        states = self._control.process_states()
+        return request_metadata_image(self._servers, states), states

@@ -20,7 +20,7 @@ from kcluster.observe.event_traces import (
     SupervisorTrace,
 )
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.wire.bus.faults import DiskFault, LinkFault, parse_disks, parse_link
+from kcluster.wire.bus.faults import DiskFault, LinkFault, parse_disk_target, parse_link
 
 INJECTIONS: Final = frozenset({"Signalled", "Asked", "Paused", "FaultSet", "ClockAdvanced"})
 """The events with which a command breaks something. `Died` is not one of them: it follows a
@@ -50,7 +50,7 @@ class FaultHistory:
     def apply(self, event: ClusterEvent, action: SupervisorTrace) -> None:
         match action:
             case FaultSet(number, kind, target):
-                fault = parse_fault(kind, target)
+                fault = parse_fault_target(kind, target)
                 span = self._active[number] = FaultSpan(fault, action, event.at_ms)
                 self.spans.append(span)
             case FaultHealed(number) | FaultEnded(number) if number in self._active:
@@ -102,14 +102,14 @@ def can_delay_messages(
     return fault is not None and is_slow_disk and fault.is_applied_by(one)
 
 
-def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
+def parse_fault_target(kind: str, target: str) -> LinkFault | DiskFault | None:
     """Parse the target of a link or disk fault, which names the affected processes. Return None for
     other kinds of fault."""
     with contextlib.suppress(UsageError):
         if kind == "link":
             return parse_link(target)
         if kind == "disk":
-            return parse_disks(target)
+            return parse_disk_target(target)
     return None
 
 

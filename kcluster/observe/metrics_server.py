@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry, start_http_server
 from prometheus_client.core import Metric
 
 from kcluster.client.admin import GROUPS_MS, connect_admin
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.results import Group
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.metrics import metric_families
@@ -49,7 +49,7 @@ class ClusterCollector:
     """A Prometheus collector with the newest state of the cluster, which its threads renew."""
 
     def __init__(self, cluster: str) -> None:
-        self._target = Target(cluster=cluster)
+        self._target = ConnectionTarget(cluster=cluster)
         self._watch = watch(cluster, interval_ms=SNAPSHOT_MS)
         self._snapshot: ClusterSnapshot = self._watch.next_update().snapshot
         self._groups: list[Group] = []

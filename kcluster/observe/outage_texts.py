@@ -10,7 +10,7 @@ from typing import Final
 
 from kcluster.basics.model import COORDINATOR, duration_text, join_with_and, pluralize
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
-from kcluster.observe.outages import FirstWriteAfterElection, Outage, PartitionSpans
+from kcluster.observe.outages import FirstWriteAfterElection, Outage, PartitionDowntimes
 
 WIDTH: Final = 110
 """Facts that would make a sentence longer than this are left out, the least important first."""
@@ -75,7 +75,7 @@ def outage_effects(outage: Outage) -> list[str]:
 def _effect_texts(outage: Outage) -> Iterator[str]:
     begun_ns, moved, removed = outage.begun_ns, outage.moved_leaders, outage.isr_removals
     after = "in" if outage.kind in ("killed", "stopped", "failed") else "after"
-    yield from _describe_spans(outage.without_leader, "without a leader")
+    yield from _describe_affected_partitions(outage.without_leader, "without a leader")
     if moved:
         moved_ns = max(moved.values()) - begun_ns
         yield f"{pluralize(len(moved), 'leader')} moved {after} {format_duration_ns(moved_ns)}"
@@ -83,7 +83,7 @@ def _effect_texts(outage: Outage) -> Iterator[str]:
         yield from _describe_write_gap(outage, write)
     if outage.cut_records:
         yield f"{pluralize(outage.cut_records, 'record')} cut off"
-    yield from _describe_spans(outage.below_min_isr, "below min ISR")
+    yield from _describe_affected_partitions(outage.below_min_isr, "below min ISR")
     if removed and not moved and not outage.without_leader.partitions:
         of = f"the ISR of {pluralize(len(removed), 'partition')}"
         yield f"left {of} after {format_duration_ns(outage.left_ns - begun_ns)}"
@@ -117,7 +117,7 @@ def _describe_write_gap(outage: Outage, write: FirstWriteAfterElection) -> list[
 
 def _describe_recovery(outage: Outage) -> str:
     """Say whether the outage is over, and how long it took."""
-    returned_ns, in_sync_ns = outage.returned_ns, outage.in_sync_ns
+    returned_ns, in_sync_ns = outage.processes_back_at_ns, outage.isr_rejoined_at_ns
     if not outage.is_over:
         if returned_ns:
             return "not in sync yet"
@@ -136,7 +136,7 @@ def _describe_recovery(outage: Outage) -> str:
     )
 
 
-def _describe_spans(spans: PartitionSpans, state: str) -> Iterator[str]:
+def _describe_affected_partitions(spans: PartitionDowntimes, state: str) -> Iterator[str]:
     if spans.partitions:
         text = f"{pluralize(len(spans.partitions), 'partition')} {state}"
         yield text if spans.open else f"{text} for {format_duration_ns(spans.longest_ns)}"

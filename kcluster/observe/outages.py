@@ -16,12 +16,12 @@ from typing import Final, NamedTuple
 
 from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.core import traces as t
-from kcluster.core.traces import Cause
+from kcluster.core.traces import ControllerCause
 from kcluster.observe import event_traces as e
 from kcluster.observe.event_traces import trace_of
-from kcluster.observe.fault_history import parse_fault
+from kcluster.observe.failover_timeline import KilledProcess, Timeline
+from kcluster.observe.fault_history import parse_fault_target
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.observe.timeline import KilledProcess, Timeline
 from kcluster.wire.bus.control import ProcessEvent
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -54,17 +54,21 @@ matters only after events were missed."""
 ENDED: Final = ("killed", "stopped")
 """Kinds of outages in which a command ends the process somewhat later."""
 
-OF_FAULTS: Final = (Cause.SESSION_EXPIRED, Cause.FELL_BEHIND, Cause.LOG_FAILED)
+OF_FAULTS: Final = (
+    ControllerCause.SESSION_EXPIRED,
+    ControllerCause.FELL_BEHIND,
+    ControllerCause.LOG_FAILED,
+)
 """Causes of changes that can follow from a fault."""
 
 REMOVALS: Final = (
-    *OF_FAULTS, Cause.PROCESS_ENDED, Cause.BROKER_RESTARTED, Cause.SHUTTING_DOWN,
-    Cause.RECORDS_LOST, Cause.NOT_BACK_IN_TIME,
+    *OF_FAULTS, ControllerCause.PROCESS_ENDED, ControllerCause.BROKER_RESTARTED,
+    ControllerCause.SHUTTING_DOWN, ControllerCause.RECORDS_LOST, ControllerCause.NOT_BACK_IN_TIME,
 )  # fmt: skip
 """Causes for which a broker loses a leadership or its place in an ISR, against the user's will."""
 
 
-class PartitionSpans:
+class PartitionDowntimes:
     """Measures how long partitions were in a bad state, such as without a leader."""
 
     def __init__(self) -> None:
@@ -117,8 +121,8 @@ class Outage:
         """The ids of the processes that were hit and are not back yet."""
         self.written: set[TopicPartition] | None = None
         """The partitions that producers wrote to when it began. None when that is not known."""
-        self.without_leader = PartitionSpans()
-        self.below_min_isr = PartitionSpans()
+        self.without_leader = PartitionDowntimes()
+        self.below_min_isr = PartitionDowntimes()
         self.cut_records = 0
         """How many records the brokers have cut off their logs when they returned."""
         self.left_ns = 0
@@ -158,13 +162,13 @@ class Outage:
         return {tp for victim in self.victims.values() for tp in (*victim.out, *victim.back)}
 
     @property
-    def returned_ns(self) -> int:
+    def processes_back_at_ns(self) -> int:
         """When the last process started again, was resumed, or had no fault any more; 0 before."""
         times_ns = [victim.registered or victim.served for victim in self.victims.values()]
         return max(times_ns, default=0) if all(times_ns) else 0
 
     @property
-    def in_sync_ns(self) -> int:
+    def isr_rejoined_at_ns(self) -> int:
         """The time at which the last affected broker rejoined its last ISR; 0 if none had left
         one."""
         times_ns = [at for victim in self.victims.values() for at in victim.back.values()]
@@ -319,7 +323,7 @@ class OutageTracker:
                 return
             case t.BrokerFenced(_, cause, silent_ms):
                 self._fenced.add(id)
-                if outage is None and cause == Cause.SESSION_EXPIRED:
+                if outage is None and cause == ControllerCause.SESSION_EXPIRED:
                     outage = self._newest_fault_outage(id)
                     if outage is None:
                         begun_ns = event.monotonic_ns - max(silent_ms, 0) * 10**6
@@ -394,8 +398,8 @@ class OutageTracker:
 
     def _begin_fault(self, event: ClusterEvent, trace: e.FaultSet) -> None:
         outage = self._faults[trace.fault] = self._begin_outage("fault", event)
-        fault = parse_fault(trace.kind, trace.target)
-        brokers = [id for id in fault.ids if id != COORDINATOR] if fault is not None else []
+        fault = parse_fault_target(trace.kind, trace.target)
+        brokers = [id for id in fault.process_ids if id != COORDINATOR] if fault is not None else []
         if fault is not None and not brokers and self._last is not None:
             brokers = [broker.id for broker in self._last.brokers]
         for id in brokers:

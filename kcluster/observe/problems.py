@@ -11,7 +11,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.wire.bus import control as c
 
 
-class PartitionCounts(msgspec.Struct):
+class PartitionProblemCounts(msgspec.Struct):
     """How many partitions of a cluster have which problem."""
 
     offline: int = 0
@@ -26,7 +26,7 @@ class PartitionCounts(msgspec.Struct):
 def describe_problems(
     description: c.Description,
     image: ClusterImage | None,
-    partitions: PartitionCounts,
+    partitions: PartitionProblemCounts,
     responding: Collection[int],
     shortages: Iterable[str],
 ) -> list[str]:
@@ -58,7 +58,7 @@ def describe_problems(
     return texts
 
 
-def partition_problems(partitions: PartitionCounts, of_brokers: list[str]) -> list[str]:
+def partition_problems(partitions: PartitionProblemCounts, of_brokers: list[str]) -> list[str]:
     """The problems of partitions together with those of brokers, the worst first."""
     texts = []
     if partitions.offline:

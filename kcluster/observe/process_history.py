@@ -10,7 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kcluster.basics.model import COORDINATOR, duration_text
-from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause, Trace
+from kcluster.core.traces import (
+    BrokerFenced,
+    BrokerRegistered,
+    BrokerUnfenced,
+    ControllerCause,
+    Trace,
+)
 from kcluster.observe.event_traces import (
     Asked,
     Died,
@@ -60,7 +66,7 @@ class ProcessHistories:
         if isinstance(trace, SupervisorTrace):
             self.faults.apply(event, trace)
         elif isinstance(trace, BrokerFenced):
-            self.first_fenced.setdefault(decision_key(event), event.broker)
+            self.first_fenced.setdefault(loop_iteration_key(event), event.broker)
 
     def last_event(
         self, id: int, kind: type[Trace | SupervisorTrace], after: ClusterEvent | None = None
@@ -91,11 +97,11 @@ class ProcessHistories:
         """Return the chain of causes for which broker `id` was fenced. The fencing must be part of
         the same controller decision as the event `at`; otherwise the cause is UNKNOWN."""
         fenced = self.last_event(id, BrokerFenced)
-        if fenced is None or decision_key(fenced) != decision_key(at):
+        if fenced is None or loop_iteration_key(fenced) != loop_iteration_key(at):
             return [UNKNOWN]
         trace = convert_event(fenced, BrokerFenced)
         match trace.cause:
-            case Cause.PROCESS_ENDED:
+            case ControllerCause.PROCESS_ENDED:
                 died, ready = self.last_event(id, Died), self.last_event(COORDINATOR, Ready)
                 if died is None:
                     return [f"broker {id} was fenced: its process had exited", UNKNOWN]
@@ -104,12 +110,12 @@ class ProcessHistories:
                 if ready is not None and ready.monotonic_ns > died.monotonic_ns:
                     first += f", because the coordinator was down until {self._clock(ready.at_ms)}"
                 return [first, self.exit_cause(id)]
-            case Cause.SESSION_EXPIRED:
+            case ControllerCause.SESSION_EXPIRED:
                 silent_ms = trace.silent_ms
                 silence = f"no heartbeat for {silent_ms:,} ms" if silent_ms >= 0 else "no heartbeat"
                 causes = self.silence_causes(id, COORDINATOR, fenced, silent_ms) or [UNKNOWN]
                 return [f"broker {id} was fenced: {silence}", *causes]
-            case Cause.BROKER_RESTARTED:
+            case ControllerCause.BROKER_RESTARTED:
                 return [f"broker {id} had exited and registered again", self.exit_cause(id)]
         return [f"broker {id} was fenced", trace.cause or UNKNOWN]
 
@@ -117,7 +123,7 @@ class ProcessHistories:
         """Explain an election at the event `at` that ended a time without a leader, usually because
         broker `id` was unfenced."""
         unfenced = self.last_event(id, BrokerUnfenced)
-        if unfenced is None or decision_key(unfenced) != decision_key(at):
+        if unfenced is None or loop_iteration_key(unfenced) != loop_iteration_key(at):
             return ["there was no leader until a broker could lead again"]
         first = f"there was no leader until broker {id} was unfenced"
         if registered := self.last_event(id, BrokerRegistered):
@@ -171,12 +177,15 @@ class ProcessHistories:
             return [first, self.exit_cause(id)] if has_cause else [first]
         return [f"broker {id} registered without records that it had acknowledged"]
 
-    def absence_causes(self, id: int) -> list[str]:
+    def late_registration_causes(self, id: int) -> list[str]:
         """Explain that the broker had not registered when the restarted controller stopped waiting
         for it."""
-        return [*self.restart_causes(f"broker {id} did not register in time"), self.exit_cause(id)]
+        return [
+            *self.controller_restart_causes(f"broker {id} did not register in time"),
+            self.exit_cause(id),
+        ]
 
-    def restart_causes(self, consequence: str) -> list[str]:
+    def controller_restart_causes(self, consequence: str) -> list[str]:
         """Return a chain of causes that names the last restart of the controller as the reason for
         `consequence`, or only `consequence` if the journal has no restart."""
         ready = self.last_event(COORDINATOR, Ready)
@@ -201,7 +210,7 @@ class ProcessHistories:
         return [f"broker {id} caught up{after}"]
 
 
-def decision_key(event: ClusterEvent) -> TurnKey:
+def loop_iteration_key(event: ClusterEvent) -> TurnKey:
     return event.process, event.incarnation, event.monotonic_ns
 
 

@@ -23,14 +23,14 @@ from kcluster.basics.model import (
     printable,
 )
 from kcluster.core import traces as t
-from kcluster.core.rebalance_texts import (
+from kcluster.core.group_event_texts import (
     describe_member_change,
-    describe_move,
-    describe_pauses,
-    describe_share_change,
+    describe_moved_partitions,
+    describe_share_epoch_cause,
+    describe_unread_time,
 )
-from kcluster.observe.causes import PartitionChange, explain_partition
 from kcluster.observe.event_traces import trace_of
+from kcluster.observe.partition_history import PartitionChange, explain_partition
 from kcluster.observe.process_history import FormatTime
 from kcluster.observe.redeliveries import ReturnedRecords, returned_records
 from kcluster.wire.bus.events import ClusterEvent, first_event_after_gap
@@ -40,9 +40,10 @@ TYPES: Final = frozenset({"group", "member", "share"})
 
 TOO_LATE: Final = frozenset(
     {
-        t.MemberChange.POLLED_TOO_LATE, t.MemberChange.SESSION_EXPIRED, t.MemberChange.ABSENT,
-        t.MemberChange.JOINED_TOO_LATE, t.MemberChange.SYNCED_TOO_LATE,
-        t.MemberChange.GAVE_UP_TOO_LATE,
+        t.MemberChangeKind.POLLED_TOO_LATE, t.MemberChangeKind.SESSION_EXPIRED,
+        t.MemberChangeKind.ABSENT,
+        t.MemberChangeKind.JOINED_TOO_LATE, t.MemberChangeKind.SYNCED_TOO_LATE,
+        t.MemberChangeKind.GAVE_UP_TOO_LATE,
     }
 )  # fmt: skip
 
@@ -51,7 +52,7 @@ class RebalanceStep(msgspec.Struct, frozen=True):
     at_ms: int
     """The wall-clock time of the step."""
     kind: str
-    """One of `MemberChange`; or, without a member: topics, coordinator, converted or other."""
+    """One of `MemberChangeKind`; or, without a member: topics, coordinator, converted or other."""
     text: str
     member: str = ""
     member_id: str = ""
@@ -94,12 +95,12 @@ class GroupHistoryEntry(msgspec.Struct):
     """For how long nobody has read, in words."""
 
     @property
-    def is_detailed(self) -> bool:
+    def has_member_steps(self) -> bool:
         return any(step.member for step in self.steps)
 
     @property
     def is_unfinished(self) -> bool:
-        return self.ended_ms is None and self.is_detailed
+        return self.ended_ms is None and self.has_member_steps
 
 
 class GroupHistory(msgspec.Struct, frozen=True):
@@ -161,8 +162,13 @@ class _GroupHistoryBuilder:
         at_ms = event.at_ms
         match trace:
             case t.MemberChanged(_, member, id, kind, detail, waited_ms):
-                entry = self._open_rebalance(at_ms, continues=kind == t.MemberChange.GAVE_UP)
-                if kind in (t.MemberChange.WENT_AWAY, t.MemberChange.CAME_BACK) and not entry.steps:
+                entry = self._get_or_start_rebalance(
+                    at_ms, continues=kind == t.MemberChangeKind.GAVE_UP
+                )
+                if (
+                    kind in (t.MemberChangeKind.WENT_AWAY, t.MemberChangeKind.CAME_BACK)
+                    and not entry.steps
+                ):
                     entry.kind = "restart"
                 text = printable(describe_member_change(trace))
                 entry.steps.append(RebalanceStep(at_ms, kind, text, member, id, detail, waited_ms))
@@ -170,9 +176,11 @@ class _GroupHistoryBuilder:
                 self._on_rebalance_start(at_ms, cause, is_epoch=isinstance(trace, t.GroupEpoch))
             case t.GroupConverted(_, protocol):
                 text = f"the group changed to the {protocol} protocol"
-                self._open_rebalance(at_ms).steps.append(RebalanceStep(at_ms, "converted", text))
+                self._get_or_start_rebalance(at_ms).steps.append(
+                    RebalanceStep(at_ms, "converted", text)
+                )
             case t.GroupAssigned(_, epoch, members):
-                entry = self._open_rebalance(at_ms)
+                entry = self._get_or_start_rebalance(at_ms)
                 entry.generation, entry.members = epoch, members
             case t.GroupStable(_, generation, members):
                 self._end_rebalance(at_ms, generation, members)
@@ -183,7 +191,7 @@ class _GroupHistoryBuilder:
             case t.GroupSettled():
                 self._on_group_settled(at_ms, trace)
             case t.ShareGroupChanged(_, epoch, members, member, kind):
-                text = printable(describe_share_change(trace))
+                text = printable(describe_share_epoch_cause(trace))
                 steps = [RebalanceStep(at_ms, kind or "topics", text, member)]
                 self.entries.append(GroupHistoryEntry("epoch", at_ms, at_ms, epoch, members, steps))
             case t.GroupDeleted():
@@ -203,7 +211,7 @@ class _GroupHistoryBuilder:
             entry = GroupHistoryEntry("coordinator", step.at_ms, step.at_ms, steps=[step])
             self.entries.append(entry)
 
-    def _open_rebalance(self, at_ms: int, *, continues: bool = False) -> GroupHistoryEntry:
+    def _get_or_start_rebalance(self, at_ms: int, *, continues: bool = False) -> GroupHistoryEntry:
         """Return the rebalance in progress, or start one. With `continues`, reopen the last one
         even if it has ended."""
         if self._open is None or (self._open.ended_ms is not None and not continues):
@@ -213,28 +221,28 @@ class _GroupHistoryBuilder:
         return self._open
 
     def _on_rebalance_start(self, at_ms: int, cause: str, *, is_epoch: bool) -> None:
-        if is_epoch and self._open is not None and not self._open.is_detailed:
+        if is_epoch and self._open is not None and not self._open.has_member_steps:
             self._open = None  # Older releases have not traced the end.
-        entry = self._open_rebalance(at_ms)
+        entry = self._get_or_start_rebalance(at_ms)
         entry.kind = "rebalance"
         if cause == t.TOPICS_CHANGED:
             entry.steps.append(step := RebalanceStep(at_ms, "topics", cause))
             self._without_topic.add(step)
-        elif cause and not entry.is_detailed:
+        elif cause and not entry.has_member_steps:
             entry.steps.append(RebalanceStep(at_ms, "other", printable(cause)))
 
     def _end_rebalance(self, at_ms: int, generation: int, members: int) -> GroupHistoryEntry:
-        entry = self._open_rebalance(at_ms, continues=True)
+        entry = self._get_or_start_rebalance(at_ms, continues=True)
         entry.ended_ms, entry.generation, entry.members = at_ms, generation, members
         self._has_members = members > 0
         return entry
 
     def _on_partitions_moved(self, at_ms: int, trace: t.PartitionsMoved) -> None:
-        entry = self._open or self._open_rebalance(at_ms)
+        entry = self._open or self._get_or_start_rebalance(at_ms)
         entry.moves.append(
             PartitionMove(
-                at_ms, printable(describe_move(trace)), trace.from_member, trace.to_member,
-                trace.of_topic, trace.partitions, trace.count, trace.unread_ms,
+                at_ms, printable(describe_moved_partitions(trace)), trace.from_member,
+                trace.to_member, trace.of_topic, trace.partitions, trace.count, trace.unread_ms,
             )
         )  # fmt: skip
         if trace.from_member or self._settled_ms is None:
@@ -262,7 +270,7 @@ class _GroupHistoryBuilder:
             entry.summary.append(f"nobody had read for {empty}: the group had no members")
         if trace.paused or trace.undisturbed or not trace.partitions:
             lost = ", counted from the change of the group coordinator"
-            entry.summary.append(describe_pauses(trace) + lost * self._has_lost_times)
+            entry.summary.append(describe_unread_time(trace) + lost * self._has_lost_times)
         self._open, self._settled_ms = None, at_ms if trace.members else None
 
 

@@ -16,10 +16,10 @@ import msgspec
 from kcluster.basics.model import pluralize, printable
 from kcluster.core import event_rate_limit
 from kcluster.core import traces as t
-from kcluster.core.rebalance_texts import (
+from kcluster.core.group_event_texts import (
     MAYBE_MORE,
     describe_dead_letters,
-    describe_return_cause,
+    describe_release_cause,
     format_offset_range,
 )
 from kcluster.observe.event_traces import trace_of
@@ -43,7 +43,7 @@ class FailedDelivery(msgspec.Struct, frozen=True):
     count: int
     member: str
     cause: str
-    """A value of `traces.ReturnCause`."""
+    """A value of `traces.ShareReleaseCause`."""
 
 
 class DeadLetterEvent(t.DeadLettersWritten, frozen=True, tag=False):
@@ -67,7 +67,7 @@ class ReturnedRecords(msgspec.Struct, frozen=True):
     dead_letters: list[DeadLetterEvent] = []
 
     @property
-    def last(self) -> FailedDelivery:
+    def last_delivery(self) -> FailedDelivery:
         return self.deliveries[-1]
 
 
@@ -92,7 +92,7 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
         for seq, records in earlier:
             if records.first_offset <= now.last_offset and now.first_offset <= records.last_offset:
                 # Otherwise the offsets of the group were reset, and the count has begun again.
-                if records.last.count < now.delivery_count and not records.is_archived:
+                if records.last_delivery.count < now.delivery_count and not records.is_archived:
                     deliveries[:0] = records.deliveries
                     ranges.pop(seq, None)
                 break
@@ -101,7 +101,10 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
             now.delivery_limit, now.is_archived, deliveries,
         )  # fmt: skip
         earlier.appendleft((event.seq, ranges[event.seq]))
-    return sorted(ranges.values(), key=lambda records: (-records.last.count, -records.last.at_ms))
+    return sorted(
+        ranges.values(),
+        key=lambda records: (-records.last_delivery.count, -records.last_delivery.at_ms),
+    )
 
 
 def dead_letter_events(events: Iterable[ClusterEvent]) -> list[DeadLetterEvent]:
@@ -120,11 +123,15 @@ def redelivery_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | 
         offsets = format_offset_range(span.first_offset, span.last_offset)
         what = f"{span.topic}-{span.partition} {offsets}"
         end = "archived" if span.is_archived else "came back"
-        count = f"after delivery {span.last.count} of {span.delivery_limit}"
-        yield span.last.at_ms, "head", printable(f"{what} in group {span.group}: {end} {count}")
+        count = f"after delivery {span.last_delivery.count} of {span.delivery_limit}"
+        yield (
+            span.last_delivery.at_ms,
+            "head",
+            printable(f"{what} in group {span.group}: {end} {count}"),
+        )
         for delivery in span.deliveries:
-            kind = "late" if delivery.cause == t.ReturnCause.LOCK_EXPIRED else "step"
-            cause = describe_return_cause(delivery.cause, delivery.member)
+            kind = "late" if delivery.cause == t.ShareReleaseCause.LOCK_EXPIRED else "step"
+            cause = describe_release_cause(delivery.cause, delivery.member)
             yield delivery.at_ms, kind, printable(f"delivery {delivery.count}: {cause}")
         for letters in span.dead_letters:
             kind = "late" if letters.failure else "step"

@@ -31,8 +31,8 @@ from kcluster.observe.build_status import (
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.control import (
     RESPONSES,
-    ClientContext,
     ZmqClient,
+    ZmqContextWithoutFinalizer,
     make_dealer,
     supervisor_lost_error,
 )
@@ -100,7 +100,7 @@ class ClusterWatch(ZmqClient):
         self._pid = supervisor_pid
         self._interval_ms = interval_ms
         self._after = after
-        self._context = ClientContext()
+        self._context = ZmqContextWithoutFinalizer()
         self._supervisor = make_dealer(self._context, endpoint)
         self._poller = zmq.Poller()
         self._poller.register(self._supervisor, zmq.POLLIN)
@@ -129,7 +129,7 @@ class ClusterWatch(ZmqClient):
             self._renew_leases()
             due_s = self._seen_s + (min(SOON_S, interval_s) if self._has_new_state else interval_s)
             now_s = time.monotonic()
-            if now_s >= due_s and self._is_complete(now_s):
+            if now_s >= due_s and self._can_build_snapshot(now_s):
                 break
             if now_s - self._received_s > SILENT_S or self._is_supervisor_gone(now_s):
                 raise supervisor_lost_error(self.name, self._pid)
@@ -147,9 +147,9 @@ class ClusterWatch(ZmqClient):
         second."""
         if not self._pid or now_s - self._received_s < GONE_S:
             return False
-        return process_table.is_stopped(self._pid) or not process_table.is_alive(self._pid)
+        return process_table.is_suspended(self._pid) or not process_table.is_alive(self._pid)
 
-    def _is_complete(self, now_s: float) -> bool:
+    def _can_build_snapshot(self, now_s: float) -> bool:
         """Return whether a snapshot can be built: all processes have responded once, or have had
         enough time for it."""
         if self._description is None:
@@ -215,9 +215,9 @@ class ClusterWatch(ZmqClient):
                     states = [info.state for info in response.processes]
                     if before is not None and states != [info.state for info in before.processes]:
                         self._has_new_state = True
-                    self._update_sources(states)
+                    self._sync_watched_processes(states)
 
-    def _update_sources(self, states: list[bus.ProcessState]) -> None:
+    def _sync_watched_processes(self, states: list[bus.ProcessState]) -> None:
         """Watch new processes, and close the connections of processes that have ended."""
         running = {(s.id, s.incarnation): s for s in states if s.endpoint and s.state == "running"}
         for key in [key for key in self._sources if key not in running]:

@@ -21,16 +21,16 @@ from kcluster.world import platform
 
 def main() -> int:
     platform.name_process("kc-supervisor")
-    platform.new_session()  # for systems on which `SupervisorProcess` cannot request it
+    platform.detach_from_terminal()  # for systems on which `SupervisorProcess` cannot request it
     inherited_state.reset_signals()
     inherited_state.close_files()
     inherited_state.raise_resource_limits()
     is_portable = bool(os.environ.get("KCLUSTER_PORTABLE"))
     spawner = Spawner.with_zygote(list(ENTRIES.values()), is_portable=is_portable)
     # Import the supervisor's own code now, while the zygote imports that of the servers.
-    from kcluster.processes.supervisor.startup import serve  # noqa: PLC0415
+    from kcluster.processes.supervisor.startup import run_supervisor  # noqa: PLC0415
 
-    return serve(spawner)
+    return run_supervisor(spawner)
 
 
 if __name__ == "__main__":

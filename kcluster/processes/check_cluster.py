@@ -15,9 +15,13 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.workdir import is_locked, process_name
-from kcluster.processes.network.listeners import broker_port_problem, check_hosts, listener_ports
+from kcluster.processes.network.listeners import (
+    broker_port_problem,
+    check_hosts_bindable,
+    listener_ports,
+)
 from kcluster.processes.network.ports import PortReservations
-from kcluster.processes.network.sockets import find_legacy_sockets
+from kcluster.processes.network.socket_directory import find_legacy_sockets
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import (
     ClusterFile,
@@ -50,9 +54,9 @@ def check_cluster(name: str) -> Iterator[DoctorFinding]:
         text = f"does not exist; others are {', '.join(others)}" if others else "does not exist yet"
         yield DoctorFinding(what, OK, text, f"kcluster up -c {name}")
     elif (pid := lock_holder_pid(directory)) is not None:
-        yield from _check_running(name, pid)
+        yield from _check_running_cluster(name, pid)
     else:
-        yield from _check_stopped(name, directory, stored)
+        yield from _check_stopped_cluster(name, directory, stored)
     if stored is not None and stored.security.has_tls and pid is not None:
         yield from _check_certificate(name, security_dir(directory))
     if stale := find_legacy_sockets():
@@ -77,7 +81,7 @@ def _check_certificate(name: str, directory: Path) -> Iterator[DoctorFinding]:
 # --- running clusters -----------------------------------------------------------------------
 
 
-def _check_running(name: str, pid: int) -> Iterator[DoctorFinding]:
+def _check_running_cluster(name: str, pid: int) -> Iterator[DoctorFinding]:
     what = f"cluster {name}"
     try:
         with connect(name) as control, BusClient() as servers:
@@ -92,12 +96,12 @@ def _check_running(name: str, pid: int) -> Iterator[DoctorFinding]:
         yield DoctorFinding(what, OK, text)
     else:
         problems = "; ".join(snapshot.problems)
-        yield DoctorFinding(what, WRONG, f"{text}: {problems}", _repair_command(name, snapshot))
+        yield DoctorFinding(what, WRONG, f"{text}: {problems}", _repair_hint(name, snapshot))
     for notice in snapshot.notices:
         yield DoctorFinding(what, WARNING, notice, f"kcluster verify -c {name}")
 
 
-def _repair_command(name: str, snapshot: ClusterSnapshot) -> str:
+def _repair_hint(name: str, snapshot: ClusterSnapshot) -> str:
     paused = [str(broker.id) for broker in snapshot.brokers if broker.state == "paused"]
     if paused:
         return f"kcluster resume-broker {' '.join(paused)} -c {name}"
@@ -110,7 +114,9 @@ def _repair_command(name: str, snapshot: ClusterSnapshot) -> str:
 # --- stopped clusters -----------------------------------------------------------------------
 
 
-def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[DoctorFinding]:
+def _check_stopped_cluster(
+    name: str, directory: Path, stored: ClusterFile
+) -> Iterator[DoctorFinding]:
     what = f"cluster {name}"
     if stored.supervisor_pid or stored.control_endpoint:
         text = f"its supervisor (pid {stored.supervisor_pid}) exited without a clean stop"
@@ -126,7 +132,7 @@ def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[
             text = f"{place} is locked by {who}, although its supervisor has exited"
             yield DoctorFinding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")
     try:
-        check_hosts(stored)
+        check_hosts_bindable(stored)
     except UsageError as error:
         yield DoctorFinding("addresses", WRONG, f"{error.what}; {error.why}", error.hint)
     taken = []

@@ -19,7 +19,7 @@ import msgspec
 
 import kcluster
 from kcluster.basics.extras import EXTRAS, install_command, package_name
-from kcluster.processes.network.sockets import SOCKET_PATH_MAX, socket_parent_dirs
+from kcluster.processes.network.socket_directory import SOCKET_PATH_MAX, socket_parent_dirs
 from kcluster.world.process_table import POLL_S
 
 OK: Final = "ok"
@@ -50,17 +50,17 @@ class DoctorFinding(msgspec.Struct, frozen=True):
     """What the user can do about it."""
 
 
-def check_machine(data: Path) -> Iterator[DoctorFinding]:
-    """Run all checks of this machine. `data` is the directory with the data of clusters."""
+def check_machine(data_dir: Path) -> Iterator[DoctorFinding]:
+    """Run all checks of this machine. `data_dir` is the directory with the data of clusters."""
     yield check_python(sys.version_info[:3])
     yield check_kernel()
     yield check_dependencies(read_requirements())
-    yield from map(check_extra, EXTRAS)
+    yield from map(check_extra_installed, EXTRAS)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     yield check_open_file_limit(soft, hard)
-    yield from check_disk(data)
+    yield from check_disk(data_dir)
     yield from check_memory()
-    yield from check_sockets()
+    yield from check_socket_directory()
 
 
 def check_python(version: tuple[int, ...]) -> DoctorFinding:
@@ -110,7 +110,7 @@ def read_requirements() -> list[str]:
     return [line for line in wanted if ";" not in line]
 
 
-def check_extra(name: str) -> DoctorFinding:
+def check_extra_installed(name: str) -> DoctorFinding:
     """Check that the packages of an optional extra are installed. A missing extra is only a
     warning, because clusters run without it."""
     extra = EXTRAS[name]
@@ -182,8 +182,8 @@ def _format_limit(number: int) -> str:
     return "unlimited" if number < 0 else str(number)
 
 
-def check_disk(data: Path) -> Iterator[DoctorFinding]:
-    existing = next(place for place in (data, *data.absolute().parents) if place.exists())
+def check_disk(data_dir: Path) -> Iterator[DoctorFinding]:
+    existing = next(place for place in (data_dir, *data_dir.absolute().parents) if place.exists())
     other_directory = "kcluster up --dir PATH"
     try:
         usage = shutil.disk_usage(existing)
@@ -214,7 +214,7 @@ def check_memory() -> Iterator[DoctorFinding]:
         yield DoctorFinding("memory", OK, text)
 
 
-def check_sockets() -> Iterator[DoctorFinding]:
+def check_socket_directory() -> Iterator[DoctorFinding]:
     """Check that there is a usable directory for the unix sockets of servers."""
     hint = "KCLUSTER_SOCKETS=/a/short/path"
     for base in socket_parent_dirs():

@@ -31,7 +31,7 @@ def kill_cluster(name: str, directory: Path) -> bool:
         # The lock ends a moment after /proc no longer shows the open file.
         clock.wait_until(lambda: lock_holder_pid(directory) is None, ENDS_S)
         if not remove_orphaned_cluster(name):
-            Workdir.claim(name, directory).release()
+            Workdir.lock_and_load(name, directory).release()
     return has_killed
 
 
@@ -44,7 +44,7 @@ def _kill_lock_holder(directory: Path) -> bool:
     pid, lock = lock_holder_pid(directory), directory / "lock"
     if not pid or not process_table.kill_if_holding_file(pid, lock):
         return False
-    if not clock.wait_until(lambda: not process_table.has_open(pid, lock), ENDS_S):
+    if not clock.wait_until(lambda: not process_table.has_file_open(pid, lock), ENDS_S):
         raise UsageError(
             f"process {pid} has not exited, although it was killed",
             "it waits for a disk or file system, and can only exit when that responds",

@@ -45,7 +45,7 @@ def raise_resource_limits() -> None:
             resource.setrlimit(limit, (hard, hard))
 
 
-def close_input_and_output() -> None:
+def detach_stdin_and_stdout() -> None:
     """Replace standard input and output by /dev/null. A program that reads the output to its end
     then continues."""
     null = os.open(os.devnull, os.O_RDWR)

@@ -46,13 +46,13 @@ class SupervisorProcess:
 
     def write(self, line: bytes) -> None:
         """Send one line to the supervisor's standard input. If the supervisor has exited, nothing
-        is raised, and `lines` yields the reason."""
+        is raised, and `read_lines` yields the reason."""
         try:
             os.write(self._input, line + b"\n")
         except BrokenPipeError:
             return
 
-    def lines(self) -> Iterator[bytes]:
+    def read_lines(self) -> Iterator[bytes]:
         """Yield the supervisor's output lines until it exits or, if it is detached, until the
         cluster is up."""
         while True:

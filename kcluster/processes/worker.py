@@ -83,15 +83,15 @@ class Worker(Generic[T]):
             )
         self._send((function, task, is_needed))
 
-    def stop(self) -> None:
+    def request_stop(self) -> None:
         """Ask the function to stop. The exit of the calling process has the same effect."""
         self._send(None)
 
     def _send(self, message: object) -> None:
-        with contextlib.suppress(OSError):  # the child has ended, which `result` reports
+        with contextlib.suppress(OSError):  # the child has ended, which `wait_for_result` reports
             self._connection.send(message)
 
-    def result(self, on_progress: Callable[[Any], object] = lambda _: None) -> T:
+    def wait_for_result(self, on_progress: Callable[[Any], object] = lambda _: None) -> T:
         """Wait until the process has exited, and return the result of the function. Raises the
         function's error, or WorkerDied. Call it at once and in a thread, because the function waits
         when its progress is not read."""
@@ -113,13 +113,13 @@ class Worker(Generic[T]):
             raise WorkerDied(f"the {self._name} exited with code {code}") from None
 
 
-def serve() -> None:
+def worker_main() -> None:
     """Run in the child process: receive the function and its task, call it, and send back the
     outcome."""
     parent: Connection[Any, Any] = Connection(0)
     stops = threading.Event()
 
-    def await_stop() -> None:
+    def watch_parent() -> None:
         with contextlib.suppress(EOFError, OSError):  # the parent has ended
             while True:
                 parent.recv()
@@ -132,7 +132,7 @@ def serve() -> None:
         os._exit(1)
 
     @contextlib.contextmanager
-    def interrupts() -> Iterator[threading.Event]:
+    def catch_stop_signals() -> Iterator[threading.Event]:
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda *_: stops.set())
         yield stops
@@ -144,10 +144,10 @@ def serve() -> None:
     # A parent that ignores SIGCHLD hands that on, and the exit codes of children would be lost.
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     function, task, is_needed = parent.recv()
-    threading.Thread(target=await_stop, name="parent", daemon=True).start()
+    threading.Thread(target=watch_parent, name="parent", daemon=True).start()
     try:
         call = pkgutil.resolve_name(function) if isinstance(function, str) else function
-        parent.send(WorkerResult(call(task, send_progress, interrupts)))
+        parent.send(WorkerResult(call(task, send_progress, catch_stop_signals)))
     except Exception as error:
         if not isinstance(error, KclusterError):
             error = UsageError(f"the {sys.argv[1]} has failed: {error}", traceback.format_exc())
@@ -156,4 +156,4 @@ def serve() -> None:
 
 if __name__ == "__main__":
     # Pickle names a class by its module, which must not be `__main__`.
-    pkgutil.resolve_name("kcluster.processes.worker.serve")()
+    pkgutil.resolve_name("kcluster.processes.worker.worker_main")()

@@ -3,12 +3,11 @@
 pytest imports this module in every run in an environment where kcluster is installed. So it imports
 nothing of kcluster until a test uses one of the fixtures. The files:
 
-    clusters   starts clusters, shares one between tests, and ends them
-    existing   ExistingKafka: a Kafka that the tests did not start, with `--kcluster-bootstrap`
-    authentication
-               what clients of other libraries need to authenticate there
-    shared     SharedCluster: resets a cluster, and warns of clients that a test has not closed
-    report     adds the state of the cluster to the report of a failed test
+    clusters        starts clusters, shares one between tests, and ends them
+    existing_kafka  ExistingKafka: a Kafka that the tests did not start, with `--kcluster-bootstrap`
+    authentication  what clients of other libraries need to authenticate there
+    shared_cluster  SharedCluster: resets a cluster, and warns of clients that a test has not closed
+    report          adds the state of the cluster to the report of a failed test
 """
 
 from __future__ import annotations
@@ -133,7 +132,7 @@ def kcluster_fresh(
 @pytest.fixture
 def kcluster_factory(_kcluster_clusters: ClusterPool) -> Iterator[Callable[..., Cluster]]:
     """Starts further Kafka clusters for this test. Takes the arguments of kcluster.Cluster."""
-    with _kcluster_clusters.factory() as start:
+    with _kcluster_clusters.cluster_factory() as start:
         yield start
 
 

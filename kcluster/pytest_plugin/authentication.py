@@ -10,7 +10,7 @@ from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.wire.security import Security
 
 
-def security_of(client: ClientSecurity) -> Security:
+def infer_cluster_security(client: ClientSecurity) -> Security:
     """Return the security of the cluster, as far as the settings of a client reveal it."""
     return Security(client.is_encrypted, (client.mechanism,) if client.signs_in else ())
 
@@ -24,7 +24,7 @@ def external_client_settings(
     certificate = _write_pem(directory / "client.pem", client.certificate)
     return ClientSettings(
         bootstrap,
-        security_of(client).protocol,
+        infer_cluster_security(client).protocol,
         ca_file=_write_pem(directory / "ca.pem", client.ca),
         mechanism=client.mechanism,
         user=client.user,

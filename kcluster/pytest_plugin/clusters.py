@@ -21,18 +21,22 @@ from typing import Any, Final, NoReturn, Self
 
 import pytest
 
-from kcluster.basics.command_hints import PROJECT_FILE, rewrite_commands, unused_project_file_note
+from kcluster.basics.command_hints import (
+    PROJECT_FILE,
+    make_hints_runnable,
+    unused_project_file_note,
+)
 from kcluster.cluster import Cluster
 from kcluster.cluster.program_env import VARIABLE, attach_from_environment
 from kcluster.config.startup_settings import validate_settings
 from kcluster.config.values import stringify_configs
 from kcluster.errors import AuthenticationFailed, KclusterError, UsageError
-from kcluster.pytest_plugin.existing import ExistingKafka, lock_shared_cluster, skip_test
+from kcluster.pytest_plugin.existing_kafka import ExistingKafka, lock_shared_cluster, skip_test
 from kcluster.pytest_plugin.report import FailureReports
-from kcluster.pytest_plugin.shared import SharedCluster
+from kcluster.pytest_plugin.shared_cluster import SharedCluster
+from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
-from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
-from kcluster.supervisor_client.option_names import option_spelling_for
+from kcluster.supervisor_client.option_names import use_option_spelling
 
 SHARED_MAX: Final = 2
 """How many shared clusters run at the same time. Tests with different marks need different ones."""
@@ -98,7 +102,7 @@ class ClusterPool:
     def shared_cluster(self, test: pytest.Item) -> Iterator[Cluster]:
         """Yield a shared cluster that has the arguments of this test, reset to the state of a new
         one."""
-        marked = _mark_arguments(test)
+        marked = _marker_arguments(test)
         if self._existing is not None:
             if marked and not (self._existing.has_registry and _wants_only_registry(marked)):
                 wanted = [f"{name}={value}" for mark in marked for name, value in mark.items()]
@@ -111,7 +115,7 @@ class ClusterPool:
                 error = UsageError("kcluster_session keeps its data", hint="kcluster_fresh")
                 _fail_test("the cluster of `kcluster run` cannot be reset", error)
             with lock_shared_cluster(self._tmp_paths):
-                yield from self._lend_to_test(self._shared_run_cluster(test), OF_RUN, test)
+                yield from self._lend_to_test(self._reset_inherited_cluster(test), OF_RUN, test)
             return
         arguments = _merge_arguments(self._defaults, *marked)
         key = repr(sorted(arguments.items()))
@@ -129,20 +133,20 @@ class ClusterPool:
                 yield shared.cluster
         finally:
             self._idle[key] = shared
-            shared.warn_of_clients(test, self._warning)
+            shared.warn_of_leaked_clients(test, self._warning)
 
-    def _shared_run_cluster(self, test: pytest.Item) -> SharedCluster:
+    def _reset_inherited_cluster(self, test: pytest.Item) -> SharedCluster:
         """Return the cluster of the `kcluster run` command that has started these tests, after a
         reset."""
         shared = self._idle.pop(OF_RUN, None)
         if shared is None or not shared.reset(test):
-            shared = SharedCluster(self._attach_to_run(is_reset=True))
-        shared.ignore_clients()
+            shared = SharedCluster(self._attach_inherited_cluster(is_reset=True))
+        shared.ignore_current_clients()
         return shared
 
-    def _attach_to_run(self, *, is_reset: bool) -> Cluster:
+    def _attach_inherited_cluster(self, *, is_reset: bool) -> Cluster:
         try:
-            return _connect_to_run_cluster(self._defaults, is_reset=is_reset)
+            return _connect_to_env_cluster(self._defaults, is_reset=is_reset)
         except UsageError as error:
             _fail_test("the test cannot use the cluster of `kcluster run`", error)
 
@@ -155,7 +159,7 @@ class ClusterPool:
                 cluster: Cluster = stack.enter_context(existing)
                 stack.enter_context(existing.cleanup_after_test())
             elif VARIABLE in os.environ:
-                cluster = stack.enter_context(self._attach_to_run(is_reset=False))
+                cluster = stack.enter_context(self._attach_inherited_cluster(is_reset=False))
             else:
                 cluster = stack.enter_context(self._start(self._defaults))
             self._kept = cluster
@@ -166,7 +170,7 @@ class ClusterPool:
         """Repair the session's cluster for this test, and report its state if the test fails."""
         cluster = self._kept
         assert cluster is not None
-        if _mark_arguments(test) and MARKED_FIXTURES.isdisjoint(test.fixturenames):
+        if _marker_arguments(test) and MARKED_FIXTURES.isdisjoint(test.fixturenames):
             error = UsageError("all tests share it", hint="the configuration of pytest")
             _fail_test("a mark cannot change the cluster of kcluster_session", error)
         if not cluster._has_supervisor:
@@ -183,15 +187,15 @@ class ClusterPool:
     @contextmanager
     def fresh_cluster(self, test: pytest.Item) -> Iterator[Cluster]:
         """Yield a new cluster with the arguments of this test."""
-        with self.factory() as start:
-            yield start(**_merge_arguments(*_mark_arguments(test)))
+        with self.cluster_factory() as start:
+            yield start(**_merge_arguments(*_marker_arguments(test)))
 
     @contextmanager
-    def factory(self) -> Iterator[Callable[..., Cluster]]:
+    def cluster_factory(self) -> Iterator[Callable[..., Cluster]]:
         """Yield a function that starts clusters. They are closed at the end of the `with` block."""
         with ExitStack() as started:
 
-            def start(*given: Any, **named: Any) -> Cluster:
+            def start_cluster(*given: Any, **named: Any) -> Cluster:
                 if self._existing is not None:
                     skip_test("the test needs a cluster of its own")
                 arguments = _merge_arguments(self._defaults, _as_keyword_arguments(given, named))
@@ -200,7 +204,7 @@ class ClusterPool:
                 started.enter_context(self._reports.report_on_failure(cluster))
                 return cluster
 
-            yield start
+            yield start_cluster
 
     def _start(self, arguments: Arguments) -> Cluster:
         if "port" in arguments:
@@ -218,13 +222,13 @@ class ClusterPool:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
 
-def _connect_to_run_cluster(defaults: Arguments, *, is_reset: bool) -> Cluster:
+def _connect_to_env_cluster(defaults: Arguments, *, is_reset: bool) -> Cluster:
     """Connect to the cluster of `kcluster run`. Raises UsageError."""
     cluster = attach_from_environment()
     try:
         _check_configs(cluster, defaults["config"])
-        with option_spelling_for("run"):
-            wanted = parse_like_kafka(defaults.get("like_kafka"))
+        with use_option_spelling("run"):
+            wanted = parse_kafka_release(defaults.get("like_kafka"))
             require_same_release(recorded_cluster(cluster.name)[1], wanted)
         wants_registry = "schema_registry" in defaults or "schemas" in defaults
         if wants_registry and not cluster.client_settings().registry_url:
@@ -296,7 +300,7 @@ def _parse_config_line(line: str) -> tuple[str, str]:
     return name.strip(), value.strip()
 
 
-def _mark_arguments(test: pytest.Item) -> list[Arguments]:
+def _marker_arguments(test: pytest.Item) -> list[Arguments]:
     """Return the arguments of each `kcluster` mark of a test, the closest mark last."""
     marks = list(test.iter_markers("kcluster"))
     return [_as_keyword_arguments(mark.args, mark.kwargs) for mark in reversed(marks)]
@@ -324,6 +328,6 @@ def _merge_arguments(*argument_sets: Arguments) -> Arguments:
 
 def _fail_test(what: str, error: UsageError) -> NoReturn:
     """Fail the test with the message of this error, without a traceback."""
-    hint = f"try: {rewrite_commands(error.hint)}" if error.hint else ""
+    hint = f"try: {make_hints_runnable(error.hint)}" if error.hint else ""
     text = "\n".join(filter(None, (f"{what}: {error}", error.why, hint)))
     raise pytest.fail.Exception(text, pytrace=False) from None

@@ -10,7 +10,7 @@ from pluggy import Result
 
 from kcluster.basics import clock
 from kcluster.cluster import Cluster
-from kcluster.cluster.report import report_lines
+from kcluster.cluster.failure_report import report_lines
 
 
 class FailureReports:

@@ -19,9 +19,9 @@ The client
 client          sends requests to any registry
 retries         decides when a request is repeated
 find_version    finds a version of a subject, or raises an error that names similar ones
-data_files      tells example data from JSON Schemas
+schema_or_data  tells example data from JSON Schemas
 schema_files    registers and checks files, together with those to which they refer
 file_checks     compares files with earlier ones, and finds other subjects with their types
 values          decodes and encodes the keys and values of records
-schema_records  records with schemas, as `consume` prints and `produce` writes them
+record_serde    records with schemas, as `consume` prints and `produce` writes them
 """

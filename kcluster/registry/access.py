@@ -23,7 +23,10 @@ from typing import Final, TypeVar
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.client.admin import Admin
-from kcluster.client.security.connection_security import ConnectionSecurity, secure_socket
+from kcluster.client.security.connection_security import (
+    ConnectionSecurity,
+    handshake_and_authenticate,
+)
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client_core.authentication import SaslExchange
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
@@ -38,13 +41,13 @@ from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.topic import TOPIC
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, security_dir
-from kcluster.supervisor_client.listeners import local_host
+from kcluster.supervisor_client.listeners import connectable_host
 from kcluster.supervisor_client.passwords import registry_token_file
 from kcluster.wire.acl import AclFilter, Operation, Pattern, Resource
 from kcluster.wire.bus.control import ProcessInfo
 from kcluster.wire.certificate_names import subject_of
 from kcluster.wire.security import ANONYMOUS
-from kcluster.world.tcp.handshakes import BrokerTlsConfig
+from kcluster.world.tcp.tls_handshakes import BrokerTlsConfig
 
 BROKER_S: Final = 3
 """How long the registry waits for each response of a broker."""
@@ -66,7 +69,7 @@ class RegistryAccessControl:
         self._owner = registry_token_file(files).read_bytes()
         # As in a broker, clients that use SASL show no certificate.
         asks = security.has_tls and not security.mechanisms
-        self._client_auth = self._settings.text("ssl.client.auth") if asks else "none"
+        self._client_auth = self._settings.get_str("ssl.client.auth") if asks else "none"
         self.tls: Callable[[], ssl.SSLContext] | None = None
         """Returns the settings for a new connection, with the present certificate."""
         if security.has_tls:
@@ -109,7 +112,7 @@ class RegistryAccessControl:
                 raise _authentication_error("This registry wants a client certificate.")
             return ANONYMOUS
         try:
-            rules = parse_rules(self._settings.text("ssl.principal.mapping.rules"))
+            rules = parse_rules(self._settings.get_str("ssl.principal.mapping.rules"))
             return user_of_subject(rules, subject_of(certificate))
         except ValueError as error:
             raise _authentication_error(f"The client certificate names no user: {error}") from None
@@ -124,32 +127,32 @@ class RegistryAccessControl:
                 with_password = [PLAIN]  # SCRAM refuses such a name
             # A user need not have a password for each mechanism.
             for name in with_password:
-                if self._authentication_failure(Credentials(name, user, password)) is None:
+                if self._try_authenticate(Credentials(name, user, password)) is None:
                     return user
             raise _authentication_error("The user or the password is wrong.")
         if scheme == "bearer" and OAUTHBEARER in offered:
             if not _TOKEN.fullmatch(value):
                 message = "The token is empty, or has characters that no token has."
                 raise _authentication_error(message)
-            why = self._authentication_failure(Credentials(OAUTHBEARER, token=value))
+            why = self._try_authenticate(Credentials(OAUTHBEARER, token=value))
             if why is not None:
                 raise _authentication_error(f"The token is refused: {why}")
-            return user_of_token(value, self._settings.text("sasl.oauthbearer.sub.claim.name"))
+            return user_of_token(value, self._settings.get_str("sasl.oauthbearer.sub.claim.name"))
         ways = ["a user and a password (Basic)"] if with_password else []
         ways += ["a token (Bearer)"] if OAUTHBEARER in offered else []
         raise _authentication_error(f"This registry wants {' or '.join(ways)}.")
 
-    def _authentication_failure(self, credentials: Credentials) -> str | None:
+    def _try_authenticate(self, credentials: Credentials) -> str | None:
         """Try to authenticate at a broker with these credentials. Return why it refuses them, or
         None if it accepts them."""
-        host = local_host(self._cluster.hosts[0])
+        host = connectable_host(self._cluster.hosts[0])
 
         def authenticate_at(broker: ProcessInfo) -> str | None:
             exchange = SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster-registry")
             opened = socket.create_connection((host, broker.port), BROKER_S)
             opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
-                secure_socket(opened, host, self._to_brokers, exchange).close()
+                handshake_and_authenticate(opened, host, self._to_brokers, exchange).close()
             except SaslRefused as error:
                 return str(error)
             return None
@@ -177,7 +180,7 @@ class RegistryAccessControl:
 
     def _authorize(self, client: AclSubject, operation: Operation) -> None:
         allows_without_acl = self._settings.bool("allow.everyone.if.no.acl.found")
-        authorizer = Authorizer(self._settings.text("super.users"), allows_without_acl)
+        authorizer = Authorizer(self._settings.get_str("super.users"), allows_without_acl)
         if authorizer.is_super_user(client.user):
             return
         acls = self._ask_any_broker(self._fetch_acls)

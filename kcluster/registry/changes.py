@@ -64,13 +64,13 @@ def parse_candidate(
     given = replace(given, references=tuple(references) or None)
     schema = subjects.parsed.parse_version(given)
     normalize = normalize or bool(subjects.config(given.subject).normalize)
-    text = subjects.parsed.text_in_form(given, _NORMALIZED if normalize else _CANONICAL)
+    text = subjects.parsed.format_schema(given, _NORMALIZED if normalize else _CANONICAL)
     try:
         sorted_text = json.encode(json.decode(given.schema), order="sorted").decode()
     except DecodeError:
         sorted_text = text
     compared = replace(given, schema=text) if normalize else given
-    identity = subjects.parsed.text_in_form(compared, _IDENTITY)
+    identity = subjects.parsed.format_schema(compared, _IDENTITY)
     return CandidateSchema(given, schema, text, normalize, sorted_text, identity)
 
 
@@ -87,7 +87,7 @@ def has_same_text(subjects: Subjects, new: CandidateSchema, stored: SchemaVersio
     if stored.schema in (new.text, new.sorted_text):
         return True
     form = _NORMALIZED if new.is_normalized else _CANONICAL
-    return subjects.parsed.has_text(stored, form, new.text)
+    return subjects.parsed.formatted_text_equals(stored, form, new.text)
 
 
 def _is_equivalent(subjects: Subjects, new: CandidateSchema, stored: SchemaVersion) -> bool:
@@ -95,7 +95,7 @@ def _is_equivalent(subjects: Subjects, new: CandidateSchema, stored: SchemaVersi
     references may have the referenced types written out (`ParsedSchema.canLookup`)."""
     if new.given.references and not _has_same_references(new, stored):
         return False
-    return subjects.parsed.has_text(stored, _IDENTITY, new.identity)
+    return subjects.parsed.formatted_text_equals(stored, _IDENTITY, new.identity)
 
 
 def find_matching_version(
@@ -143,7 +143,7 @@ def incompatibilities(
         if old.type != new.given.type:
             return [f"The new schema has the type {new.given.type}, and {name} has {old.type}."]
         try:
-            reasons = subjects.parsed.violations(level, new.given, old)
+            reasons = subjects.parsed.compatibility_violations(level, new.given, old)
         except InvalidSchema as error:
             return [f"The stored {name} cannot be compared, because it is invalid: {error}"]
         if reasons:
@@ -191,8 +191,10 @@ def register_schema(
         else:
             added = replace(added, id=subjects.highest_id + 1)
     if max(added.id, added.version) > r.NUMBER_MAX:
-        raise _forbidden_error(f"No id or version is left, because the highest is {r.NUMBER_MAX}.")
-    entries = [*_highest_id_records(subjects, added.id), encode_record(added)]
+        raise _not_permitted_error(
+            f"No id or version is left, because the highest is {r.NUMBER_MAX}."
+        )
+    entries = [*_records_to_save_highest_id(subjects, added.id), encode_record(added)]
     # The new version replaces the soft-deleted ones with its id (`KafkaSchemaRegistry.register`).
     for stored in versions:
         is_replaced = stored.deleted and stored.id == added.id and stored.version < added.version
@@ -205,7 +207,9 @@ def _find_in_any_subject(subjects: Subjects, new: CandidateSchema) -> SchemaVers
     """Find the same schema under any subject. Only the usual forms of its text are looked up,
     because other forms would need all schemas to be parsed."""
     for text in dict.fromkeys([new.text, new.sorted_text, new.given.schema]):
-        for stored in subjects.versions_with_guid(replace(new.given, schema=text).global_id()):
+        for stored in subjects.versions_with_guid(
+            replace(new.given, schema=text).get_or_compute_guid()
+        ):
             if not (stored.metadata or stored.rule_set) and has_same_text(subjects, new, stored):
                 return stored
     return None
@@ -216,7 +220,9 @@ def _ensure_valid_next_version(
 ) -> None:
     given = new.given
     if given.id != NOT_GIVEN:
-        raise _forbidden_error(f"Subject {given.subject} is not in import mode, so it takes no id.")
+        raise _not_permitted_error(
+            f"Subject {given.subject} is not in import mode, so it takes no id."
+        )
     if given.version not in (NOT_GIVEN, number):
         raise InvalidSchema(f"it has the version {given.version}, but the next one is {number}")
     for ref in given.references or ():
@@ -236,13 +242,15 @@ def _ensure_valid_next_version(
 def _version_to_import(subjects: Subjects, new: CandidateSchema, number: int) -> SchemaVersion:
     given, subject = new.given, new.given.subject
     if given.id == NOT_GIVEN:
-        raise _forbidden_error(f"Subject {subject} is in import mode, so a schema needs an id.")
+        raise _not_permitted_error(f"Subject {subject} is in import mode, so a schema needs an id.")
     taken = subjects.version_at((subject, number))
     if taken is not None and taken.id != given.id:
-        raise _forbidden_error(f"Version {number} of {subject} exists, and has the id {taken.id}.")
+        raise _not_permitted_error(
+            f"Version {number} of {subject} exists, and has the id {taken.id}."
+        )
     if same := subjects.version_with_id(given.id):
         if not has_same_text(subjects, new, same):
-            raise _forbidden_error(f"Overwrite new schema with id {given.id} is not permitted.")
+            raise _not_permitted_error(f"Overwrite new schema with id {given.id} is not permitted.")
         return replace(same, subject=subject, version=number, deleted=False)
     # The text stays as the other registry has it, and so does its GUID.
     is_descriptor = given.type == SchemaType.PROTOBUF and not {";", "{"} & set(given.schema)
@@ -250,7 +258,7 @@ def _version_to_import(subjects: Subjects, new: CandidateSchema, number: int) ->
     return replace(given, version=number, schema=text)
 
 
-def _highest_id_records(subjects: Subjects, new_id: int = 0) -> list[RawRecord]:
+def _records_to_save_highest_id(subjects: Subjects, new_id: int = 0) -> list[RawRecord]:
     """Return a record that stores the highest schema id, unless that is stored already. It keeps
     the id from being reused after its schema is permanently deleted."""
     highest = max(subjects.highest_id, new_id)
@@ -273,7 +281,7 @@ def delete_version(
         raise RegistryError(RegistryErrorCode.VERSION_NOT_SOFT_DELETED, message)
     _ensure_deletable(subjects, [version], permanent=permanent)
     if permanent:
-        return _hard_delete_records(subjects, [version]), version.version
+        return _records_for_hard_delete(subjects, [version]), version.version
     return [encode_record(replace(version, deleted=True))], version.version
 
 
@@ -289,7 +297,7 @@ def delete_subject(
         raise RegistryError(RegistryErrorCode.SUBJECT_NOT_SOFT_DELETED, message)
     _ensure_deletable(subjects, live or versions, permanent=permanent)
     if permanent:
-        return _hard_delete_records(subjects, versions), [v.version for v in versions]
+        return _records_for_hard_delete(subjects, versions), [v.version for v in versions]
     entry = encode_record(r.DeletedSubject(subject, versions[-1].version))
     return [entry], [v.version for v in live]
 
@@ -312,10 +320,10 @@ def _ensure_deletable(
                 )
 
 
-def _hard_delete_records(subjects: Subjects, versions: list[SchemaVersion]) -> list[RawRecord]:
+def _records_for_hard_delete(subjects: Subjects, versions: list[SchemaVersion]) -> list[RawRecord]:
     """Return the tombstones that delete these versions permanently. The compatibility level and the
     mode of a subject are removed with its last stored version."""
-    entries, subject = _highest_id_records(subjects), versions[0].subject
+    entries, subject = _records_to_save_highest_id(subjects), versions[0].subject
     for version in versions:
         entries += subjects.tombstones("SCHEMA", subject, version.version)
     if len(versions) == len(subjects.versions(subject, deleted=True)):
@@ -361,7 +369,7 @@ def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool)
     begins_import = mode == "IMPORT" and subjects.mode(subject) != mode and not force
     if begins_import and (subjects.names() if subject is None else subjects.versions(subject)):
         message = "Cannot import since found existing subjects. Set force=true to allow it."
-        raise _forbidden_error(message)
+        raise _not_permitted_error(message)
     return [encode_record(r.Mode(subject=subject, mode=mode))]
 
 
@@ -375,8 +383,8 @@ def delete_mode(subjects: Subjects, subject: str | None) -> list[RawRecord]:
 def _ensure_writable(subjects: Subjects, subject: str | None) -> None:
     if subjects.mode(subject) not in ("READWRITE", "IMPORT"):
         name = "The registry" if subject is None else f"Subject {subject}"
-        raise _forbidden_error(f"{name} is in read-only mode.")
+        raise _not_permitted_error(f"{name} is in read-only mode.")
 
 
-def _forbidden_error(message: str) -> RegistryError:
+def _not_permitted_error(message: str) -> RegistryError:
     return RegistryError(RegistryErrorCode.FORBIDDEN_BY_MODE, message)

@@ -116,7 +116,7 @@ class _ResponseTooLarge(OSError):
     """A response has more than RESPONSE_BYTES_MAX."""
 
 
-def split_url(text: str) -> tuple[str, str, str]:
+def split_url_credentials(text: str) -> tuple[str, str, str]:
     """Split a registry URL into (URL without credentials, user, password). Of several
     comma-separated URLs, only the first is used. Raises UsageError if the URL is not valid."""
     scheme, _, rest = re.split(r",\s*(?=https?://)", text.strip())[0].partition("://")
@@ -152,7 +152,7 @@ class RegistryClient:
     ) -> None:
         """A user or a token in `security` takes the place of a user in the URL. Raises UsageError
         when the URL is not valid, or a certificate cannot be read."""
-        self.url, user, password = split_url(url)
+        self.url, user, password = split_url_credentials(url)
         self.timeout_s = timeout_s
         """How long a request waits for the connection, and for the response."""
         self.patience_s = retries.PATIENCE_S
@@ -221,16 +221,16 @@ class RegistryClient:
         config = None if subject is None else self.request_or_none(_ConfigResponse, "GET", path)
         return (config or self.request_as(_ConfigResponse, "GET", "/config")).level
 
-    def has_own_level(self, subject: str) -> bool:
+    def has_own_compatibility(self, subject: str) -> bool:
         config = self.request_or_none(dict[str, object], "GET", subject_path(subject, "config"))
         return "compatibilityLevel" in (config or ())
 
-    def set_level(self, subject: str | None, level: str | None) -> None:
+    def set_compatibility(self, subject: str | None, level: str | None) -> None:
         """Set the compatibility level of a subject, or of the whole registry if `subject` is None.
         The level None removes the settings."""
         if level is not None:
             self.request("PUT", subject_path(subject, "config"), {"compatibility": level})
-        elif subject is None or self.has_own_level(subject):
+        elif subject is None or self.has_own_compatibility(subject):
             self.request("DELETE", subject_path(subject, "config"))
 
     def delete(self, subject: str, version: int | None, *, permanent: bool = False) -> list[int]:
@@ -470,7 +470,7 @@ class _CompatibilityResponse(msgspec.Struct):
 msgspec.json.Decoder(tuple[SchemaEntry, _ErrorResponse, _ConfigResponse, _CompatibilityResponse])
 
 
-def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:
+def local_registry_client(cluster: str, user: str | None = None) -> RegistryClient | None:
     """A client for the registry of a running cluster of this machine; None if it has none. With
     `user`, it authenticates as `local_security` does; otherwise it may do everything, as the
     owner."""

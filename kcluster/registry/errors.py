@@ -44,5 +44,5 @@ class RegistryError(KclusterError):
         self.message = message
 
     @property
-    def status(self) -> int:
+    def http_status(self) -> int:
         return int(str(int(self.code))[:3])

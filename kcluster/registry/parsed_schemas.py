@@ -46,7 +46,7 @@ ReleaseLock = Callable[[], AbstractContextManager[object]]
 """Releases the lock of the registry's state, which the caller holds, for the time of a block."""
 
 
-class ParsedSchemas:
+class ParsedSchemaCache:
     """A cache that parses and compares the schemas of versions on demand. Each method raises
     InvalidSchema, or UsageError as `parse` does. A version need not be stored, and its schema may
     have a flaw."""
@@ -67,12 +67,14 @@ class ParsedSchemas:
         with self._unlocked():
             return self._parse_with_references(version, needed)
 
-    def text_in_form(self, version: SchemaVersion, form: SchemaFormatter) -> str:
+    def format_schema(self, version: SchemaVersion, form: SchemaFormatter) -> str:
         schema = self.parse_version(version)
         with self._unlocked():
             return form(schema)
 
-    def has_text(self, version: SchemaVersion, form: SchemaFormatter, text: str) -> bool:
+    def formatted_text_equals(
+        self, version: SchemaVersion, form: SchemaFormatter, text: str
+    ) -> bool:
         """Return whether the schema of a version equals `text` when it is printed with `form`, such
         as normalized. Return False if the version cannot be parsed."""
         try:
@@ -95,17 +97,23 @@ class ParsedSchemas:
         if new.type != SchemaType.PROTOBUF:
             return same_type
         with self._unlocked():
-            wanted = self._outline_digest(new.schema)
+            wanted = self._proto_field_names_digest(new.schema)
             unknown = _digest("")  # no field names are found in a descriptor in base64
-            return [v for v in same_type if self._outline_digest(v.schema) in (wanted, unknown)]
+            return [
+                v
+                for v in same_type
+                if self._proto_field_names_digest(v.schema) in (wanted, unknown)
+            ]
 
-    def _outline_digest(self, text: str) -> bytes:
+    def _proto_field_names_digest(self, text: str) -> bytes:
         if (digest := self._digests.get(key := _digest(text))) is None:
             protobuf = import_format_module(SchemaType.PROTOBUF, "protobuf_schema").ProtobufSchema
             self._digests.put(key, digest := _digest(protobuf.field_names_key(text)))
         return digest
 
-    def violations(self, level: str, new: SchemaVersion, old: SchemaVersion) -> list[str]:
+    def compatibility_violations(
+        self, level: str, new: SchemaVersion, old: SchemaVersion
+    ) -> list[str]:
         """Return the reasons why the compatibility level does not let `new` follow `old`, which has
         the same schema type."""
         pair = [(v, self._referenced_versions(v)) for v in (new, old)]
@@ -125,7 +133,7 @@ class ParsedSchemas:
         parsed: dict[SubjectVersion, Schema] = {}
         sizes: dict[SubjectVersion, int] = {}
 
-        def parse_one(version: SchemaVersion, size: int) -> Schema:
+        def parse_and_cache(version: SchemaVersion, size: int) -> Schema:
             if version.type not in SchemaType.__members__:
                 known = ", ".join(SchemaType)
                 raise InvalidSchema(f"the schema type '{version.type}' is none of {known}")
@@ -147,11 +155,13 @@ class ParsedSchemas:
             below = sum(sizes[ref.subject_version] for ref in target.references or ())
             sizes[target.subject_version] = min(total, len(target.schema) + ENTRY_BYTES + below)
             try:
-                parsed[target.subject_version] = parse_one(target, sizes[target.subject_version])
+                parsed[target.subject_version] = parse_and_cache(
+                    target, sizes[target.subject_version]
+                )
             except InvalidSchema as error:
                 name = describe_version(target.subject_version)
                 raise InvalidSchema(f"it refers to {name}: {error}") from None
-        return parse_one(root, total + len(root.schema) + ENTRY_BYTES)
+        return parse_and_cache(root, total + len(root.schema) + ENTRY_BYTES)
 
     def cache_schema(self, version: SchemaVersion, schema: Schema) -> None:
         """Cache an already parsed schema for the version that stores its canonical text, so that
@@ -167,7 +177,7 @@ class ParsedSchemas:
         depths: dict[SubjectVersion, int] = {}
         path: list[SubjectVersion] = []
 
-        def depth_below(version: SchemaVersion) -> int:
+        def collect_references(version: SchemaVersion) -> int:
             depth = 0
             for place in (ref.subject_version for ref in version.references or ()):
                 name = describe_version(place)
@@ -178,7 +188,7 @@ class ParsedSchemas:
                     if target is None:
                         raise InvalidSchema(f"it refers to {name}, which does not exist")
                     path.append(place)
-                    depths[place] = depth_below(target)
+                    depths[place] = collect_references(target)
                     path.pop()
                     needed.append(target)
                 depth = max(depth, 1 + depths.get(place, 0))
@@ -188,7 +198,7 @@ class ParsedSchemas:
                     raise InvalidSchema(f"it refers to more than {REFERENCES_MAX:,} schemas")
             return depth
 
-        depth_below(root)
+        collect_references(root)
         if sum(len(v.schema) for v in needed) > REFERENCED_BYTES_MAX:
             raise InvalidSchema(f"its references have more than {REFERENCED_BYTES_MAX:,} bytes")
         return needed

@@ -77,7 +77,7 @@ class SchemaVersion(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=Tru
     def subject_version(self) -> SubjectVersion:
         return self.subject, self.version
 
-    def global_id(self) -> str:
+    def get_or_compute_guid(self) -> str:
         """The GUID: a hash of the text and the references (`MD5.java` of Confluent's registry)."""
         if self.guid:
             return self.guid

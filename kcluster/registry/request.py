@@ -141,11 +141,11 @@ class RestRequest:
         )
 
     @property
-    def id(self) -> int | None:
+    def schema_id(self) -> int | None:
         _strip_default_context(self.query.get("subject", ""))
         return _parse_id_or_version(self.named["id"])
 
-    def schema(self) -> SchemaVersion:
+    def schema_from_body(self) -> SchemaVersion:
         """The schema in the body, as a version of the subject in the path."""
         body = self._decode_body(_SchemaBody)
         if any((body.rule_set or {}).values()):
@@ -169,7 +169,7 @@ class RestRequest:
             deleted=False,
         )
 
-    def config(self) -> SubjectConfig:
+    def config_from_body(self) -> SubjectConfig:
         body = self._decode_body(_ConfigBody)
         for name, value in self._decode_body(dict).items():
             if value and name in ("defaultRuleSet", "overrideRuleSet"):
@@ -179,7 +179,7 @@ class RestRequest:
         level = body.compatibility
         return SubjectConfig(self.optional_subject, level and level.upper(), body.normalize)
 
-    def mode(self) -> str:
+    def mode_from_body(self) -> str:
         return (self._decode_body(_ModeBody).mode or "").upper()
 
     def _validated_subject(self) -> str:

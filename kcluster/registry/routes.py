@@ -20,7 +20,7 @@ from kcluster.registry.request import RULES, RestRequest, unsupported_error
 from kcluster.registry.subjects import LATEST, Subjects
 
 
-class TopicAccess(enum.Enum):
+class SchemasTopicAccess(enum.Enum):
     """The access to the topic `_schemas` that a route needs: none, data that is already known,
     current data, or a write."""
 
@@ -49,10 +49,10 @@ RouteResult."""
 class RestRoute:
     method: str
     pattern: list[str]
-    needs: TopicAccess
+    needs: SchemasTopicAccess
     handler: Handler
 
-    def decide(self, subjects: Subjects, request: RestRequest) -> RouteResult:
+    def run_handler(self, subjects: Subjects, request: RestRequest) -> RouteResult:
         try:
             result = self.handler(subjects, request)
         except InvalidSchema as error:
@@ -93,7 +93,7 @@ def find_route(method: str, request: RestRequest) -> RestRoute:
     raise RegistryError(HTTPStatus.NOT_FOUND, "HTTP 404 Not Found")
 
 
-def _route(method: str, needs: TopicAccess, *patterns: str) -> Callable[[Handler], Handler]:
+def _route(method: str, needs: SchemasTopicAccess, *patterns: str) -> Callable[[Handler], Handler]:
     def register_handler(handler: Handler) -> Handler:
         _ROUTES.extend(RestRoute(method, path[1:].split("/"), needs, handler) for path in patterns)
         return handler
@@ -101,9 +101,9 @@ def _route(method: str, needs: TopicAccess, *patterns: str) -> Callable[[Handler
     return register_handler
 
 
-_route("GET", TopicAccess.NOTHING, "/")(lambda *_: {})
-_route("GET", TopicAccess.NOTHING, "/contexts")(lambda *_: ["."])
-_route("GET", TopicAccess.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
+_route("GET", SchemasTopicAccess.NOTHING, "/")(lambda *_: {})
+_route("GET", SchemasTopicAccess.NOTHING, "/contexts")(lambda *_: ["."])
+_route("GET", SchemasTopicAccess.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
 
 
 # --- the fields of responses ------------------------------------------------------------------
@@ -111,18 +111,20 @@ _route("GET", TopicAccess.NOTHING, "/schemas/types")(lambda *_: list(SchemaType)
 
 def _schema_text(subjects: Subjects, request: RestRequest, version: SchemaVersion) -> str:
     if request.query.get("format") == "serialized" and version.type == SchemaType.PROTOBUF:
-        return subjects.parsed.text_in_form(version, lambda schema: schema.serialized())
+        return subjects.parsed.format_schema(
+            version, lambda schema: schema.serialized_format_text()
+        )
     if request.query.get("format") == "resolved" and version.type == SchemaType.AVRO:
-        return subjects.parsed.text_in_form(version, lambda schema: schema.resolved_text())
+        return subjects.parsed.format_schema(version, lambda schema: schema.resolved_text())
     return version.schema
 
 
-def _schema_fields(
+def _schema_response_fields(
     subjects: Subjects, request: RestRequest, version: SchemaVersion
 ) -> dict[str, Any]:
     is_new = request.takes_new_fields
     fields = {
-        "guid": is_new and version.global_id(),
+        "guid": is_new and version.get_or_compute_guid(),
         "schemaType": (is_new or version.type != SchemaType.AVRO) and version.type,
         "references": version.references,
         "metadata": version.metadata,
@@ -132,63 +134,65 @@ def _schema_fields(
     return present | {"schema": _schema_text(subjects, request, version)}
 
 
-def _version_fields(
+def _version_response_fields(
     subjects: Subjects, request: RestRequest, version: SchemaVersion
 ) -> dict[str, Any]:
     fields = {"subject": version.subject, "version": version.version, "id": version.id}
     deleted = {"deleted": bool(version.deleted)} if request.takes_new_fields else {}
-    return fields | _schema_fields(subjects, request, version) | deleted
+    return fields | _schema_response_fields(subjects, request, version) | deleted
 
 
 # --- schemas ----------------------------------------------------------------------------------
 
 
 def _find_version_by_id(subjects: Subjects, request: RestRequest) -> SchemaVersion:
-    schema_id = request.id
+    schema_id = request.schema_id
     if schema_id is not None and (version := subjects.version_with_id(schema_id)):
         return version
     raise RegistryError(RegistryErrorCode.NO_SCHEMA, f"Schema {request.named['id']} not found")
 
 
-@_route("GET", TopicAccess.KNOWN, "/schemas/ids/{id}")
+@_route("GET", SchemasTopicAccess.KNOWN, "/schemas/ids/{id}")
 def _get_schema_by_id(subjects: Subjects, request: RestRequest) -> object:
     highest = {"maxId": subjects.highest_id} if request.has_flag("fetchMaxId") else {}
-    return _schema_fields(subjects, request, _find_version_by_id(subjects, request)) | highest
+    return (
+        _schema_response_fields(subjects, request, _find_version_by_id(subjects, request)) | highest
+    )
 
 
-@_route("GET", TopicAccess.KNOWN, "/schemas/ids/{id}/schema")
+@_route("GET", SchemasTopicAccess.KNOWN, "/schemas/ids/{id}/schema")
 def _get_schema_text_by_id(subjects: Subjects, request: RestRequest) -> object:
     return _schema_text(subjects, request, _find_version_by_id(subjects, request)).encode()
 
 
-@_route("GET", TopicAccess.KNOWN, "/schemas/guids/{guid}")
+@_route("GET", SchemasTopicAccess.KNOWN, "/schemas/guids/{guid}")
 def _get_schema_by_guid(subjects: Subjects, request: RestRequest) -> object:
     if versions := subjects.versions_with_guid(request.named["guid"].lower()):
-        return _schema_fields(subjects, request, versions[0])
+        return _schema_response_fields(subjects, request, versions[0])
     raise RegistryError(RegistryErrorCode.NO_SCHEMA, f"Schema {request.named['guid']} not found")
 
 
-@_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/versions")
+@_route("GET", SchemasTopicAccess.CURRENT, "/schemas/ids/{id}/versions")
 def _list_versions_of_id(subjects: Subjects, request: RestRequest) -> object:
     schema_id = _find_version_by_id(subjects, request).id
     users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
     return request.paginate([{"subject": v.subject, "version": v.version} for v in users])
 
 
-@_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/subjects")
+@_route("GET", SchemasTopicAccess.CURRENT, "/schemas/ids/{id}/subjects")
 def _list_subjects_of_id(subjects: Subjects, request: RestRequest) -> object:
     schema_id = _find_version_by_id(subjects, request).id
     users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
     return request.paginate(sorted({v.subject for v in users}))
 
 
-@_route("GET", TopicAccess.CURRENT, "/schemas")
+@_route("GET", SchemasTopicAccess.CURRENT, "/schemas")
 def _list_schemas(subjects: Subjects, request: RestRequest) -> object:
     deleted, prefix = request.has_flag("deleted"), request.subject_prefix
     first = -1 if request.has_flag("latestOnly") else 0
     names = [name for name in subjects.names(deleted=deleted) if name.startswith(prefix)]
     versions = [v for name in names for v in subjects.versions(name, deleted=deleted)[first:]]
-    return [_version_fields(subjects, request, v) for v in request.paginate(versions)]
+    return [_version_response_fields(subjects, request, v) for v in request.paginate(versions)]
 
 
 # --- subjects ---------------------------------------------------------------------------------
@@ -196,14 +200,14 @@ def _list_schemas(subjects: Subjects, request: RestRequest) -> object:
 
 def _parse_request_schema(subjects: Subjects, request: RestRequest) -> changes.CandidateSchema:
     normalize = request.has_flag("normalize")
-    return changes.parse_candidate(subjects, request.schema(), normalize=normalize)
+    return changes.parse_candidate(subjects, request.schema_from_body(), normalize=normalize)
 
 
 def _find_requested_version(subjects: Subjects, request: RestRequest) -> SchemaVersion:
     return subjects.version(request.subject, request.version, deleted=request.has_flag("deleted"))
 
 
-@_route("GET", TopicAccess.CURRENT, "/subjects")
+@_route("GET", SchemasTopicAccess.CURRENT, "/subjects")
 def _list_subjects(subjects: Subjects, request: RestRequest) -> object:
     only_deleted, prefix = request.has_flag("deletedOnly"), request.subject_prefix
     names = subjects.names(deleted=only_deleted or request.has_flag("deleted"))
@@ -212,7 +216,7 @@ def _list_subjects(subjects: Subjects, request: RestRequest) -> object:
     return request.paginate([name for name in names if name.startswith(prefix)])
 
 
-@_route("GET", TopicAccess.CURRENT, "/subjects/{subject}/versions")
+@_route("GET", SchemasTopicAccess.CURRENT, "/subjects/{subject}/versions")
 def _list_versions(subjects: Subjects, request: RestRequest) -> object:
     only_deleted = request.has_flag("deletedOnly")
     deleted = only_deleted or request.has_flag("deleted")
@@ -220,50 +224,52 @@ def _list_versions(subjects: Subjects, request: RestRequest) -> object:
     return request.paginate([v.version for v in versions if v.deleted or not only_deleted])
 
 
-@_route("GET", TopicAccess.KNOWN, "/subjects/{subject}/versions/{version}")
+@_route("GET", SchemasTopicAccess.KNOWN, "/subjects/{subject}/versions/{version}")
 def _get_version(subjects: Subjects, request: RestRequest) -> object:
-    return _version_fields(subjects, request, _find_requested_version(subjects, request))
+    return _version_response_fields(subjects, request, _find_requested_version(subjects, request))
 
 
-@_route("GET", TopicAccess.KNOWN, "/subjects/{subject}/versions/{version}/schema")
+@_route("GET", SchemasTopicAccess.KNOWN, "/subjects/{subject}/versions/{version}/schema")
 def _get_version_text(subjects: Subjects, request: RestRequest) -> object:
     return _schema_text(subjects, request, _find_requested_version(subjects, request)).encode()
 
 
-@_route("GET", TopicAccess.CURRENT, "/subjects/{subject}/versions/{version}/referencedby")
+@_route("GET", SchemasTopicAccess.CURRENT, "/subjects/{subject}/versions/{version}/referencedby")
 def _list_referrers(subjects: Subjects, request: RestRequest) -> object:
     version = subjects.version(request.subject, request.version, deleted=request.version != LATEST)
     return request.paginate(sorted({v.id for v in subjects.referrers(version)}))
 
 
-@_route("POST", TopicAccess.CURRENT, "/subjects/{subject}")
+@_route("POST", SchemasTopicAccess.CURRENT, "/subjects/{subject}")
 def _look_up_schema(subjects: Subjects, request: RestRequest) -> object:
     versions = subjects.require_versions(request.subject, deleted=request.has_flag("deleted"))
-    version = changes.find_verbatim(request.schema(), versions)
+    version = changes.find_verbatim(request.schema_from_body(), versions)
     if version is None:
         new = _parse_request_schema(subjects, request)
         if (version := changes.find_matching_version(subjects, new, versions)) is None:
             new.ensure_strictly_valid()
             raise RegistryError(RegistryErrorCode.NO_SCHEMA, "Schema not found")
-    return _version_fields(subjects, request, version)
+    return _version_response_fields(subjects, request, version)
 
 
-@_route("POST", TopicAccess.WRITE, "/subjects/{subject}/versions")
+@_route("POST", SchemasTopicAccess.WRITE, "/subjects/{subject}/versions")
 def _register_schema(subjects: Subjects, request: RestRequest) -> object:
     normalize = request.has_flag("normalize")
-    entries, version = changes.register_schema(subjects, request.schema(), normalize=normalize)
+    entries, version = changes.register_schema(
+        subjects, request.schema_from_body(), normalize=normalize
+    )
     if not request.takes_new_fields:
         return RouteResult(entries, {"id": version.id})
-    return RouteResult(entries, _version_fields(subjects, request, version))
+    return RouteResult(entries, _version_response_fields(subjects, request, version))
 
 
-@_route("DELETE", TopicAccess.WRITE, "/subjects/{subject}")
+@_route("DELETE", SchemasTopicAccess.WRITE, "/subjects/{subject}")
 def _delete_subject(subjects: Subjects, request: RestRequest) -> object:
     permanent = request.has_flag("permanent")
     return RouteResult(*changes.delete_subject(subjects, request.subject, permanent=permanent))
 
 
-@_route("DELETE", TopicAccess.WRITE, "/subjects/{subject}/versions/{version}")
+@_route("DELETE", SchemasTopicAccess.WRITE, "/subjects/{subject}/versions/{version}")
 def _delete_version(subjects: Subjects, request: RestRequest) -> object:
     subject, number, permanent = request.subject, request.version, request.has_flag("permanent")
     return RouteResult(*changes.delete_version(subjects, subject, number, permanent=permanent))
@@ -271,7 +277,7 @@ def _delete_version(subjects: Subjects, request: RestRequest) -> object:
 
 @_route(
     "POST",
-    TopicAccess.CURRENT,
+    SchemasTopicAccess.CURRENT,
     "/compatibility/subjects/{subject}/versions",
     "/compatibility/subjects/{subject}/versions/{version}",
 )
@@ -299,7 +305,7 @@ _CONFIG: Final = ("/config", "/config/{subject}")
 _MODE: Final = ("/mode", "/mode/{subject}")
 
 
-@_route("GET", TopicAccess.CURRENT, *_CONFIG)
+@_route("GET", SchemasTopicAccess.CURRENT, *_CONFIG)
 def _get_config(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     if scope is None or scope in subjects.configs or request.has_flag("defaultToGlobal"):
@@ -308,21 +314,21 @@ def _get_config(subjects: Subjects, request: RestRequest) -> object:
     raise RegistryError(RegistryErrorCode.NO_LEVEL, message)
 
 
-@_route("PUT", TopicAccess.WRITE, *_CONFIG)
+@_route("PUT", SchemasTopicAccess.WRITE, *_CONFIG)
 def _set_config(subjects: Subjects, request: RestRequest) -> object:
-    wanted = request.config()
+    wanted = request.config_from_body()
     fields = {"compatibility": wanted.compatibility_level, "normalize": wanted.normalize}
     present = {name: value for name, value in fields.items() if value is not None}
     return RouteResult(changes.set_config(subjects, wanted), present)
 
 
-@_route("DELETE", TopicAccess.WRITE, *_CONFIG)
+@_route("DELETE", SchemasTopicAccess.WRITE, *_CONFIG)
 def _delete_config(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     return RouteResult(changes.delete_config(subjects, scope), subjects.config(scope))
 
 
-@_route("GET", TopicAccess.CURRENT, *_MODE)
+@_route("GET", SchemasTopicAccess.CURRENT, *_MODE)
 def _get_mode(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     if scope is None or scope in subjects.modes or request.has_flag("defaultToGlobal"):
@@ -331,14 +337,14 @@ def _get_mode(subjects: Subjects, request: RestRequest) -> object:
     raise RegistryError(RegistryErrorCode.NO_MODE, message)
 
 
-@_route("PUT", TopicAccess.WRITE, *_MODE)
+@_route("PUT", SchemasTopicAccess.WRITE, *_MODE)
 def _set_mode(subjects: Subjects, request: RestRequest) -> object:
-    mode, force = request.mode(), request.has_flag("force")
+    mode, force = request.mode_from_body(), request.has_flag("force")
     entries = changes.set_mode(subjects, request.optional_subject, mode, force=force)
     return RouteResult(entries, {"mode": mode})
 
 
-@_route("DELETE", TopicAccess.WRITE, *_MODE)
+@_route("DELETE", SchemasTopicAccess.WRITE, *_MODE)
 def _delete_mode(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     return RouteResult(changes.delete_mode(subjects, scope), {"mode": subjects.mode(scope)})

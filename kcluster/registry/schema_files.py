@@ -35,7 +35,6 @@ from kcluster.registry.client import (
     SchemaReference,
     subject_path,
 )
-from kcluster.registry.data_files import is_example_data
 from kcluster.registry.formats.avro_types import AvroParser
 from kcluster.registry.formats.schema import (
     DEPTH_MAX,
@@ -47,6 +46,7 @@ from kcluster.registry.formats.schema import (
     parse,
     schema_class,
 )
+from kcluster.registry.schema_or_data import is_example_data
 
 ENDINGS: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 
@@ -155,14 +155,14 @@ class SchemaFiles:
             if (other := owners.setdefault(file.subject, file)) is not file:
                 what = f"{other.path} and {file.path} have the same subject, {file.subject}"
                 raise InvalidInput(what, "rename one of the files")
-        self._add_import_paths()
+        self._add_import_path_subjects()
 
     @property
     def _client(self) -> RegistryClient:
         assert self._registry is not None
         return self._registry
 
-    def _add_import_paths(self) -> None:
+    def _add_import_path_subjects(self) -> None:
         """Give each Protobuf file the paths under which it is imported as further subjects. A file
         that none of these files imports gets its path relative to its directory, so that other
         schemas can import it."""
@@ -227,7 +227,7 @@ class SchemaFiles:
                     file.path, file.subject, stored.version or 0, stored.id or 0, known is None
                 )
 
-    def check(self) -> Iterator[FileCheckResult]:
+    def check_compatibility(self) -> Iterator[FileCheckResult]:
         """Find out whether `register` would succeed, without changing the registry. The subject of
         an import path only has a result if the file does not fit it."""
         for file in self._files.values():

@@ -23,12 +23,12 @@ from kcluster.client.runners.runner import Deadline
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.formats.schema import TEXT_BYTES_MAX
 from kcluster.registry.request import RestRequest
-from kcluster.registry.routes import TopicAccess, find_route
+from kcluster.registry.routes import SchemasTopicAccess, find_route
 from kcluster.registry.store import SchemaStore
 from kcluster.world.host_header import is_own_host
 
 if TYPE_CHECKING:
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
 
 CONTENT_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 
@@ -54,7 +54,7 @@ _log = logging.getLogger("kcluster.registry")
 
 def serve(
     listeners: Sequence[socket.socket],
-    connect: Callable[[], Target],
+    connect: Callable[[], ConnectionTarget],
     *,
     tls: Tls | None = None,
     check: AuthenticateRequest | None = None,
@@ -194,12 +194,12 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
     def log_message(self, format: str, *args: Any) -> None:
         """Requests are not logged."""
 
-    def _respond(self) -> None:
+    def _handle_request(self) -> None:
         self._input.head_bytes_left = None
         with contextlib.ExitStack() as held:
             body = self._read_body(held)
             try:
-                response = self._response_body(body)
+                response = self._authorize_and_dispatch(body)
             except RegistryError as error:
                 self._send_error_response(error)
             except Exception:
@@ -209,9 +209,9 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
             else:
                 self._send_http_response(HTTPStatus.OK, response)
 
-    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = do_PATCH = do_OPTIONS = _respond  # noqa: N815
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = do_PATCH = do_OPTIONS = _handle_request  # noqa: N815
 
-    def _response_body(self, body: bytes) -> bytes:
+    def _authorize_and_dispatch(self, body: bytes) -> bytes:
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
         if self._may_be_dns_rebinding():
@@ -225,7 +225,7 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
         takes_new |= "Confluent-Client-Version" in self.headers
         request = RestRequest.parse(self.path, body, takes_new_fields=takes_new)
         route = find_route("GET" if self.command == "HEAD" else self.command, request)
-        is_write = route.needs is TopicAccess.WRITE
+        is_write = route.needs is SchemasTopicAccess.WRITE
         # Browsers send Origin with each POST, PUT and DELETE. The registry has no pages, so every
         # origin is foreign, also one with the name in Host, which DNS rebinding can arrange.
         if is_write and "Origin" in self.headers:
@@ -236,8 +236,8 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
         for name in set(request.ignored_parameters()) - self._server.logged:
             self._server.logged.add(name)
             _log.warning("the registry ignores the parameter %s, which a request has set", name)
-        response = self._server.store.respond(
-            route.needs, lambda subjects: route.decide(subjects, request)
+        response = self._server.store.execute_request(
+            route.needs, lambda subjects: route.run_handler(subjects, request)
         )
         return response if isinstance(response, bytes) else msgspec.json.encode(response)
 
@@ -308,7 +308,7 @@ class _RequestHandler(http.server.BaseHTTPRequestHandler):
         # The message may quote half of a surrogate pair from a schema, which UTF-8 cannot have.
         message = error.message.encode(errors="backslashreplace").decode()
         fields = {"error_code": int(error.code), "message": message}
-        self._send_http_response(error.status, msgspec.json.encode(fields))
+        self._send_http_response(error.http_status, msgspec.json.encode(fields))
 
     def _send_http_response(self, status: int, body: bytes) -> None:
         self._socket.settimeout(IDLE_MS / 1000)

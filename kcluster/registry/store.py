@@ -19,16 +19,16 @@ from typing import Final, TypeVar
 
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.runners.runner import Deadline
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.exchange import Timeouts
 from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError
 from kcluster.registry import topic
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.records import RawRecord
-from kcluster.registry.routes import RouteResult, TopicAccess
+from kcluster.registry.routes import RouteResult, SchemasTopicAccess
 from kcluster.registry.subjects import Subjects
-from kcluster.registry.topic import TOPIC, SchemasTopic, TopicPosition
+from kcluster.registry.topic import TOPIC, SchemasTopic, SchemasTopicPosition
 
 STORE_MS: Final = 10_000
 """How long a request waits for the brokers before it fails."""
@@ -47,12 +47,12 @@ _log = logging.getLogger("kcluster.registry")
 
 
 class SchemaStore:
-    def __init__(self, connect: Callable[[], Target], timeout_ms: int = STORE_MS) -> None:
+    def __init__(self, connect: Callable[[], ConnectionTarget], timeout_ms: int = STORE_MS) -> None:
         """The store connects to the cluster only at the first request."""
         self._connect, self._timeout_ms = connect, timeout_ms
         self._admin: Admin | None = None
         self._topic = SchemasTopic()
-        self._subjects, self._position = Subjects(self._unlocked), TopicPosition()
+        self._subjects, self._position = Subjects(self._state_lock_released), SchemasTopicPosition()
         self._is_cut_off = False
         """Whether the last attempt to catch up has failed."""
         self._is_whole = False
@@ -68,13 +68,13 @@ class SchemaStore:
         """Guards `_subjects` and `_position`. No thread waits for a broker, or parses or compares
         schemas, while it holds it."""
 
-    def respond(self, needs: TopicAccess, decide: Decide) -> object:
+    def execute_request(self, needs: SchemasTopicAccess, decide: Decide) -> object:
         """Catch up with the topic as far as `needs` requires, run `decide`, write its records, and
         return its response. Raises RegistryError."""
         deadline = Deadline(self._timeout_ms)
-        if needs is TopicAccess.NOTHING:
+        if needs is SchemasTopicAccess.NOTHING:
             return decide(Subjects()).response
-        if needs is TopicAccess.KNOWN:
+        if needs is SchemasTopicAccess.KNOWN:
             try:
                 wait_ms = KNOWN_AGAIN_MS if self._is_cut_off else KNOWN_MS
                 self._catch_up(Deadline(min(wait_ms, self._timeout_ms)))
@@ -93,7 +93,7 @@ class SchemaStore:
                     return decision.response
             except RegistryError:
                 # A refusal may rest on a version number that another write has taken meanwhile.
-                if needs is not TopicAccess.WRITE or at == self._position:
+                if needs is not SchemasTopicAccess.WRITE or at == self._position:
                     raise
         deadline = Deadline(self._timeout_ms)  # the decision has not waited for a broker
         with _acquire_before(self._writing, deadline):
@@ -108,7 +108,7 @@ class SchemaStore:
             admin.close()
 
     @contextlib.contextmanager
-    def _unlocked(self) -> Iterator[None]:
+    def _state_lock_released(self) -> Iterator[None]:
         self._state.release()
         try:
             yield
@@ -134,7 +134,9 @@ class SchemaStore:
             if self._append(at, decision.entries, deadline):
                 return decision.response
 
-    def _append(self, at: TopicPosition, entries: Sequence[RawRecord], deadline: Deadline) -> bool:
+    def _append(
+        self, at: SchemasTopicPosition, entries: Sequence[RawRecord], deadline: Deadline
+    ) -> bool:
         """Append the records to `_schemas`, and check them by reading them back. Return False if
         another writer's batch came first; the caller must then decide again."""
         wall_ms = time.time_ns() // 1_000_000
@@ -159,7 +161,7 @@ class SchemaStore:
         with self._state:
             read_back = self._read_back
             if read.starts_again:
-                self._subjects, self._is_whole = Subjects(self._unlocked), False
+                self._subjects, self._is_whole = Subjects(self._state_lock_released), False
             for record in read.records:
                 if why := self._subjects.replay(record.offset, record.key, record.value):
                     damage.append(f"the record at offset {record.offset}: {why}")

@@ -15,7 +15,7 @@ from msgspec.json import decode
 
 from kcluster.registry import records as r
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
-from kcluster.registry.parsed_schemas import ParsedSchemas, ReleaseLock
+from kcluster.registry.parsed_schemas import ParsedSchemaCache, ReleaseLock
 from kcluster.registry.records import RawRecord, SchemaVersion, SubjectConfig, SubjectVersion
 
 LATEST: Final = -1
@@ -42,7 +42,7 @@ class Subjects:
         self.configs: dict[str | None, SubjectConfig] = {}
         self.modes: dict[str | None, str] = {}
         """`configs` and `modes` have subjects as keys. None stands for the whole registry."""
-        self.parsed = ParsedSchemas(self.version_at, unlocked)
+        self.parsed = ParsedSchemaCache(self.version_at, unlocked)
         """Other threads can replay records while a method of `parsed` runs."""
         self._subjects: dict[str, dict[int, SchemaVersion]] = {}
         self._by_id: dict[int, dict[SubjectVersion, None]] = {}
@@ -128,7 +128,7 @@ class Subjects:
         if old is None or msgspec.structs.replace(old, deleted=new.deleted) != new:
             self._remove_version(new.subject_version)
             self._by_id.setdefault(new.id, {})[new.subject_version] = None
-            self._by_guid.setdefault(new.global_id(), {})[new.subject_version] = None
+            self._by_guid.setdefault(new.get_or_compute_guid(), {})[new.subject_version] = None
             for ref in new.references or ():
                 self._referrers.setdefault(ref.subject_version, {})[new.subject_version] = None
         self._subjects.setdefault(new.subject, {})[new.version] = new
@@ -140,7 +140,7 @@ class Subjects:
             return
         _discard_from_index(self._subjects, old.subject, old.version)
         _discard_from_index(self._by_id, old.id, place)
-        _discard_from_index(self._by_guid, old.global_id(), place)
+        _discard_from_index(self._by_guid, old.get_or_compute_guid(), place)
         for ref in old.references or ():
             _discard_from_index(self._referrers, ref.subject_version, place)
 

@@ -39,7 +39,7 @@ NOT_NEXT: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE_S
 
 
 @dataclass(frozen=True, slots=True)
-class TopicPosition:
+class SchemasTopicPosition:
     """The position of a reader in `_schemas`, with the sequence number for its next append."""
 
     topic_id: TopicId | None = None
@@ -54,7 +54,7 @@ class TopicPosition:
 
 @dataclass(frozen=True, slots=True)
 class ReadResult:
-    position: TopicPosition
+    position: SchemasTopicPosition
     """The position after these records."""
     records: Sequence[Record] = ()
     damage: Sequence[str] = ()
@@ -68,7 +68,7 @@ class SchemasTopic:
     def __init__(self) -> None:
         self._reader = BatchReader(is_committed=True, request_ms=REQUEST_MS)
 
-    def read(self, reader_position: TopicPosition) -> Operation[ReadResult]:
+    def read(self, reader_position: SchemasTopicPosition) -> Operation[ReadResult]:
         """Return the next records. While the leader stays the same, this takes one request."""
         reader, topic_id = self._reader, reader_position.topic_id or ZERO_TOPIC_ID
         position = FetchPosition(
@@ -77,10 +77,10 @@ class SchemasTopic:
         fetched = yield from reader.read(position)
         if reader.topic_id is None:
             was_deleted = reader_position.topic_id is not None
-            return ReadResult(TopicPosition(), is_at_end=True, starts_again=was_deleted)
+            return ReadResult(SchemasTopicPosition(), is_at_end=True, starts_again=was_deleted)
         if reader.topic_id != reader_position.topic_id or fetched.error or fetched.has_diverged:
             starts = yield from ops.offsets([PARTITION], ops.EARLIEST)
-            start = TopicPosition(reader.topic_id, starts[PARTITION].offset)
+            start = SchemasTopicPosition(reader.topic_id, starts[PARTITION].offset)
             return ReadResult(start, starts_again=True)
         if not fetched.batches:
             about = f"the batch at offset {reader_position.offset}"
@@ -89,7 +89,7 @@ class SchemasTopic:
         return _decode_batches(reader_position, fetched, end_offset)
 
     def append(
-        self, position: TopicPosition, entries: Sequence[RawRecord], wall_ms: int
+        self, position: SchemasTopicPosition, entries: Sequence[RawRecord], wall_ms: int
     ) -> Operation[int | None]:
         """Append one batch to `_schemas` with the sequence number of `position`, and wait for all
         in-sync replicas. Return the offset of the batch that has this sequence number, which may be
@@ -108,7 +108,7 @@ class SchemasTopic:
         # From version 13 on, Produce names a topic by its id, which old brokers lack.
         version = 12 if topic_id == ZERO_TOPIC_ID else None
         leader = self._reader.leader
-        with ops.RetryReason() as reason:
+        with ops.LastRetryError() as reason:
             while True:
                 code = ErrorCode.REQUEST_TIMED_OUT
                 if leader != NO_LEADER:
@@ -119,7 +119,7 @@ class SchemasTopic:
                         if code not in ASK_AGAIN and code not in NOT_NEXT:
                             ops.raise_for_error(code, part.error_message)
                             return int(part.base_offset)
-                    yield from reason.wait(code)
+                    yield from reason.record_and_back_off(code)
                 metadata = yield from ops.fetch_metadata([TOPIC])
                 if code in NOT_NEXT or metadata.topics[0].topic_id != topic_id:
                     return None
@@ -150,7 +150,7 @@ def ensure_compacted() -> Operation[None]:
 
 
 def _decode_batches(
-    at: TopicPosition, fetched: PartitionFetchResult, end_offset: int
+    at: SchemasTopicPosition, fetched: PartitionFetchResult, end_offset: int
 ) -> ReadResult:
     records, damage = [], []
     offset, leader_epoch, sequence = at.offset, at.leader_epoch, at.sequence
@@ -167,5 +167,5 @@ def _decode_batches(
         except RemoteProtocolError as error:
             damage.append(f"the batch at offset {header.base_offset}: {error}")
         offset, leader_epoch = header.last_offset + 1, header.leader_epoch
-    position = TopicPosition(at.topic_id, offset, leader_epoch, sequence)
+    position = SchemasTopicPosition(at.topic_id, offset, leader_epoch, sequence)
     return ReadResult(position, records, damage, is_at_end=offset >= end_offset)

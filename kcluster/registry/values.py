@@ -92,7 +92,7 @@ class DecodedValue:
         except UnicodeEncodeError:  # half of a surrogate pair, which JSON can only escape
             return json_text.write(self.value).encode()
 
-    def with_value(self, value: object) -> bytes:
+    def encode_replacement(self, value: object) -> bytes:
         """Encode `value` as a replacement for this key or value, with the same schema and message
         type, for a record that keeps its headers. Raises InvalidValue."""
         data = self.schema.encode(value, original=self._data)

@@ -12,8 +12,8 @@ The simulated cluster
 What happens in it
     options                     draws the cluster, its load and its faults from the seed
     clients/                    producers, consumers, members of groups, and an administrator
-    changes                     changes of topics, settings, partitions and quotas
-    faults, disk_faults, role_faults
+    admin_changes               changes of topics, settings, partitions and quotas
+    faults, disk_faults, leader_faults
                                 inject general faults, disk faults, and faults aimed at leaders and
                                 followers
     checks/                     what is checked during a run, and at its end

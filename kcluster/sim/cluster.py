@@ -24,7 +24,7 @@ from random import Random
 from typing import Any, Protocol
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.core.turn import ConnectionClosed, Core, Event, Files
+from kcluster.core.turn import ConnectionClosed, Event, Files, StateMachine
 from kcluster.sim.compactors import SimCompactorPool
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage, NetworkConditions, SimNetwork
@@ -39,7 +39,7 @@ CLIENT_DELAY_US = (50, 200)
 
 
 @dataclass(frozen=True, slots=True)
-class CoreArguments:
+class StateMachineArguments:
     """The arguments with which the state machine of a new simulated process is created."""
 
     id: int
@@ -54,7 +54,7 @@ class CoreArguments:
     follows_silent_end: bool = False
 
 
-CoreFactory = Callable[[CoreArguments], Core]
+CoreFactory = Callable[[StateMachineArguments], StateMachine]
 
 
 class ClientEndpoint(Protocol):
@@ -94,7 +94,10 @@ class SimCluster:
         self.broker_ids = list(range(1, brokers + 1))
         self.scheduler = Scheduler()
         self.network = SimNetwork(
-            self.scheduler, self.random("network"), self._deliver_message, self.random("noise")
+            self.scheduler,
+            self.named_random("network"),
+            self._deliver_message,
+            self.named_random("noise"),
         )
         self.make = {COORDINATOR: make_controller, **dict.fromkeys(self.broker_ids, make_broker)}
         self.watchers: list[Callable[[SimProcess, list[Event]], None]] = []
@@ -114,7 +117,11 @@ class SimCluster:
             )
         self.connections = SimConnections(self)
         self.compactors = SimCompactorPool(
-            self.scheduler, self.random, self.log_line, self.log_fault, self._send_from_supervisor
+            self.scheduler,
+            self.named_random,
+            self.log_line,
+            self.log_fault,
+            self._send_from_supervisor,
         )
         self.ready: set[tuple[int, int]] = set()
         """(id, incarnation) of each process that has reported to be ready."""
@@ -135,15 +142,15 @@ class SimCluster:
         self.silent: set[int] = set()
         """The brokers that have died without the supervisor reporting it, and have not been ready
         since."""
-        self._random_silence = self.random("silence")
-        self._random_supervisor = self.random("supervisor")
+        self._random_silence = self.named_random("silence")
+        self._random_supervisor = self.named_random("supervisor")
         self._supervisor_last_us: dict[int, int] = {}
 
     @property
     def now_ms(self) -> int:
         return self.scheduler.now_ms
 
-    def random(self, name: str) -> Random:
+    def named_random(self, name: str) -> Random:
         return seeded_random(self.seed, name)
 
     # --- time -----------------------------------------------------------------------------
@@ -189,17 +196,17 @@ class SimCluster:
             disk=process.disk,
             network=self.network,
             connections=self.connections,
-            random=self.random(f"world {max(id, 0)} {incarnation}"),
-            post=process.post,
+            random=self.named_random(f"world {max(id, 0)} {incarnation}"),
+            post=process.add_to_inbox,
             tell=lambda trace: self._on_trace(process, trace),
         )
         world.sync_us = process.sync_us or self.sync_us
         world.wall_skew_ms = process.wall_skew_ms
-        arguments = CoreArguments(
+        arguments = StateMachineArguments(
             id,
             incarnation,
             process.disk,
-            self.random(f"core {max(id, 0)} {incarnation}"),
+            self.named_random(f"core {max(id, 0)} {incarnation}"),
             process.restart,
             self.settings,
             len(self.broker_ids),
@@ -210,7 +217,7 @@ class SimCluster:
         for hook in self.starting_hooks:
             hook(process)
         process.schedule_first_turn()
-        self.announce_processes()
+        self.broadcast_process_states()
         self.network.deliver_held_messages(id)
 
     def kill(self, id: int) -> None:
@@ -233,20 +240,20 @@ class SimCluster:
         self.log_fault(f"lose power {process_label(id)}")
         if process.is_alive:
             self._on_process_exit(process, KILLED)
-        process.disk.lose_power(self.random(f"power {max(id, 0)} {self.scheduler.now_us}"))
+        process.disk.lose_power(self.named_random(f"power {max(id, 0)} {self.scheduler.now_us}"))
         process.restart = "lossy"
 
     def pause(self, id: int) -> None:
         self.log_fault(f"pause {process_label(id)}")
         self.processes[id].pause()
-        self.announce_processes()
+        self.broadcast_process_states()
 
     def resume(self, id: int) -> None:
         self.log_line(f"resume {process_label(id)}")
         self.processes[id].resume()
-        self.announce_processes()
+        self.broadcast_process_states()
 
-    def slow_disk(self, id: int, sync_us: tuple[int, int] | None) -> None:
+    def set_fsync_latency(self, id: int, sync_us: tuple[int, int] | None) -> None:
         """Set how long an fsync of this process takes. None restores the default."""
         process = self.processes[id]
         if sync_us != process.sync_us:
@@ -277,7 +284,7 @@ class SimCluster:
 
         self._send_from_supervisor(COORDINATOR, message)
         for wait_ms in (100, 1000):  # the second message is for brokers that were late
-            self.scheduler.after(wait_ms * MS, notify_brokers)
+            self.scheduler.call_later(wait_ms * MS, notify_brokers)
 
     def stop(self, id: int, *, controlled: bool = True) -> None:
         self.log_fault(f"stop {process_label(id)}")
@@ -312,7 +319,7 @@ class SimCluster:
 
     # --- the supervisor -------------------------------------------------------------------
 
-    def announce_processes(self) -> None:
+    def broadcast_process_states(self) -> None:
         states = [
             bus.ProcessState(
                 process.id,
@@ -340,7 +347,7 @@ class SimCluster:
         arrival = self.scheduler.now_us + fast_randint(self._random_supervisor, self.supervisor_us)
         arrival = max(arrival, self._supervisor_last_us.get(target, 0))
         self._supervisor_last_us[target] = arrival
-        self.scheduler.at(arrival, lambda: process.post(frames))
+        self.scheduler.call_at(arrival, lambda: process.add_to_inbox(frames))
 
     def _on_process_exit(self, process: SimProcess, state: str, error: str = "") -> None:
         id, incarnation = process.id, process.incarnation
@@ -363,7 +370,7 @@ class SimCluster:
         self.connections.close_all_of_broker(id)
         for hook in self.ended_hooks:
             hook(process, reason)
-        self.announce_processes()
+        self.broadcast_process_states()
         if id not in self.silent:
             for other in self.processes:
                 self._send_from_supervisor(other, bus.Died(id, incarnation))
@@ -374,7 +381,7 @@ class SimCluster:
             self._handle_supervisor_message(bus.decode(frames.envelope))
             return True
         process = self.processes[target]
-        process.post(frames)
+        process.add_to_inbox(frames)
         return process.is_alive
 
     def _handle_supervisor_message(self, envelope: bus.Envelope) -> None:
@@ -386,7 +393,7 @@ class SimCluster:
                 if is_current and process.state == STARTING:
                     process.state = RUNNING
                     self.silent.discard(process.id)
-                    self.announce_processes()
+                    self.broadcast_process_states()
             case bus.StartCompaction(number=number) if is_current and process.is_alive:
                 self.compactors.start(process, number)
             case bus.Failed(reason=reason):
@@ -397,7 +404,7 @@ class SimCluster:
     def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         for watcher in self.watchers:
             watcher(process, events)
-        self.connections.report_sent_responses()
+        self.connections.run_response_sent_hooks()
 
     def _on_trace(self, process: SimProcess, trace: Any) -> None:
         self.log_line(f"{process_label(process.id)} {trace}")
@@ -428,7 +435,7 @@ class SimConnections:
         self._cluster = cluster
         self._open: dict[int, _ClientConnection] = {}
         self._numbers = itertools.count(1)
-        self._random = cluster.random("connections")
+        self._random = cluster.named_random("connections")
         self._left: list[tuple[ClientEndpoint, int, bytes]] = []
 
     def connect(self, id: int, client: ClientEndpoint) -> int | None:
@@ -449,25 +456,25 @@ class SimConnections:
 
         def deliver_request() -> None:
             if connection in self._open:
-                link.process.post(ClientFrame(connection, frame))
+                link.process.add_to_inbox(ClientFrame(connection, frame))
 
-        self._cluster.scheduler.at(arrival, deliver_request)
+        self._cluster.scheduler.call_at(arrival, deliver_request)
 
     def close_from_client(self, connection: int) -> None:
         """Close a connection on the client's side."""
         link = self._open.pop(connection, None)
         if link is not None:
-            link.process.post(ConnectionClosed(connection))
+            link.process.add_to_inbox(ConnectionClosed(connection))
 
     def break_random_connections(self, id: int, random: Random) -> None:
         """Close some connections of a broker on both sides. Frames that are under way are lost."""
         for link in list(self._open.values()):
             if link.process.id == id and random.random() < 0.5:
-                link.process.post(ConnectionClosed(link.id))
+                link.process.add_to_inbox(ConnectionClosed(link.id))
                 link.is_broken = True
                 self.close(link.id)
 
-    def report_sent_responses(self) -> None:
+    def run_response_sent_hooks(self) -> None:
         left, self._left = self._left, []
         for client, connection, frame in left:
             client.on_response_sent(connection, frame)
@@ -503,7 +510,7 @@ class SimConnections:
     def _deliver_in_order(self, link: _ClientConnection, action: Callable[[], None]) -> None:
         arrival = self._cluster.scheduler.now_us + fast_randint(self._random, CLIENT_DELAY_US)
         link.to_client_us = arrival = max(arrival, link.to_client_us)
-        self._cluster.scheduler.at(arrival, action)
+        self._cluster.scheduler.call_at(arrival, action)
 
 
 def seeded_random(seed: int | str, name: str) -> Random:

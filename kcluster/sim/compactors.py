@@ -68,16 +68,16 @@ class SimCompactorPool:
         broker."""
         self.running.pop(id, None)
 
-    def kill(self, id: int) -> None:
+    def kill(self, broker_id: int) -> None:
         """Kill the compactor of a broker, and not the broker."""
-        compactor = self.running.get(id)
+        compactor = self.running.get(broker_id)
         if compactor is not None:
-            self.note_fault(f"kill compactor {id}")
+            self.note_fault(f"kill compactor {broker_id}")
             self._finish_compaction(compactor, KILLED_STATUS)
 
     def _schedule_operation(self, compactor: SimCompactor) -> None:
         delay_us = fast_randint(compactor.random, self.operation_us)
-        self.scheduler.after(delay_us, lambda: self._run_next_operation(compactor))
+        self.scheduler.call_later(delay_us, lambda: self._run_next_operation(compactor))
 
     def _run_next_operation(self, compactor: SimCompactor) -> None:
         if self.running.get(compactor.process.id) is not compactor:

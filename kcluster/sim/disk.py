@@ -20,15 +20,15 @@ from random import Random
 from typing import Literal
 
 from kcluster.core.turn import (
-    Append,
+    AppendToFile,
     Buffer,
     Delete,
     DiskOperation,
     Rename,
-    Replace,
-    Sync,
+    ReplaceFile,
+    SyncFile,
     Truncate,
-    Volume,
+    VolumeInfo,
 )
 
 PAGE_BYTES = 4096
@@ -105,9 +105,9 @@ class SimDisk:
         inside = (path.removeprefix(prefix) for path in self.files if path.startswith(prefix))
         return sorted({path.partition("/")[0] for path in inside})
 
-    def volume(self) -> Volume:
+    def volume(self) -> VolumeInfo:
         total = self.capacity_bytes
-        return Volume("/sim", total, total - self.used_bytes() if total >= 0 else -1)
+        return VolumeInfo("/sim", total, total - self.used_bytes() if total >= 0 else -1)
 
     def used_bytes(self) -> int:
         return sum(len(file.data) for file in self.files.values())
@@ -115,12 +115,12 @@ class SimDisk:
     # --- operations -----------------------------------------------------------------------
 
     def perform(self, operation: DiskOperation) -> int:
-        """Carry out an operation. Returns 0 or an errno. A `Sync` is completed at once, and the
+        """Carry out an operation. Returns 0 or an errno. A `SyncFile` is completed at once, and the
         caller has to post its event. `begin_sync` and `end_sync` make a sync that takes time."""
         match operation:
-            case Append(path, position, _, buffers, _):
+            case AppendToFile(path, position, _, buffers, _):
                 return self._append(path, position, buffers)
-            case Replace(path, data, durable):
+            case ReplaceFile(path, data, durable):
                 if code := self._take_injected_errno(path, "replace"):
                     return code
                 # The temporary file is synced before the rename only when asked to.
@@ -145,7 +145,7 @@ class SimDisk:
                     del self.files[name]
                     if name in self.durable:
                         self.deleted.add(name)
-            case Sync(path, _, beside):
+            case SyncFile(path, _, beside):
                 for synced_path in [beside, path] if beside else [path]:
                     syncing = self.begin_sync(synced_path)
                     if isinstance(syncing, int):
@@ -199,9 +199,9 @@ class SimDisk:
             return errnos.ENOENT
         if code := self._take_injected_errno(path, "sync"):
             return code
-        return PendingSync(path, file, bytes(file.data), self._deleted_siblings(path))
+        return PendingSync(path, file, bytes(file.data), self._unsynced_deletions_in_dir(path))
 
-    def _deleted_siblings(self, path: str) -> tuple[tuple[str, SimFile], ...]:
+    def _unsynced_deletions_in_dir(self, path: str) -> tuple[tuple[str, SimFile], ...]:
         directory = path.rpartition("/")[0]
         gone = [name for name in self.deleted if name in self.durable and name not in self.files]
         siblings = sorted(name for name in gone if name.rpartition("/")[0] == directory)
@@ -285,7 +285,7 @@ class SimDisk:
         self.fail_kind.clear()
         self.short_next.clear()
 
-    def remove(self, path: str) -> None:
+    def remove_durably(self, path: str) -> None:
         """Delete a file permanently, without an operation of the process."""
         self.files.pop(path, None)
         self.durable.pop(path, None)

@@ -81,18 +81,18 @@ def corrupt_random_file(cluster: SimCluster, id: int, random: Random) -> None:
             at = 0
             data.clear()
     was, file.data = file.data, data
-    if _is_undetectable(disk, path, is_missing=how == "remove"):
+    if _is_damage_undetectable(disk, path, is_missing=how == "remove"):
         cluster.log_fault(f"corrupt {id} {path}: {how} at {at} is what nobody can tell")
         file.data = was
         return
     cluster.processes[id].was_damaged = True
     cluster.log_fault(f"corrupt {id} {path}: {how} at {at}")
     if how == "remove":
-        disk.remove(path)
+        disk.remove_durably(path)
     file.stable = min(file.stable, at)
 
 
-def _is_undetectable(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
+def _is_damage_undetectable(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
     """Whether a broker cannot detect the damage (see "What is not promised" in
     docs/reference/guarantees.md).
 
@@ -112,7 +112,7 @@ def _is_undetectable(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
             position += size_of(header)
             end_offset = last_offset_of(header) + 1
     except CorruptLogError:
-        if not damage.is_torn(disk, path, position, size, end_offset):
+        if not damage.is_torn_write(disk, path, position, size, end_offset):
             return False
     checkpointed = [0]
     for checkpoint in (checkpoints.HIGH_WATERMARKS, checkpoints.RECOVERY_POINTS):

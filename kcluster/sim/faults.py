@@ -22,8 +22,8 @@ from kcluster.sim import disk_faults
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.disk import Operation
 from kcluster.sim.disk_faults import ON_DISKS
+from kcluster.sim.leader_faults import ON_ROLES, LeaderFaultInjector
 from kcluster.sim.network import NetworkConditions
-from kcluster.sim.role_faults import ON_ROLES, RoleFaults
 from kcluster.sim.scheduler import MS
 
 KILL_COMPACTOR: Final = "kill compactor"
@@ -70,7 +70,7 @@ def fault_method_name(kind: str) -> str:
 class SimFaultInjector:
     """Chooses faults at random and injects them, until `heal`.
 
-    `RoleFaults` causes the kinds of `ON_ROLES`. Each other kind has a method here, such as
+    `LeaderFaultInjector` causes the kinds of `ON_ROLES`. Each other kind has a method here, such as
     `do_full_disk` for "full disk". It gets the fault's random numbers, a random broker, and the
     time after which the fault ends."""
 
@@ -90,7 +90,7 @@ class SimFaultInjector:
         self.cluster = cluster
         self.kinds = tuple(kinds)
         self.anyone_loses_power = anyone_loses_power
-        self.random = cluster.random("faults")
+        self.random = cluster.named_random("faults")
         self.pause_ms = pause_ms or self.random.choice([(100, 1500), (100, 1500), (10, 300)])
         self.victims = sorted(self.random.sample(cluster.broker_ids, victims))
         self.skipped = skipped
@@ -102,9 +102,9 @@ class SimFaultInjector:
         self._failed_disks: set[int] = set()
         """The processes whose disk has to be repaired."""
         self.is_over = False
-        self._roles = RoleFaults(cluster, self._schedule)
+        self._roles = LeaderFaultInjector(cluster, self._schedule)
 
-    def begin(self) -> None:
+    def start_injecting(self) -> None:
         self._schedule(self.random.randint(*self.pause_ms), self._inject_next)
 
     def _schedule(self, delay_ms: int, action: Callable[[], None]) -> None:
@@ -112,7 +112,7 @@ class SimFaultInjector:
             if not self.is_over:
                 action()
 
-        self.cluster.scheduler.after(delay_ms * MS, run_unless_healed)
+        self.cluster.scheduler.call_later(delay_ms * MS, run_unless_healed)
 
     def _inject_next(self) -> None:
         fault = ScheduledFault(self._drawn, self.cluster.now_ms, self.random.choice(self.kinds))
@@ -124,7 +124,7 @@ class SimFaultInjector:
         self._schedule(self.random.randint(*self.pause_ms), self._inject_next)
 
     def _inject_fault(self, fault: ScheduledFault) -> None:
-        random = self.cluster.random(f"strike {fault.number}")
+        random = self.cluster.named_random(f"strike {fault.number}")
         id = random.choice(self.cluster.broker_ids)
         back_ms = random.choice([random.randint(10, 500), random.randint(100, 5000)])
         if fault.kind in ON_ROLES:
@@ -132,48 +132,48 @@ class SimFaultInjector:
         else:
             getattr(self, fault_method_name(fault.kind))(random, id, back_ms)
 
-    def _broker_or_controller(self, random: Random, id: int) -> int:
+    def _pick_broker_or_controller(self, random: Random, id: int) -> int:
         """The broker `id` or, in one of three cases, the coordinator."""
         return random.choice([id, id, COORDINATOR])
 
     # --- processes ------------------------------------------------------------------------
 
-    def _start_later(self, delay_ms: int, id: int) -> None:
+    def _restart_later(self, delay_ms: int, id: int) -> None:
         self._schedule(delay_ms, lambda: self.cluster.start(id))
 
-    def do_kill(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill(self, random: Random, id: int, duration_ms: int) -> None:
         self.cluster.kill(id)
-        self._start_later(back_ms, id)
+        self._restart_later(duration_ms, id)
 
-    def do_kill_in_turn(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill_in_turn(self, random: Random, id: int, duration_ms: int) -> None:
         id = random.choice([id, COORDINATOR])
         self.cluster.kill_after_operations(id, random.randint(1, 12))
-        self._start_later(back_ms, id)
+        self._restart_later(duration_ms, id)
 
-    def do_kill_pair(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill_pair(self, random: Random, id: int, duration_ms: int) -> None:
         for victim in random.sample([COORDINATOR, *self.cluster.broker_ids], 2):
             self.cluster.kill(victim)
-            self._start_later(random.randint(1, back_ms), victim)
+            self._restart_later(random.randint(1, duration_ms), victim)
 
-    def do_coordinator(self, random: Random, id: int, back_ms: int) -> None:
+    def do_coordinator(self, random: Random, id: int, duration_ms: int) -> None:
         """Kill the controller or cut its power, and restart it later."""
         lose = random.random() < 0.4
         (self.cluster.lose_power if lose else self.cluster.kill)(COORDINATOR)
-        self._start_later(back_ms, COORDINATOR)
+        self._restart_later(duration_ms, COORDINATOR)
 
-    def do_kill_compactor(self, random: Random, id: int, back_ms: int) -> None:
+    def do_kill_compactor(self, random: Random, id: int, duration_ms: int) -> None:
         for broker in self.cluster.broker_ids:
             self.cluster.compactors.kill(broker)
 
-    def do_pause(self, random: Random, id: int, back_ms: int) -> None:
-        id = self._broker_or_controller(random, id)
+    def do_pause(self, random: Random, id: int, duration_ms: int) -> None:
+        id = self._pick_broker_or_controller(random, id)
         self.cluster.pause(id)
-        self._schedule(back_ms, lambda: self.cluster.resume(id))
+        self._schedule(duration_ms, lambda: self.cluster.resume(id))
 
-    def do_stop(self, random: Random, id: int, back_ms: int) -> None:
+    def do_stop(self, random: Random, id: int, duration_ms: int) -> None:
         self.cluster.stop(id)
         self._stopping.add(id)
-        self._schedule(back_ms + 2000, lambda: self._force_restart(id))
+        self._schedule(duration_ms + 2000, lambda: self._force_restart(id))
 
     def _force_restart(self, id: int) -> None:
         """Kill a broker that has not stopped in time, as the supervisor does, and start it
@@ -194,24 +194,24 @@ class SimFaultInjector:
 
         self._schedule(duration_ms, restore_links)
 
-    def do_cut(self, random: Random, id: int, back_ms: int) -> None:
+    def do_cut(self, random: Random, id: int, duration_ms: int) -> None:
         source, target = random.sample([COORDINATOR, *self.cluster.broker_ids], 2)
-        self._cut_links([(source, target)], back_ms)
+        self._cut_links([(source, target)], duration_ms)
 
-    def do_isolate(self, random: Random, id: int, back_ms: int) -> None:
+    def do_isolate(self, random: Random, id: int, duration_ms: int) -> None:
         others = [other for other in self.cluster.processes if other != id]
-        self._cut_between([id], others, back_ms)
+        self._cut_between([id], others, duration_ms)
 
-    def do_split(self, random: Random, id: int, back_ms: int) -> None:
+    def do_split(self, random: Random, id: int, duration_ms: int) -> None:
         everybody = list(self.cluster.processes)
         side = random.sample(everybody, random.randint(2, len(everybody) - 2))
-        self._cut_between(side, [other for other in everybody if other not in side], back_ms)
+        self._cut_between(side, [other for other in everybody if other not in side], duration_ms)
 
-    def _cut_between(self, one: Sequence[int], other: Sequence[int], back_ms: int) -> None:
+    def _cut_between(self, one: Sequence[int], other: Sequence[int], duration_ms: int) -> None:
         pairs = [(source, target) for source in one for target in other]
-        self._cut_links([*pairs, *((target, source) for source, target in pairs)], back_ms)
+        self._cut_links([*pairs, *((target, source) for source, target in pairs)], duration_ms)
 
-    def do_weather(self, random: Random, id: int, back_ms: int) -> None:
+    def do_weather(self, random: Random, id: int, duration_ms: int) -> None:
         """Make the network delay, drop, duplicate or reorder messages."""
         network = self.cluster.network
         network.weather = NetworkConditions(
@@ -222,52 +222,52 @@ class SimFaultInjector:
             slow=random.choice([0.0, 0.02]),
         )
         if random.random() < 0.5:
-            self._schedule(back_ms, lambda: setattr(network, "weather", self._weather))
+            self._schedule(duration_ms, lambda: setattr(network, "weather", self._weather))
 
-    def do_hang_up(self, random: Random, id: int, back_ms: int) -> None:
+    def do_hang_up(self, random: Random, id: int, duration_ms: int) -> None:
         self.cluster.connections.break_random_connections(id, random)
 
-    def do_clock_jump(self, random: Random, id: int, back_ms: int) -> None:
+    def do_clock_jump(self, random: Random, id: int, duration_ms: int) -> None:
         far = random.randint(-CLOCK_JUMP_MAX_MS, CLOCK_JUMP_MAX_MS)
-        id = self._broker_or_controller(random, id)
+        id = self._pick_broker_or_controller(random, id)
         self.cluster.set_clock_skew(id, random.choice([0, far, far // 1000]))
 
     # --- disks ----------------------------------------------------------------------------
 
-    def do_corrupt(self, random: Random, id: int, back_ms: int) -> None:
+    def do_corrupt(self, random: Random, id: int, duration_ms: int) -> None:
         id = random.choice(self.victims)
         self.cluster.kill(id)
         disk_faults.corrupt_random_file(self.cluster, id, random)
-        self._start_later(back_ms, id)
+        self._restart_later(duration_ms, id)
 
-    def do_full_disk(self, random: Random, id: int, back_ms: int) -> None:
+    def do_full_disk(self, random: Random, id: int, duration_ms: int) -> None:
         disk_faults.fill_disk(self.cluster, id, random)
-        self._repair_later(back_ms, id)
+        self._repair_later(duration_ms, id)
 
-    def do_torn_write(self, random: Random, id: int, back_ms: int) -> None:
+    def do_torn_write(self, random: Random, id: int, duration_ms: int) -> None:
         if disk_faults.tear_next_write(self.cluster, id, random):
-            self._repair_later(back_ms, id)
+            self._repair_later(duration_ms, id)
 
-    def do_failed_fsync(self, random: Random, id: int, back_ms: int) -> None:
-        self._fail_next_operation(self._broker_or_controller(random, id), "sync", back_ms)
+    def do_failed_fsync(self, random: Random, id: int, duration_ms: int) -> None:
+        self._fail_next_operation(self._pick_broker_or_controller(random, id), "sync", duration_ms)
 
-    def do_failed_roll(self, random: Random, id: int, back_ms: int) -> None:
-        self._fail_next_operation(id, "roll", back_ms)
+    def do_failed_roll(self, random: Random, id: int, duration_ms: int) -> None:
+        self._fail_next_operation(id, "roll", duration_ms)
 
-    def do_failed_operation(self, random: Random, id: int, back_ms: int) -> None:
-        id = self._broker_or_controller(random, id)
-        self._fail_next_operation(id, random.choice(disk_faults.OPERATIONS), back_ms)
+    def do_failed_operation(self, random: Random, id: int, duration_ms: int) -> None:
+        id = self._pick_broker_or_controller(random, id)
+        self._fail_next_operation(id, random.choice(disk_faults.OPERATIONS), duration_ms)
 
-    def do_slow_disk(self, random: Random, id: int, back_ms: int) -> None:
-        id = self._broker_or_controller(random, id)
-        self.cluster.slow_disk(id, disk_faults.SLOW_SYNC_US)
-        self._schedule(back_ms, lambda: self.cluster.slow_disk(id, None))
+    def do_slow_disk(self, random: Random, id: int, duration_ms: int) -> None:
+        id = self._pick_broker_or_controller(random, id)
+        self.cluster.set_fsync_latency(id, disk_faults.SLOW_SYNC_US)
+        self._schedule(duration_ms, lambda: self.cluster.set_fsync_latency(id, None))
 
-    def _fail_next_operation(self, id: int, operation: Operation, back_ms: int) -> None:
+    def _fail_next_operation(self, id: int, operation: Operation, duration_ms: int) -> None:
         """Make the next operation of a kind fail, whatever its file is."""
         self.cluster.log_fault(f"failed {operation} {id}")
         self.cluster.processes[id].disk.fail_kind[operation] = errno.EIO
-        self._repair_later(back_ms, id)
+        self._repair_later(duration_ms, id)
 
     def _repair_later(self, delay_ms: int, id: int) -> None:
         self._failed_disks.add(id)
@@ -281,7 +281,7 @@ class SimFaultInjector:
             self.cluster.kill(id)
             self.cluster.start(id)
 
-    def do_power(self, random: Random, id: int, back_ms: int) -> None:
+    def do_power(self, random: Random, id: int, duration_ms: int) -> None:
         """Simulate a power failure of one broker or of the whole machine, and restart the processes
         later."""
         dark = [id if self.anyone_loses_power else random.choice(self.victims)]
@@ -290,7 +290,7 @@ class SimFaultInjector:
             dark = [COORDINATOR, *self.cluster.broker_ids]
         for victim in dark:
             self.cluster.lose_power(victim)
-            self._start_later(back_ms, victim)
+            self._restart_later(duration_ms, victim)
 
     # --- the end --------------------------------------------------------------------------
 
@@ -307,7 +307,7 @@ class SimFaultInjector:
             if process.world is not None:
                 process.world.kill_at = -1
             process.disk.clear_faults()
-            cluster.slow_disk(id, None)
+            cluster.set_fsync_latency(id, None)
             cluster.set_clock_skew(id, 0)
             cluster.resume(id)
             cluster.start(id)

@@ -153,7 +153,7 @@ class SimNetwork:
                 arrival += random.randint(0, weather.slow_us)
             arrival = max(arrival, self._last_us.get(link, 0))
             self._last_us[link] = arrival
-        self.scheduler.at(arrival, lambda: self._deliver_or_hold(link, frames))
+        self.scheduler.call_at(arrival, lambda: self._deliver_or_hold(link, frames))
 
     def _maybe_flip_bit(self, frames: EncodedMessage) -> EncodedMessage:
         """Flip one bit in the records of a replication message (`Push`), with the probability

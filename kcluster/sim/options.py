@@ -18,8 +18,8 @@ from kcluster.sim.clients.group_members import GROUP_SETTINGS
 from kcluster.sim.cluster import seeded_random
 from kcluster.sim.disk_faults import CORRUPT, POWER
 from kcluster.sim.faults import KILL_COMPACTOR, KINDS
+from kcluster.sim.leader_faults import ON_ROLES
 from kcluster.sim.network import NetworkConditions
-from kcluster.sim.role_faults import ON_ROLES
 from kcluster.sim.state_machines import SELECTOR
 
 SETTINGS: Final = {
@@ -203,7 +203,7 @@ def draw_options(seed: int) -> SimOptions:
         settings["max.incremental.fetch.session.cache.slots"] = sessions.choice(["1", "2"])
     garble = 0.02 if seeded_random(seed, "noise").random() < GARBLED_SEEDS else 0.0
     faults = _draw_fault_kinds(seeded_random(seed, "kinds"), min_isr, flushes, is_compacted)
-    faults = _add_role_faults(seeded_random(seed, "kinds of roles"), faults)
+    faults = _mix_in_leader_faults(seeded_random(seed, "kinds of roles"), faults)
     brokers = choice.choice([3, 3, 3, 4, 5])
     if "reassign" in changes:
         # Reassignments need brokers without a replica.
@@ -287,10 +287,10 @@ def _draw_weighted_kinds(random: Random, allowed: list[str], rate: float) -> dic
     return {kind: random.choice([1, 1, 2, 4]) for kind in kinds}
 
 
-def _add_role_faults(random: Random, faults: dict[str, int]) -> dict[str, int]:
-    """Decide at random whether the faults aimed at leaders and followers (`role_faults`) are added
-    to `faults`, replace them, or are not used, and return the resulting weights. The draw of the
-    other faults does not depend on this."""
+def _mix_in_leader_faults(random: Random, faults: dict[str, int]) -> dict[str, int]:
+    """Decide at random whether the faults aimed at leaders and followers (`leader_faults`) are
+    added to `faults`, replace them, or are not used, and return the resulting weights. The draw of
+    the other faults does not depend on this."""
     way = random.choice(["none", "none", "beside", "beside", "instead"])
     if way == "none":
         return faults

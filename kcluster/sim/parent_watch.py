@@ -12,9 +12,9 @@ def exit_with_parent() -> None:
     """Check every second whether the parent process still runs, and exit when it does not."""
     starter = os.getppid()
 
-    def check_parent(*_: object) -> None:
+    def exit_if_orphaned(*_: object) -> None:
         if os.getppid() != starter:
             os._exit(1)
 
-    signal.signal(signal.SIGALRM, check_parent)
+    signal.signal(signal.SIGALRM, exit_if_orphaned)
     signal.setitimer(signal.ITIMER_REAL, POLL_S, POLL_S)

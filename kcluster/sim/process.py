@@ -18,7 +18,15 @@ import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.broker import BrokerCore
-from kcluster.core.turn import Core, DiskOperation, Event, ProcessStalled, Timer, Turn, run_turn
+from kcluster.core.turn import (
+    DiskOperation,
+    Event,
+    ProcessStalled,
+    StateMachine,
+    Timer,
+    Turn,
+    run_turn,
+)
 from kcluster.errors import DiskError
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage
@@ -57,7 +65,7 @@ def identify_request(connection: int, request: bytes) -> RequestId:
 class _FirstTurnAdapter:
     """Wraps a state machine for its first turn, which calls `begin` if there is one."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: StateMachine) -> None:
         self.core = core
 
     def handle(self, event: Event, turn: Turn) -> None:
@@ -65,8 +73,8 @@ class _FirstTurnAdapter:
         if begin is not None:
             begin(turn)
 
-    def settle(self, turn: Turn) -> None:
-        self.core.settle(turn)
+    def after_writes(self, turn: Turn) -> None:
+        self.core.after_writes(turn)
 
     def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         self.core.on_disk_failure(turn, operation, errno)
@@ -89,7 +97,7 @@ class SimProcess:
     incarnation: int = 0
     restart: str = "clean"
     """How the last incarnation ended: "clean", "crash" or "lossy"."""
-    core: Core | None = None
+    core: StateMachine | None = None
     world: SimWorld | None = None
     sync_us: tuple[int, int] | None = None
     """How long an fsync takes; None for the default of the cluster."""
@@ -117,7 +125,7 @@ class SimProcess:
     def is_alive(self) -> bool:
         return self.state in (STARTING, RUNNING, PAUSED)
 
-    def begin_incarnation(self, incarnation: int, world: SimWorld, core: Core) -> None:
+    def begin_incarnation(self, incarnation: int, world: SimWorld, core: StateMachine) -> None:
         assert not self.is_alive, f"process {self.id} runs already"
         self.incarnation = incarnation
         self.world = world
@@ -133,9 +141,9 @@ class SimProcess:
     def schedule_first_turn(self) -> None:
         """Schedule the first turn, in which the state machine loads its data from the disk."""
         self._is_armed = True
-        self.scheduler.after(1, partial(self._process_inbox, self.incarnation))
+        self.scheduler.call_later(1, partial(self._process_inbox, self.incarnation))
 
-    def post(self, arrival: Arrival) -> None:
+    def add_to_inbox(self, arrival: Arrival) -> None:
         """Add an event, message or client request to the inbox, and schedule the process to handle
         it."""
         if not self.is_alive:
@@ -149,7 +157,7 @@ class SimProcess:
         assert self.world is not None
         self._is_armed = True
         delay_us = fast_randint(self.world.random, WAKE_UP_US)
-        self.scheduler.after(delay_us, partial(self._process_inbox, self.incarnation))
+        self.scheduler.call_later(delay_us, partial(self._process_inbox, self.incarnation))
 
     def _process_inbox(self, incarnation: int) -> None:
         if incarnation != self.incarnation or not self.is_alive:
@@ -169,7 +177,7 @@ class SimProcess:
     def _to_event(self, arrival: Arrival) -> Event | None:
         assert self.world is not None
         if isinstance(arrival, EncodedMessage):
-            return self.world.receive(arrival)
+            return self.world.decode_unless_stale(arrival)
         if isinstance(arrival, ClientFrame):
             self.asked_since_gap.add(identify_request(arrival.connection, arrival.frame))
             return self.world.make_request_event(arrival.connection, arrival.frame)
@@ -226,7 +234,7 @@ class SimProcess:
         self.inbox.clear()
 
     @property
-    def failed_appends(self) -> list[Any]:
+    def logs_with_failed_append(self) -> list[Any]:
         """The logs to which an append has failed since the process was last started."""
         return self.world.failed_appends if self.world is not None else []
 

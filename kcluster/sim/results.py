@@ -213,4 +213,4 @@ def summarize(
 
 def describe_failed_seed(trial: SimTrial, seed: int, failure: SimFailure) -> FailedSeed:
     again = msgspec.structs.replace(trial, seed=seed)
-    return FailedSeed(seed, failure.kinds, failure.message, again.command())
+    return FailedSeed(seed, failure.kinds, failure.message, again.replay_command())

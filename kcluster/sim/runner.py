@@ -78,7 +78,7 @@ class WorkerPool:
             timeout_s = min(map(self._time_left_s, busy))
             readable = connection.wait([worker.fd for worker in self._workers], timeout_s)
             for worker in [worker for worker in self._workers if worker.fd in readable]:
-                trial, outcome = worker.trial, worker.read()
+                trial, outcome = worker.trial, worker.read_outcome()
                 if worker.is_over:
                     self._workers.remove(worker)
                     outcome = worker.outcome_of_exit()
@@ -124,10 +124,12 @@ class _WorkerProcess:
 
     def _send_trial(self, trial: SimTrial) -> None:
         self.since_s = time.monotonic()
-        with contextlib.suppress(BrokenPipeError):  # `read` notices that the worker has ended.
+        with contextlib.suppress(
+            BrokenPipeError
+        ):  # `read_outcome` notices that the worker has ended.
             self._input.write(msgspec.json.encode(trial) + b"\n")
 
-    def read(self) -> TrialOutcome | None:
+    def read_outcome(self) -> TrialOutcome | None:
         """Read the worker's output. Returns the outcome of its trial once it is complete."""
         data = os.read(self.fd, READ_BYTES)
         self.is_over = not data

@@ -39,14 +39,14 @@ class Scheduler:
     def now_ms(self) -> int:
         return self.now_us // MS
 
-    def at(self, time_us: int, action: Callable[[], None]) -> None:
+    def call_at(self, time_us: int, action: Callable[[], None]) -> None:
         """Run `action` at `time_us`, or now if that has passed. Actions of the same time run in the
         order in which they were added."""
         self._sequence += 1
         time_us = max(time_us, self.now_us)
         heapq.heappush(self._heap, (time_us, self._sequence, action))
 
-    def after(self, delay_us: int, action: Callable[[], None]) -> None:
+    def call_later(self, delay_us: int, action: Callable[[], None]) -> None:
         self._sequence += 1
         heapq.heappush(self._heap, (self.now_us + delay_us, self._sequence, action))
 

@@ -74,7 +74,9 @@ def shrink(
         raise UsageError(what, "there is nothing to shrink", "kcluster sim --seeds 100")
     if not first.digest:
         why = f"its simulation {first.failure.kinds[0]}, so its faults are not known"
-        raise UsageError(f"seed {trial.seed} cannot be shrunk", why, trial.command("--trace"))
+        raise UsageError(
+            f"seed {trial.seed} cannot be shrunk", why, trial.replay_command("--trace")
+        )
     kept = [fault.number for fault in first.fault_reports]
     on_attempt(ShrinkAttempt(1, trial, len(kept), True))
     search = _ShrinkSearch(trial, run, runs_max, on_attempt, first.failure, trial.fault_ms, kept)
@@ -98,7 +100,9 @@ class _ShrinkSearch:
 
     def search(self, first: TrialOutcome) -> ShrinkResult:
         is_done = False
-        while self.fault_ms > FAULT_GRAIN_MS and self._still_fails(self.fault_ms // 2, self.kept):
+        while self.fault_ms > FAULT_GRAIN_MS and self._adopt_if_still_failing(
+            self.fault_ms // 2, self.kept
+        ):
             pass
         while not is_done and self._has_runs_left:
             before = self.fault_ms, self.kept
@@ -118,7 +122,7 @@ class _ShrinkSearch:
         without = str(NumberRanges.all_but(kept))
         return msgspec.structs.replace(self.trial, fault_ms=fault_ms, without=without)
 
-    def _still_fails(self, fault_ms: int, kept: list[int]) -> bool:
+    def _adopt_if_still_failing(self, fault_ms: int, kept: list[int]) -> bool:
         """Whether a trial still fails in the same way. If so, it becomes the shortest one so
         far."""
         key = fault_ms, tuple(kept)
@@ -142,7 +146,7 @@ class _ShrinkSearch:
         too_short, long_enough = 0, self.fault_ms
         while long_enough - too_short > FAULT_GRAIN_MS:
             middle = (too_short + long_enough) // 2
-            if self._still_fails(middle, self.kept):
+            if self._adopt_if_still_failing(middle, self.kept):
                 long_enough = middle
             elif self._has_runs_left:
                 too_short = middle
@@ -155,6 +159,6 @@ class _ShrinkSearch:
             index = 0
             while index < len(self.kept):
                 others = self.kept[:index] + self.kept[index + size :]
-                if not self._still_fails(self.fault_ms, others):
+                if not self._adopt_if_still_failing(self.fault_ms, others):
                     index += size
             size //= 2

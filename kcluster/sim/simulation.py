@@ -29,23 +29,28 @@ from kcluster.basics.model import (
 from kcluster.check.anomalies import Anomalies, find_anomalies
 from kcluster.check.history import ClientHistory
 from kcluster.sim import options as drawing
-from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, WIDE, AdminChanges
+from kcluster.sim.admin_changes import BRIEF, CHURN, REPLICAS, WIDE, AdminChanges
 from kcluster.sim.checks.cluster_observer import ClusterObserver
+from kcluster.sim.checks.exactly_once import check_processed_once
 from kcluster.sim.checks.final_checks import FinalChecks
 from kcluster.sim.checks.rare_states import RareStateCounter
-from kcluster.sim.checks.transactional_offsets import check_processed_once
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.clients.consumer_groups import start_consumer_group
-from kcluster.sim.clients.group_members import GroupLoad, GroupPlan
-from kcluster.sim.clients.session_consumer import read_in_sessions
-from kcluster.sim.clients.share_groups import ShareLoad
+from kcluster.sim.clients.fetch_session_consumer import consume_with_fetch_sessions
+from kcluster.sim.clients.group_members import ClassicGroupPlan, GroupWorkload
+from kcluster.sim.clients.share_groups import ShareGroupWorkload
 from kcluster.sim.clients.sim_client import SimClient, SimProducer
-from kcluster.sim.clients.streams_groups import STREAMS_SETTINGS, StreamsLoad
-from kcluster.sim.clients.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
+from kcluster.sim.clients.streams_groups import STREAMS_SETTINGS, StreamsWorkload
+from kcluster.sim.clients.transactions import (
+    MANY_SEGMENTS,
+    PARTITIONS,
+    PAYMENTS,
+    TransactionWorkload,
+)
 from kcluster.sim.clients.writer import SimTopicWriter
-from kcluster.sim.cluster import CoreArguments, SimCluster, seeded_random
+from kcluster.sim.cluster import SimCluster, StateMachineArguments, seeded_random
 from kcluster.sim.faults import SimFaultInjector
 from kcluster.sim.options import SimOptions
 from kcluster.sim.scheduler import MS
@@ -124,8 +129,8 @@ class Simulation:
         share_groups = _given_or_drawn(share_groups, options.share_groups)
         streams_groups = _given_or_drawn(streams_groups, options.streams_groups)
         chance = seeded_random(seed, "transaction plans")
-        self.transactions = TransactionLoad(transactions, chance, options.keys)
-        self.shares = ShareLoad(share_groups, seeded_random(seed, "share group plans"))
+        self.transactions = TransactionWorkload(transactions, chance, options.keys)
+        self.shares = ShareGroupWorkload(share_groups, seeded_random(seed, "share group plans"))
         min_isr = options.settings["min.insync.replicas"]
         self.cluster = cluster = SimCluster(
             seed,
@@ -162,7 +167,7 @@ class Simulation:
         self._is_loaded = False
         """Whether producers have stopped."""
         self.changes = AdminChanges(
-            self._new_checked_client,
+            self._new_observed_client,
             self.watch.deletions,
             seeded_random(seed, "administration"),
             keys=options.keys,
@@ -172,22 +177,24 @@ class Simulation:
             self.watch.keyed_topics |= {*self.topics, BRIEF}
         for topic in (*self.topics, BRIEF, CHURN, PAYMENTS):
             if options.retention_ms >= 0:
-                self.watch.deletions.allow_retention_ms(topic, options.retention_ms)
+                self.watch.deletions.record_retention_ms(topic, options.retention_ms)
             if options.retention_bytes >= 0:
-                self.watch.deletions.allow_retention_bytes(topic, options.retention_bytes)
+                self.watch.deletions.record_retention_bytes(topic, options.retention_bytes)
         chance = seeded_random(seed, "group plans")
         if groups is None:
             groups = 0 if consumer_groups else options.groups
             consumer_groups = _given_or_drawn(consumer_groups, options.consumer_groups)
-        self._plans = [GroupPlan.draw(f"group-{number}", chance) for number in range(groups)]
+        self._plans = [
+            ClassicGroupPlan.draw_random(f"group-{number}", chance) for number in range(groups)
+        ]
         drawn = seeded_random(seed, "consumer group plans")
         self._consumer_plans = [
-            ConsumerGroupPlan.draw(f"consumers-{number}", drawn)
+            ConsumerGroupPlan.draw_random(f"consumers-{number}", drawn)
             for number in range(consumer_groups or 0)
         ]
-        self.groups = GroupLoad(cluster, self.topics)
+        self.groups = GroupWorkload(cluster, self.topics)
         self.streams = [
-            StreamsLoad(self.watch, f"streams-{number}", self.rare.reached)
+            StreamsWorkload(self.watch, f"streams-{number}", self.rare.reached)
             for number in range(streams_groups)
         ]
         self._groups_come_first = chance.random() < 0.8
@@ -198,7 +205,7 @@ class Simulation:
         """How often each rare state has been reached so far."""
         return self.rare.summary()
 
-    def _make_controller(self, arguments: CoreArguments) -> Any:
+    def _make_controller(self, arguments: StateMachineArguments) -> Any:
         core: Any = make_controller(arguments)
         if self.options.snapshot_records:
             core.log.snapshot_records = self.options.snapshot_records
@@ -208,13 +215,13 @@ class Simulation:
     def run(self) -> SimulationResult:
         """Run the simulation. Raises InvariantViolated for a violated invariant, and
         NotReached when the cluster does not recover in time."""
-        with self.transactions.limit_producer_epochs():
+        with self.transactions.patch_max_producer_epoch():
             return self._run_phases()
 
     def _run_phases(self) -> SimulationResult:
         cluster = self.cluster
         cluster.start_all()
-        admin = self._new_checked_client("admin")
+        admin = self._new_observed_client("admin")
         admin.run_task(self.shares.configure_groups(admin, self.watch))
         cluster.run_until(lambda: admin.running == 0, START_BOUND_MS, "the groups are configured")
         for topic, partitions in self.topics.items():
@@ -224,34 +231,36 @@ class Simulation:
             admin.run_task(task)
         cluster.run_until(lambda: admin.running == 0, START_BOUND_MS, "the topics are created")
         for tp in self.partitions():
-            self._start_partition_load(tp)
-        self.transactions.start_producers(self._new_load_client, self.groups.coordinators)
+            self._start_partition_clients(tp)
+        self.transactions.start_producers(self._new_workload_client, self.groups.coordinators)
         for tp in self.transactions.partitions:
-            client = self._new_checked_client(f"c/{tp}")
+            client = self._new_observed_client(f"c/{tp}")
             self._start_consumer(SimConsumer(client, tp, is_committed=True))
-            client = self._new_checked_client(f"slow/{tp}")
+            client = self._new_observed_client(f"slow/{tp}")
             self._start_consumer(SimConsumer(client, tp, is_committed=True, max_bytes=300))
         for number in range(self._session_consumers):
-            self._consume_in_sessions(self._new_unchecked_client(f"sessions{number}"))
+            self._start_fetch_session_consumer(self._new_unobserved_client(f"sessions{number}"))
         for plan in self._plans:
-            self.groups.start_classic_group(plan, self._new_unchecked_client)
+            self.groups.start_classic_group(plan, self._new_unobserved_client)
         for consumer_plan in self._consumer_plans:
-            start_consumer_group(self.groups, consumer_plan, self._new_unchecked_client)
+            start_consumer_group(self.groups, consumer_plan, self._new_unobserved_client)
         if self.shares.plans:
             self._start_share_groups()
         for load in self.streams:
-            client = self._new_load_client(f"{load.groups[0]}/admin")
-            client.run_task(load.run(client, dict(self.topics), self._new_unchecked_client))
+            client = self._new_workload_client(f"{load.groups[0]}/admin")
+            client.run_task(
+                load.run_with_outages(client, dict(self.topics), self._new_unobserved_client)
+            )
             client.run_task(load.poll_committed_offsets(client))
         if self.groups.groups:
-            observer = self._new_load_client("observer")  # It stops with the producers.
+            observer = self._new_workload_client("observer")  # It stops with the producers.
             observer.run_task(self.groups.poll_committed_offsets(observer))
         if self._groups_come_first:
             cluster.run_until(
                 lambda: self.groups.have_all_groups_formed, START_BOUND_MS, "the groups begin"
             )
         self._start_admin_changes()
-        self.faults.begin()
+        self.faults.start_injecting()
         cluster.run(self.fault_ms)
         self.faults.heal()
         healed_ms = cluster.now_ms
@@ -261,18 +270,18 @@ class Simulation:
         self._is_loaded = True
         for client in (*self.producers, *self.changes.clients):
             client.is_stopped = True
-        self.transactions.commit_final_transactions(self._new_load_client)
+        self.transactions.commit_final_transactions(self._new_workload_client)
         self._await_recovery()
         converged_ms = cluster.now_ms - healed_ms
-        while self.verdict.read_damaged_logs():
+        while self.verdict.expose_log_corruption():
             self._await_recovery()
-        auditor = self._new_checked_client("auditor")
+        auditor = self._new_observed_client("auditor")
         for audited in (self.groups, *self.streams):
             auditor.run_task(audited.fetch_final_offsets(auditor))
         cluster.run_until(lambda: auditor.running == 0, START_BOUND_MS, "the groups are audited")
         # The network may have delivered an old request meanwhile, whose records are on their way.
         self._await_recovery()
-        self._read_final_logs()
+        self._record_and_check_logs()
         return SimulationResult(
             self.seed,
             self.options,
@@ -295,70 +304,72 @@ class Simulation:
 
     # --- load -----------------------------------------------------------------------------
 
-    def _new_checked_client(self, name: str) -> SimClient:
-        client = self._new_unchecked_client(name)
+    def _new_observed_client(self, name: str) -> SimClient:
+        client = self._new_unobserved_client(name)
         self.watch.observe_client(client)
         return client
 
-    def _new_unchecked_client(self, name: str) -> SimClient:
+    def _new_unobserved_client(self, name: str) -> SimClient:
         """Create a client whose responses `ClusterObserver` does not check. It is for clients such
         as group members, which fetch many partitions at once."""
         client = SimClient(self.cluster, name, self.history)
         self.clients.append(client)
         return client
 
-    def _new_load_client(self, name: str) -> SimClient:
-        client = self._new_checked_client(name)
+    def _new_workload_client(self, name: str) -> SimClient:
+        client = self._new_observed_client(name)
         self.producers.append(client)
         return client
 
-    def _start_partition_load(self, tp: TopicPartition) -> None:
+    def _start_partition_clients(self, tp: TopicPartition) -> None:
         choice, keys = self._choice, self.options.keys
-        client = self._new_load_client(f"writer/{tp}")
-        client.run_task(SimTopicWriter(client, tp, keys).task())
+        client = self._new_workload_client(f"writer/{tp}")
+        client.run_task(SimTopicWriter(client, tp, keys).produce_loop())
         if choice.random() < 0.5:
-            client = self._new_load_client(f"p/{tp}")
+            client = self._new_workload_client(f"p/{tp}")
             producer = SimProducer(client, tp, keys=keys)
             producer.in_flight = choice.choice([1, 5])
             producer.version = choice.choice([9, 12, 13])
             producer.pause_ms = choice.choice([(5, 60), (0, 300), (100, 500)])
-            client.run_task(producer.task())
+            client.run_task(producer.produce_loop())
         if choice.random() < 0.5:
-            client = self._new_load_client(f"plain/{tp}")
+            client = self._new_workload_client(f"plain/{tp}")
             producer = SimProducer(client, tp, is_idempotent=False, pause_ms=(20, 200), keys=keys)
             producer.acks = choice.choice([-1, -1, 1, 1, 0])
-            client.run_task(producer.task())
-        client = self._new_checked_client(f"c/{tp}")
+            client.run_task(producer.produce_loop())
+        client = self._new_observed_client(f"c/{tp}")
         self._start_consumer(SimConsumer(client, tp, version=choice.choice([12, 12, 13, 17])))
         # More consumers start later, and read old records. The last one reads only new records.
         for number, max_bytes in enumerate([500, 500, 1, 500]):
-            client = self._new_checked_client(f"late{number}/{tp}")
+            client = self._new_observed_client(f"late{number}/{tp}")
             late = SimConsumer(client, tp, max_bytes=max_bytes, is_from_latest=number == 3)
             begin = partial(self._start_consumer, late, is_waited_for=False)
-            self.cluster.scheduler.after(choice.randint(0, self.fault_ms) * MS, begin)
+            self.cluster.scheduler.call_later(choice.randint(0, self.fault_ms) * MS, begin)
 
     def _start_consumer(self, consumer: SimConsumer, *, is_waited_for: bool = True) -> None:
-        consumer.deleted = self._deleted_below_offset
+        consumer.deleted = self._expected_log_start
         if SELECTOR in self.options.settings:
             consumer.rack = self._rack_choice.choice(RACKS)
         if is_waited_for:
             self.consumers.append(consumer)
-        consumer.client.run_task(consumer.task())
+        consumer.client.run_task(consumer.consume_loop())
 
-    def _consume_in_sessions(self, client: SimClient) -> None:
+    def _start_fetch_session_consumer(self, client: SimClient) -> None:
         """Start a consumer that reads all currently existing partitions of the permanent topics
         with fetch sessions."""
         rack = client.random.choice(RACKS) if SELECTOR in self.options.settings else ""
         max_bytes = client.random.choice([500, 1 << 20])
         parts = [
             SimConsumer(
-                client, tp, max_wait_ms=50, max_bytes=max_bytes, deleted=self._deleted_below_offset,
+                client, tp, max_wait_ms=50, max_bytes=max_bytes, deleted=self._expected_log_start,
                 rack=rack, is_committed=bool(self.transactions.plans),
             )
             for tp in self._permanent_partitions()
         ]  # fmt: skip
         self.consumers += parts
-        client.run_task(read_in_sessions(client, parts, client.random.choice([11, 12, 13, 17])))
+        client.run_task(
+            consume_with_fetch_sessions(client, parts, client.random.choice([11, 12, 13, 17]))
+        )
 
     def _permanent_partitions(self) -> list[TopicPartition]:
         """The partitions with producers whose topics are never deleted."""
@@ -370,41 +381,41 @@ class Simulation:
         deleted = {"topic": BRIEF, "churn": CHURN}
         topics |= {topic for change, topic in deleted.items() if change in self.options.changes}
         self.clients += self.shares.start_members(
-            self.watch, self.rare, sorted(topics), partitions, self._new_load_client
+            self.watch, self.rare, sorted(topics), partitions, self._new_workload_client
         )
 
-    def _deleted_below_offset(self, tp: TopicPartition) -> int:
+    def _expected_log_start(self, tp: TopicPartition) -> int:
         topic_id = self.watch.topic_id(tp)
         return self.watch.deletions.log_start_offset(topic_id, tp.partition)
 
     def _start_admin_changes(self) -> None:
         wanted, changes = self.options.changes, self.changes
         if "topic" in wanted:
-            changes.start(BRIEF, changes.recreate_brief_topic)
+            changes.start_change_task(BRIEF, changes.cycle_short_lived_topic)
         if "churn" in wanted:
-            changes.start(CHURN, changes.recreate_under_load)
+            changes.start_change_task(CHURN, changes.recreate_under_load)
         if drawing.BATCHES in wanted:
-            changes.start(WIDE, changes.recreate_wide_topic)
+            changes.start_change_task(WIDE, changes.recreate_wide_topic)
         if "reassign" in wanted:
             pause_ms = seeded_random(self.seed, "reassignments").choice([200, 1500, 4000])
-            changes.start(
+            changes.start_change_task(
                 "reassign", changes.reassign_partitions, self._movable_partitions, pause_ms
             )
         for topic, count in list(self.topics.items()):
             if "partitions" in wanted:
                 after_ms = self._choice.randint(0, self.fault_ms)
                 grown = partial(self._on_partition_added, topic, count)
-                changes.start(
+                changes.start_change_task(
                     f"grow {topic}", changes.add_partitions, topic, count + 1, after_ms, grown
                 )
             if "config" in wanted:
-                changes.start(f"configure {topic}", changes.change_topic_configs, topic)
+                changes.start_change_task(f"configure {topic}", changes.change_topic_configs, topic)
         if "records" in wanted and not self.options.is_compacted:
-            changes.start("delete records", changes.delete_records, self.partitions)
+            changes.start_change_task("delete records", changes.delete_records, self.partitions)
         if drawing.CLOCK in wanted:
-            changes.start("clock", changes.advance_clock)
+            changes.start_change_task("clock", changes.advance_clock)
         if drawing.QUOTAS in wanted:
-            changes.start(
+            changes.start_change_task(
                 "limit", changes.change_quotas, lambda: [client.name for client in self.clients]
             )
 
@@ -423,22 +434,24 @@ class Simulation:
     def _on_partition_added(self, topic: str, count: int) -> None:
         self.topics[topic] = count + 1
         if not self._is_loaded:
-            self._start_partition_load(TopicPartition(topic, count))
+            self._start_partition_clients(TopicPartition(topic, count))
 
     # --- the end --------------------------------------------------------------------------
 
     def _await_recovery(self) -> None:
-        def is_converged() -> bool:
+        def repair_and_check_converged() -> bool:
             self.verdict.restart_damaged_brokers()
             return not self.why_not_converged()
 
-        self.cluster.run_until(is_converged, CONVERGE_BOUND_MS, self.why_not_converged, every_ms=20)
+        self.cluster.run_until(
+            repair_and_check_converged, CONVERGE_BOUND_MS, self.why_not_converged, every_ms=20
+        )
 
     def why_not_converged(self) -> str:
         """Why the cluster has not recovered yet; empty when it has."""
-        return next(filter(None, self._convergence_checks()), "")
+        return next(filter(None, self._reasons_not_converged()), "")
 
-    def _convergence_checks(self) -> Iterator[str]:
+    def _reasons_not_converged(self) -> Iterator[str]:
         """Yield for each condition of recovery why it is not met, or an empty string if it is. Each
         check relies on those before it."""
         clients = *self.producers, *self.changes.clients
@@ -451,14 +464,14 @@ class Simulation:
         for load in self.streams:
             yield load.why_not_assigned()
         yield self.watch.ledger.transactions.describe_open()
-        yield self.verdict.pending_reassignment()
+        yield self.verdict.describe_open_reassignment()
         partitions = self._permanent_partitions()
         if self.changes.brief is not None:
             partitions.append(TopicPartition(BRIEF, 0))
             yield self.verdict.why_not_recovered(partitions[-1], self.changes.readers)
         yield self.shares.why_not_finished(partitions)
 
-    def _read_final_logs(self) -> None:
+    def _record_and_check_logs(self) -> None:
         labels = {tp: tp for tp in self._permanent_partitions()}
         if self.changes.brief is not None:
             labels[TopicPartition(BRIEF, 0)] = self.changes.brief

@@ -7,8 +7,8 @@ import itertools
 from kcluster.config import Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.controller.controller import ControllerCore
-from kcluster.core.turn import Core
-from kcluster.sim.cluster import CoreArguments
+from kcluster.core.turn import StateMachine
+from kcluster.sim.cluster import StateMachineArguments
 
 FIRST_PORT = 19092
 HANDLING_NS = 100_000
@@ -26,7 +26,7 @@ def rack_of(broker_id: int) -> str:
     return RACKS[broker_id % len(RACKS)]
 
 
-def make_broker(arguments: CoreArguments) -> Core:
+def make_broker(arguments: StateMachineArguments) -> StateMachine:
     core = BrokerCore(
         arguments.id,
         arguments.incarnation,
@@ -45,6 +45,6 @@ def make_broker(arguments: CoreArguments) -> Core:
     return core
 
 
-def make_controller(arguments: CoreArguments) -> Core:
+def make_controller(arguments: StateMachineArguments) -> StateMachine:
     settings, ids = Settings(arguments.settings), range(1, arguments.brokers + 1)
     return ControllerCore(arguments.incarnation, arguments.files, settings, arguments.random, ids)

@@ -55,7 +55,7 @@ class SimTrial(msgspec.Struct, frozen=True, omit_defaults=True):
     `streams_groups`."""
     streams_groups: int | None = None
 
-    def command(self, *extra: str, seeds: range | None = None) -> str:
+    def replay_command(self, *extra: str, seeds: range | None = None) -> str:
         """The shell command that runs this trial, or the same options with other `seeds`."""
         words = ["kcluster", "sim"]
         if seeds is None:
@@ -134,7 +134,7 @@ def run(
         options["streams_groups"] = trial.streams_groups
     simulation = result = failure = None
     try:
-        with mutant.applied() if mutant is not None else contextlib.nullcontext():
+        with mutant.apply_temporarily() if mutant is not None else contextlib.nullcontext():
             simulation = Simulation(trial.seed, fault_ms=trial.fault_ms, skipped=skipped, **options)
             result = simulation.run()
     except Exception as error:

@@ -16,18 +16,18 @@ from typing import Any, Protocol
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.turn import (
-    Append,
+    AppendToFile,
     Buffer,
     DiskOperation,
     Event,
     FileSpan,
     MessageReceived,
+    OutgoingMessage,
     Rename,
     Reply,
     Request,
-    Send,
-    Sync,
     SyncCompleted,
+    SyncFile,
     Timer,
 )
 from kcluster.sim.disk import PendingSync, SimDisk
@@ -86,7 +86,7 @@ class SimWorld:
     """The logs whose appends have failed."""
     kill_at: int = -1
     """The value of `operations` at which the process is killed; -1 for never."""
-    _syncing: dict[str, deque[Sync]] = field(default_factory=dict)
+    _syncing: dict[str, deque[SyncFile]] = field(default_factory=dict)
     _scribble: deque[memoryview] = field(default_factory=deque)
 
     # --- World ----------------------------------------------------------------------------
@@ -96,13 +96,13 @@ class SimWorld:
         return now_ms, WALL_START_MS + now_ms + self.wall_skew_ms
 
     def perform(self, operation: DiskOperation) -> int:
-        self._maybe_die()
-        if not isinstance(operation, Sync):
-            if not isinstance(operation, Append):
+        self._count_operation_or_crash()
+        if not isinstance(operation, SyncFile):
+            if not isinstance(operation, AppendToFile):
                 path = operation.source if isinstance(operation, Rename) else operation.path
                 self.changed.add(path.partition("/")[0])
             code = self.disk.perform(operation)
-            if code and isinstance(operation, Append):
+            if code and isinstance(operation, AppendToFile):
                 self.failed_appends.append(operation.owner)
             return code
         if self.disk.size(operation.path) < 0:
@@ -115,13 +115,13 @@ class SimWorld:
             self._start_sync(operation)
         return 0
 
-    def _start_sync(self, sync: Sync) -> None:
+    def _start_sync(self, sync: SyncFile) -> None:
         paths = [sync.beside, sync.path] if sync.beside else [sync.path]
         begun = [self.disk.begin_sync(path) for path in paths]
         delay_us = fast_randint(self.random, self.sync_us)
-        self.scheduler.after(delay_us, lambda: self._end_sync(sync, begun))
+        self.scheduler.call_later(delay_us, lambda: self._end_sync(sync, begun))
 
-    def _end_sync(self, sync: Sync, begun: Sequence[PendingSync | int]) -> None:
+    def _end_sync(self, sync: SyncFile, begun: Sequence[PendingSync | int]) -> None:
         if not self.is_alive:
             return
         code = 0
@@ -137,15 +137,15 @@ class SimWorld:
             del self._syncing[sync.path]
         self.post(SyncCompleted(sync.path, sync.token, code))
 
-    def send(self, sends: Sequence[Send]) -> None:
+    def send(self, sends: Sequence[OutgoingMessage]) -> None:
         for send in sends:
-            self._maybe_die()
+            self._count_operation_or_crash()
             target = send.target, self.known.get(send.target, 0)
             self.network.send((self.id, self.incarnation), target, send.message, send.payload)
 
     def reply(self, replies: Sequence[Reply], closes: Sequence[int]) -> None:
         for reply in replies:
-            self._maybe_die()
+            self._count_operation_or_crash()
             if reply.mute_ms:
                 self.connections.mute(reply.connection, reply.mute_ms)
             if not reply.parts:
@@ -172,7 +172,7 @@ class SimWorld:
 
     def schedule(self, timers: Sequence[tuple[int, Timer]]) -> None:
         for due_ms, timer in timers:
-            self.scheduler.at(due_ms * MS, lambda timer=timer: self._fire_timer(timer))  # type: ignore[misc]
+            self.scheduler.call_at(due_ms * MS, lambda timer=timer: self._fire_timer(timer))  # type: ignore[misc]
 
     def _fire_timer(self, timer: Timer) -> None:
         if self.is_alive:
@@ -189,7 +189,7 @@ class SimWorld:
 
     # --- messages and requests for this process -------------------------------------------
 
-    def receive(self, frames: EncodedMessage) -> MessageReceived | None:
+    def decode_unless_stale(self, frames: EncodedMessage) -> MessageReceived | None:
         """Decode a message. Returns None when it is for another incarnation, or from an old one."""
         envelope = bus.decode(frames.envelope)
         if not bus.accepts_envelope(envelope, self.id, self.incarnation, self.known):
@@ -207,7 +207,7 @@ class SimWorld:
         self._scribble.append(view)
         return Request(connection, view)
 
-    def _maybe_die(self) -> None:
+    def _count_operation_or_crash(self) -> None:
         self.operations += 1
         if self.operations == self.kill_at:
             raise KilledInTurn

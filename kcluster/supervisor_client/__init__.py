@@ -1,15 +1,15 @@
 """This package finds a cluster of this user, and sends requests to its supervisor and servers.
 
-find              finds the directory and the running supervisor of a cluster by its name
-saved_clusters    names for Kafka clusters that kcluster does not run
-control           commands for the supervisor, and requests to the server processes
-process_commands  kill, pause, start and stop, as users know them
-cleanup           has the brokers delete old segments and compact logs at once
-listeners         parses the addresses on which brokers accept Kafka clients
-mechanisms        parses the mechanisms with which Kafka clients authenticate
-like_kafka        checks the release of Apache Kafka that a cluster is to be like
-option_names      names the start options in errors, for `up`, `run` and `Cluster`
-client_settings   what clients of other libraries need to connect as a user
+find               finds the directory and the running supervisor of a cluster by its name
+saved_clusters     names for Kafka clusters that kcluster does not run
+control            commands for the supervisor, and requests to the server processes
+process_commands   kill, pause, start and stop, as users know them
+cleanup            has the brokers delete old segments and compact logs at once
+listeners          parses the addresses on which brokers accept Kafka clients
+sasl_mechanisms    parses the mechanisms with which Kafka clients authenticate
+emulated_release   checks the release of Apache Kafka that a cluster is to be like
+option_names       names the start options in errors, for `up`, `run` and `Cluster`
+client_settings    what clients of other libraries need to connect as a user
 settings_snippets  writes those settings in the language of the user's program
-passwords         the files with the passwords of a cluster's users
+passwords          the files with the passwords of a cluster's users
 """

@@ -13,7 +13,7 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition, format_duration, pluralize
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
-from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, KeepReason
+from kcluster.wire.bus.log_cleanup import CleanedLog, CleanedUp, CleanUp, KeepReason
 
 PAUSE_S: Final = 0.05
 """How long to wait before the brokers are asked again."""
@@ -64,7 +64,7 @@ def clean_up_logs(
     partitions: dict[TopicPartition, CleanedPartition] = {}
     compactions: dict[tuple[int, TopicPartition], int] = {}
     while True:
-        running = running_brokers(control.states())
+        running = running_brokers(control.process_states())
         left_ms = max(int((deadline - clock.monotonic()) * 1000), 1)
         responses = servers.request_all(
             running, lambda number: CleanUp(number, list(topics)), left_ms

@@ -30,7 +30,7 @@ _OPTIONAL_VARIABLES: Final = (
 )  # fmt: skip
 
 
-def variables_of_other_cluster(environment: Mapping[str, str]) -> list[str]:
+def stale_env_variables(environment: Mapping[str, str]) -> list[str]:
     """Return the names of the optional environment variables that `kcluster env` or `kcluster run`
     has set for an earlier cluster. Without KCLUSTER_DIRECTORY or KCLUSTER_RUN, such variables are
     the user's own, and none is returned."""

@@ -20,7 +20,7 @@ import msgspec
 import zmq
 
 from kcluster.basics import clock
-from kcluster.basics.forks import check_for_fork, watch_for_fork
+from kcluster.basics.forks import notify_if_forked, watch_for_fork
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
@@ -52,15 +52,15 @@ class ControlTimeout(TimedOut):
     """The supervisor did not respond in time."""
 
 
-class SupervisorStopped(ControlTimeout):
+class SupervisorSuspended(ControlTimeout):
     """The supervisor's process is stopped (SIGSTOP) and may continue at any time."""
 
 
-class SupervisorEnded(NotRunning):
+class SupervisorExited(NotRunning):
     """The supervisor has exited, so it is useless to repeat the request."""
 
 
-class ClientContext(zmq.Context[zmq.Socket[bytes]]):
+class ZmqContextWithoutFinalizer(zmq.Context[zmq.Socket[bytes]]):
     """A ZeroMQ context that a program may forget to close.
 
     The finalizer of `zmq.Context` waits until all its sockets are closed. When the garbage
@@ -75,7 +75,7 @@ class ZmqClient:
     """The base class of clients that own a ZeroMQ context. Use a client as a context manager, or
     close it."""
 
-    _context: ClientContext
+    _context: ZmqContextWithoutFinalizer
 
     def __enter__(self) -> Self:
         return self
@@ -120,12 +120,12 @@ class ControlClient(ZmqClient):
         """Create a client for the supervisor at the ZeroMQ address `endpoint`. With
         `supervisor_pid`, the client notices at once when that process is stopped (SIGSTOP). The
         function `lock_holder` returns None when the supervisor has exited; requests then raise
-        SupervisorEnded."""
+        SupervisorExited."""
         self._holder = lock_holder
         self.name = name
         self._pid = supervisor_pid or 0
         self._endpoint = endpoint
-        self._context = ClientContext()
+        self._context = ZmqContextWithoutFinalizer()
         self._lock = threading.RLock()
         self._numbers = itertools.count(1)
         self._encoder = msgspec.msgpack.Encoder()
@@ -137,8 +137,8 @@ class ControlClient(ZmqClient):
     def _socket(self) -> zmq.Socket[bytes]:
         return make_dealer(self._context, self._endpoint)
 
-    def forked(self) -> None:
-        self._context = ClientContext()
+    def after_fork_in_child(self) -> None:
+        self._context = ZmqContextWithoutFinalizer()
         self._lock = threading.RLock()
         vars(self).pop("_socket", None)
 
@@ -156,7 +156,7 @@ class ControlClient(ZmqClient):
         ]
         return response
 
-    def states(self) -> list[bus.ProcessState]:
+    def process_states(self) -> list[bus.ProcessState]:
         """Return the states of all server processes, the coordinator first."""
         return [info.state for info in self.describe().processes]
 
@@ -194,7 +194,7 @@ class ControlClient(ZmqClient):
                 self._send(number, c.Follow(after))
                 sent_at = now
             silent_s = now - received_at
-            if silent_s > 3 * FOLLOW_AGAIN_S or (silent_s > 1 and _is_stopped(self._pid)):
+            if silent_s > 3 * FOLLOW_AGAIN_S or (silent_s > 1 and _is_suspended(self._pid)):
                 raise supervisor_lost_error(self.name, self._pid)
             if not self._socket.poll(min(patience_ms, int(FOLLOW_AGAIN_S * 1000))):
                 yield []
@@ -215,7 +215,7 @@ class ControlClient(ZmqClient):
                 yield new
 
     def _request(self, command: c.Command, timeout_ms: int) -> c.Response:
-        check_for_fork()
+        notify_if_forked()
         with self._lock:
             return self._send_and_receive(command, timeout_ms)
 
@@ -234,7 +234,7 @@ class ControlClient(ZmqClient):
                 self._check_running()
                 silent_s = clock.monotonic() - received_at
                 is_late = left_ms <= 0
-                if silent_s > SILENT_S or (is_late and silent_s >= 1) or _is_stopped(self._pid):
+                if silent_s > SILENT_S or (is_late and silent_s >= 1) or _is_suspended(self._pid):
                     raise no_response_error(self.name, self._pid)
                 if is_late:
                     raise self._command_timeout_error(timeout_ms)
@@ -255,7 +255,7 @@ class ControlClient(ZmqClient):
     def _check_running(self) -> None:
         if self._holder is not None and self._holder() is None:
             what = f"cluster {self.name} is not running"
-            raise SupervisorEnded(what, "its supervisor has exited", f"kcluster up -c {self.name}")
+            raise SupervisorExited(what, "its supervisor has exited", f"kcluster up -c {self.name}")
 
     def _command_timeout_error(self, timeout_ms: int) -> ControlTimeout:
         what = f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms"
@@ -268,8 +268,8 @@ def no_response_error(name: str, supervisor_pid: int) -> ControlTimeout:
     process = f"pid {supervisor_pid}" if supervisor_pid else "its process"
     error = ControlTimeout
     why = f"{process} hangs, is very busy, or has exited"
-    if _is_stopped(supervisor_pid):
-        error = SupervisorStopped
+    if _is_suspended(supervisor_pid):
+        error = SupervisorSuspended
         why = f"{process} is stopped; kill -CONT {supervisor_pid} continues it"
     what = f"the supervisor of cluster {name} does not respond"
     return error(what, why, f"kcluster down --force -c {name}")
@@ -282,10 +282,10 @@ def supervisor_lost_error(name: str, supervisor_pid: int) -> NotRunning:
     return NotRunning(error.what, error.why, error.hint)
 
 
-def _is_stopped(pid: int) -> bool:
+def _is_suspended(pid: int) -> bool:
     from kcluster.world import process_table  # noqa: PLC0415 - it imports asyncio
 
-    return pid > 0 and process_table.is_stopped(pid)
+    return pid > 0 and process_table.is_suspended(pid)
 
 
 WARN_AFTER_MS = 2_000
@@ -304,15 +304,15 @@ class BusClient(ZmqClient):
     """Connections to any number of server processes, which receive requests at the same time."""
 
     def __init__(self) -> None:
-        self._context = ClientContext()
+        self._context = ZmqContextWithoutFinalizer()
         self._sockets: dict[tuple[int, int], zmq.Socket[bytes]] = {}
         """The socket for each (process id, incarnation). Each start of a process is a new
         incarnation, with its own address."""
         self._numbers = itertools.count(1)
         watch_for_fork(self)
 
-    def forked(self) -> None:
-        self._context = ClientContext()
+    def after_fork_in_child(self) -> None:
+        self._context = ZmqContextWithoutFinalizer()
         self._sockets = {}
 
     def disconnect(self, process: bus.ProcessState) -> None:
@@ -332,7 +332,7 @@ class BusClient(ZmqClient):
         """Send the message `make_request(number)` to each process, and return the responses by
         process id. Processes that do not respond in time are left out. A response with another
         `request` number belongs to an earlier request and is dropped."""
-        check_for_fork()
+        notify_if_forked()
         number = next(self._numbers)
         poller = zmq.Poller()
         waiting: dict[zmq.Socket[bytes], bus.ProcessState] = {}

@@ -22,7 +22,7 @@ import msgspec
 from kcluster.basics.model import COORDINATOR, format_address
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import InvalidInput, NotRunning, UsageError
-from kcluster.supervisor_client.listeners import OtherListener, local_host
+from kcluster.supervisor_client.listeners import ExtraListener, connectable_host
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class ClusterFile(msgspec.Struct):
     """Whether brokers also listen on the bridges to containers."""
     bridges: list[str] = []
     """The addresses of these bridges at the last start."""
-    listeners: list[OtherListener] = []
+    listeners: list[ExtraListener] = []
     first_id: int = 1
     """The id of the first broker of a new cluster; the others count up from it."""
     brokers: list[BrokerEntry] = msgspec.field(name="seats", default_factory=list)
@@ -98,7 +98,7 @@ class ClusterFile(msgspec.Struct):
         return {**self.options, LIKE_KAFKA: self.like_kafka} if self.like_kafka else self.options
 
     @property
-    def session_ms(self) -> int:
+    def broker_session_ms(self) -> int:
         """How long the controller waits for a heartbeat before it fences a broker."""
         from kcluster.config import Settings  # noqa: PLC0415 - few commands need the settings
 
@@ -117,7 +117,7 @@ class ClusterFile(msgspec.Struct):
     @property
     def local_host(self) -> str:
         """The host at which programs on this machine reach the brokers."""
-        return self.advertise or local_host(self.hosts[0])
+        return self.advertise or connectable_host(self.hosts[0])
 
     @property
     def bootstrap(self) -> str:
@@ -157,9 +157,9 @@ def is_valid_cluster_name(text: str) -> bool:
 
 def check_cluster_name(name: str) -> str:
     if not is_valid_cluster_name(name):
-        from kcluster.supervisor_client.option_names import start_command  # noqa: PLC0415 - rarely needed
+        from kcluster.supervisor_client.option_names import start_hint  # noqa: PLC0415 - rarely needed
 
-        raise InvalidInput(f"invalid cluster name {name!r}", NAME_RULE, start_command(name="dev"))
+        raise InvalidInput(f"invalid cluster name {name!r}", NAME_RULE, start_hint(name="dev"))
     return name
 
 
@@ -342,7 +342,7 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     if is_data_missing(name):
         raise data_missing_error(name)
     require_local_name(name)
-    if (renamed := _find_new_name(name)) is not None:
+    if (renamed := _find_renamed_cluster(name)) is not None:
         what = f"the directory of cluster {name} is called {renamed} now"
         why = "the name of a cluster is that of its directory"
         raise NotRunning(what, why, f"kcluster up -c {renamed}")
@@ -351,7 +351,7 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     raise NotRunning(f"there is no cluster {name}", why, f"kcluster up -c {name}")
 
 
-def _find_new_name(name: str) -> str | None:
+def _find_renamed_cluster(name: str) -> str | None:
     """Return the new name of a cluster whose directory was renamed since its last start."""
     for other, directory in list_clusters():
         with contextlib.suppress(UsageError):

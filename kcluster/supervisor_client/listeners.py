@@ -30,7 +30,7 @@ _NAME = re.compile(r"[a-zA-Z0-9_]([a-zA-Z0-9_.-]{0,253}[a-zA-Z0-9_])?\.?")
 _IPV6 = re.compile(r"[0-9a-fA-F:.]*:[0-9a-fA-F:.]*(%[a-zA-Z0-9_.-]+)?")
 
 
-class OtherListener(msgspec.Struct):
+class ExtraListener(msgspec.Struct):
     """An additional listener, as the option `--listen` defines it."""
 
     host: str
@@ -53,14 +53,14 @@ class OtherListener(msgspec.Struct):
         return format_address(self.host, self.port) + (f"={advertised}" if advertised else "")
 
 
-def local_host(host: str) -> str:
+def connectable_host(host: str) -> str:
     """Return the host with which programs on this machine connect to a listener on `host`."""
     return "127.0.0.1" if host in WILDCARDS else host
 
 
 def split_hosts(text: str) -> list[str]:
     """Parse `--host`: addresses or names, returned without brackets. Raises UsageError."""
-    from kcluster.supervisor_client.option_names import option_name, start_command  # noqa: PLC0415 - see above
+    from kcluster.supervisor_client.option_names import option_name, start_hint  # noqa: PLC0415 - see above
 
     hosts = [_without_brackets(item.strip()) for item in text.split(",")]
     for host in hosts:
@@ -68,14 +68,14 @@ def split_hosts(text: str) -> list[str]:
             raise InvalidInput(
                 f"{option_name('host')} {text}: {host!r} is not an address",
                 "it takes addresses of this machine without ports, separated by commas",
-                start_command(host="127.0.0.1,192.168.1.5", port=19092),
+                start_hint(host="127.0.0.1,192.168.1.5", port=19092),
             )
     return list(dict.fromkeys(hosts))
 
 
 def parse_advertise(text: str) -> str:
     """Parse `--advertise`: one name or address, or nothing. Raises UsageError."""
-    from kcluster.supervisor_client.option_names import option_name, start_command  # noqa: PLC0415 - see above
+    from kcluster.supervisor_client.option_names import option_name, start_hint  # noqa: PLC0415 - see above
 
     name = _without_brackets(text.strip())
     if not name:
@@ -97,19 +97,19 @@ def parse_advertise(text: str) -> str:
         raise InvalidInput(
             f"{advertise} {name}: clients cannot connect to that address",
             f"without {advertise}, each client receives the address to which it has connected",
-            start_command(host=name),
+            start_hint(host=name),
         )
     if not _is_host(name):
         raise InvalidInput(
             f"{advertise} {text} is not a host",
             "it takes a name or an address without a port, because each broker has its own port",
-            f"{start_command(advertise='myhost')}; for other ports kcluster up --listen "
+            f"{start_hint(advertise='myhost')}; for other ports kcluster up --listen "
             "0.0.0.0:29092=myhost:9092",
         )
     return name
 
 
-def parse_listen(text: str) -> OtherListener:
+def parse_listen(text: str) -> ExtraListener:
     """Parse "ADDRESS:PORT=NAME" or "ADDRESS:PORT=NAME:PORT". Raises UsageError."""
     address, _, advertised = text.strip().partition("=")
     host, port = _split_host_port(address)
@@ -121,7 +121,7 @@ def parse_listen(text: str) -> OtherListener:
             "brokers listen on ADDRESS, broker 1 on PORT, and clients receive NAME",
             "kcluster up --listen 0.0.0.0:29092=host.docker.internal",
         )
-    return OtherListener(host, port, name, advertised_port)
+    return ExtraListener(host, port, name, advertised_port)
 
 
 def _split_host_port(text: str) -> tuple[str, int]:

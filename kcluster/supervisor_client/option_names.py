@@ -1,7 +1,7 @@
 """Spells the start options in error messages as the user has to write them.
 
 A cluster is started by `kcluster up`, by `kcluster run`, or by a Python program. Code that refuses
-a start writes `option_name("port")` and `start_command(port=19092)`, and these become:
+a start writes `option_name("port")` and `start_hint(port=19092)`, and these become:
 
     up        --port    kcluster up --port 19092
     run       --port    kcluster run --port 19092 -- COMMAND
@@ -73,7 +73,7 @@ ANY_PORT: Final = OptionSpelling(
 )
 
 EPHEMERAL: Final = OptionSpelling(" --ephemeral", "", "")
-"""The suffix of a `start_command` for a cluster without a directory. Only `kcluster up` needs one,
+"""The suffix of a `start_hint` for a cluster without a directory. Only `kcluster up` needs one,
 because that is the default of the others."""
 
 CONFIG_EXAMPLE: Final = OptionSpelling(
@@ -84,7 +84,7 @@ CONFIG_EXAMPLE: Final = OptionSpelling(
 
 
 @contextmanager
-def option_spelling_for(front_end: FrontEnd) -> Iterator[None]:
+def use_option_spelling(front_end: FrontEnd) -> Iterator[None]:
     """Make errors in the block spell options as `up`, `run` or Python does. Outside of such a
     block, they are spelled for `kcluster up`."""
     before = _reader.set(front_end)
@@ -99,7 +99,7 @@ def option_name(name: str) -> str:
     return OPTIONS[name].text or f"kcluster up {OPTIONS[name].up}"
 
 
-def start_command(**values: object) -> str:
+def start_hint(**values: object) -> str:
     """Return the command or the Python expression that starts a cluster with these `OPTIONS`.
     Values that are None are left out, and `timeout` is in seconds."""
     options = {name: value for name, value in values.items() if value is not None}

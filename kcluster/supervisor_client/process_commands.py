@@ -19,7 +19,7 @@ from kcluster.wire.bus import control as c
 ProcessCommand = c.Kill | c.Pause | c.Resume | c.Start | c.Restart | c.Stop
 
 
-class ProcessAction(msgspec.Struct, frozen=True):
+class CommandWording(msgspec.Struct, frozen=True):
     name: str
     """The name of the `kcluster` command."""
     doing: str
@@ -28,13 +28,13 @@ class ProcessAction(msgspec.Struct, frozen=True):
     """The state of the processes afterwards."""
 
 
-VERBS: Final[dict[type[ProcessCommand], ProcessAction]] = {
-    c.Kill: ProcessAction("kill-broker", "killing", "killed"),
-    c.Pause: ProcessAction("pause-broker", "pausing", "paused"),
-    c.Resume: ProcessAction("resume-broker", "resuming", "running"),
-    c.Start: ProcessAction("start-broker", "starting", "running"),
-    c.Restart: ProcessAction("restart-broker", "restarting", "running"),
-    c.Stop: ProcessAction("stop-broker", "stopping", "stopped"),
+VERBS: Final[dict[type[ProcessCommand], CommandWording]] = {
+    c.Kill: CommandWording("kill-broker", "killing", "killed"),
+    c.Pause: CommandWording("pause-broker", "pausing", "paused"),
+    c.Resume: CommandWording("resume-broker", "resuming", "running"),
+    c.Start: CommandWording("start-broker", "starting", "running"),
+    c.Restart: CommandWording("restart-broker", "restarting", "running"),
+    c.Stop: CommandWording("stop-broker", "stopping", "stopped"),
 }
 
 

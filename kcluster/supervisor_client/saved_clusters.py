@@ -49,14 +49,14 @@ class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def to_json(self) -> bytes:
         """Return the content of the file in which this cluster is saved."""
-        return msgspec.json.encode(_ReadOnlyWrapper(self) if self.is_read_only else self)
+        return msgspec.json.encode(_ReadOnlyFileFormat(self) if self.is_read_only else self)
 
 
-class _ReadOnlyWrapper(msgspec.Struct, frozen=True):
+class _ReadOnlyFileFormat(msgspec.Struct, frozen=True):
     read_only: SavedCluster | None = None
 
 
-msgspec.json.Decoder(_ReadOnlyWrapper)  # before any thread needs it: see `_DECODER` in find.py
+msgspec.json.Decoder(_ReadOnlyFileFormat)  # before any thread needs it: see `_DECODER` in find.py
 
 
 def read_saved_cluster(name: str) -> SavedCluster | None:
@@ -67,7 +67,7 @@ def read_saved_cluster(name: str) -> SavedCluster | None:
     path = saved_cluster_file(name)
     try:
         content = path.read_bytes()
-        if (inner := msgspec.json.decode(content, type=_ReadOnlyWrapper).read_only) is not None:
+        if (inner := msgspec.json.decode(content, type=_ReadOnlyFileFormat).read_only) is not None:
             return msgspec.structs.replace(inner, is_read_only=True)
         return msgspec.json.decode(content, type=SavedCluster)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:

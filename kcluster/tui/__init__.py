@@ -13,7 +13,7 @@ page_sources     opens the connections of pages, and reads the journal for them
 watch_feed       follows the cluster in a thread
 feeds            runs actions, fetches the data of pages, and follows the load, in threads
 actions          defines what keys do to the cluster, such as killing a broker
-client_actions   makes the actions that use `Admin`
+admin_actions    makes the actions that use `Admin`
 lesson_text      draws an open lesson
 
 pages/           has the pages, one file each, with their keys and lines

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.model import COORDINATOR
 from kcluster.cluster.faults import Faults
-from kcluster.cluster.operations.leader_ahead import kill_leader_ahead
+from kcluster.cluster.operations.leader_ahead import kill_leader_ahead_of_isr
 from kcluster.observe.event_traces import FaultSet, convert_event
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
@@ -45,7 +45,7 @@ FAULTS_SHOWN = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Action:
+class ClusterAction:
     command: str
     """The equivalent command line."""
     broker: int
@@ -60,27 +60,34 @@ class Action:
 
 
 def _supervisor_action(
-    view: View, command: c.Command, words: str, doing: str, done: str, broker: int = -1
-) -> Action:
+    view: View,
+    command: c.Command,
+    command_words: str,
+    progress_text: str,
+    success_text: str,
+    broker: int = -1,
+) -> ClusterAction:
     """Return the action that sends `command` to the supervisor, as `kcluster WORDS` does."""
 
     def send_command() -> object:
         with connect(view.name) as control:
             return control.run_command(command, TIMEOUT_MS)
 
-    return Action(_command_line(view, words), broker, doing, done, send_command)
+    return ClusterAction(
+        _command_line(view, command_words), broker, progress_text, success_text, send_command
+    )
 
 
 def _command_line(view: View, words: str) -> str:
     suffix = "" if view.name == DEFAULT_CLUSTER else f" -c {view.name}"
-    return rewrite_commands(f"kcluster {words}{suffix}")
+    return make_hints_runnable(f"kcluster {words}{suffix}")
 
 
 def _process_name(id: int) -> str:
     return f"broker {id}" if id != COORDINATOR else "coordinator"
 
 
-def process_action(view: View, command: ProcessCommand) -> Action:
+def process_action(view: View, command: ProcessCommand) -> ClusterAction:
     """Return the action that kills, pauses, resumes, starts, restarts or stops processes."""
     verb, names = VERBS[type(command)], ", ".join(map(_process_name, command.ids))
     match command:
@@ -98,29 +105,29 @@ def process_action(view: View, command: ProcessCommand) -> Action:
     return _supervisor_action(view, command, words, doing, done, broker=command.ids[0])
 
 
-def add_broker_action(view: View) -> Action:
+def add_broker_action(view: View) -> ClusterAction:
     doing, done = "adding a broker", "a broker was added"
     return _supervisor_action(view, c.AddBroker(), "add-broker", doing, done)
 
 
-def isolate_action(view: View, id: int) -> Action:
+def isolate_action(view: View, id: int) -> ClusterAction:
     side = str(id) if id != COORDINATOR else "coordinator"
-    return Action(
+    return ClusterAction(
         _command_line(view, f"fault link {side}-all"), id, f"isolating {_process_name(id)}",
         f"{_process_name(id)} and the other processes cannot reach each other",
         partial(Faults(partial(connect, view.name)).link, side, "all"),
     )  # fmt: skip
 
 
-def heal_action(view: View, number: int | None = None) -> Action:
+def heal_action(view: View, fault_number: int | None = None) -> ClusterAction:
     """Return the action that ends the fault with this number, or all faults."""
-    if number is None:
+    if fault_number is None:
         return _supervisor_action(view, c.Heal(), "heal", "ending all faults", "no fault is active")
-    doing, done = f"ending fault {number}", f"fault {number} has ended"
-    return _supervisor_action(view, c.Heal([number]), f"heal {number}", doing, done)
+    doing, done = f"ending fault {fault_number}", f"fault {fault_number} has ended"
+    return _supervisor_action(view, c.Heal([fault_number]), f"heal {fault_number}", doing, done)
 
 
-def end_outage_action(view: View, outage: Outage) -> Action:
+def end_outage_action(view: View, outage: Outage) -> ClusterAction:
     """Return the action that ends an outage: it heals the fault, or resumes or starts the
     processes."""
     if outage.kind == "fault":
@@ -131,54 +138,57 @@ def end_outage_action(view: View, outage: Outage) -> Action:
     return replace(action, done=f"{', '.join(map(_process_name, ids))}: running")
 
 
-def elect_leaders_action(view: View) -> Action:
-    def elect() -> None:
+def elect_leaders_action(view: View) -> ClusterAction:
+    def elect_preferred_leaders() -> None:
         with view.admin(TIMEOUT_MS) as admin:
             admin.elect_leaders()
 
-    return Action(
+    return ClusterAction(
         _command_line(view, "elect-leaders"), -1, "electing preferred leaders",
-        "preferred leaders lead their partitions, where they run and are in sync", elect,
+        "preferred leaders lead their partitions, where they run and are in sync",
+        elect_preferred_leaders,
     )  # fmt: skip
 
 
-def kill_leader_ahead_action(view: View, partition: PartitionStatus) -> Action:
+def kill_leader_ahead_action(view: View, partition: PartitionStatus) -> ClusterAction:
     """Return the action that kills the leader while it has records that no follower has copied.
     These records were already acknowledged to producers with acks=1."""
     name = str(partition.tp)
 
-    def carry_out() -> str:
-        texts = kill_leader_ahead(view.name, name).sentences
+    def kill_and_report_loss() -> str:
+        texts = kill_leader_ahead_of_isr(view.name, name).report_lines
         return texts[min(2, len(texts) - 1)]  # what was lost
 
-    return Action(
+    return ClusterAction(
         _command_line(view, f"kill-broker --leader-of {shlex.quote(name)} --pause-followers"),
         partition.leader, f"killing broker {partition.leader} ahead of its followers", "",
-        carry_out,
+        kill_and_report_loss,
     )  # fmt: skip
 
 
-def load_command(view: View) -> str:
+def load_test_command_line(view: View) -> str:
     return _command_line(view, " ".join(LOAD))
 
 
 # --- keys and menus -----------------------------------------------------------------------
 
 
-def pause_or_resume(view: View) -> Action:
+def pause_or_resume_action(view: View) -> ClusterAction:
     ids = [view.selected]
-    return process_action(view, c.Resume(ids) if view.selected_state == "paused" else c.Pause(ids))
+    return process_action(
+        view, c.Resume(ids) if view.selected_process_state == "paused" else c.Pause(ids)
+    )
 
 
-def restart_or_start(view: View) -> Action:
-    ids, state = [view.selected], view.selected_state
+def restart_or_start_action(view: View) -> ClusterAction:
+    ids, state = [view.selected], view.selected_process_state
     if state == "paused":
         return process_action(view, c.Resume(ids))
     is_up = state in ("running", "starting")
     return process_action(view, c.Restart(ids) if is_up else c.Start(ids))
 
 
-PerformAction = Callable[[Action], object]
+PerformAction = Callable[[ClusterAction], object]
 """A callback that performs the action that was chosen in a menu."""
 
 
@@ -192,28 +202,28 @@ def kill_menu(view: View, perform_action: PerformAction) -> Menu:
         silently = process_action(view, c.Kill(ids, is_silent=True))
         choices.append(MenuChoice("s", "SIGKILL, silently", partial(perform_action, silently)))
     return Menu(
-        f"kill {view.selected_name} with", choices, digits=view.broker_key_range,
-        again=lambda key: kill_menu(view, perform_action) if _select_by_key(view, key) else None,
+        f"kill {view.selected_process_name} with", choices, digits=view.broker_hotkeys,
+        again=lambda key: kill_menu(view, perform_action) if _select_broker(view, key) else None,
     )  # fmt: skip
 
 
-def _select_by_key(view: View, key: str) -> bool:
+def _select_broker(view: View, key: str) -> bool:
     """Select a process if the key is a digit, n or N. Return whether one was selected."""
     if key in ("n", "N"):
-        view.select_next(1 if key == "n" else -1)
+        view.select_next_process(1 if key == "n" else -1)
         return True
-    return len(key) == 1 and key in "0123456789" and view.select(int(key))
+    return len(key) == 1 and key in "0123456789" and view.select_process(int(key))
 
 
 def faults_menu(
     view: View, partition: PartitionStatus | None, perform_action: PerformAction
 ) -> Menu:
     """Return the menu of faults for the selected process and for the leader of `partition`."""
-    id, name = view.selected, view.selected_name
+    id, name = view.selected, view.selected_process_name
     seconds, restart_s = PAUSE_MS // 1000, RESTART_AFTER_MS // 1000
     choices: list[MenuChoice] = []
 
-    def add_choice(key: str, text: str, action: Action) -> None:
+    def add_choice(key: str, text: str, action: ClusterAction) -> None:
         choices.append(MenuChoice(key, text, lambda: perform_action(action)))
 
     active = view.snapshot.faults if view.snapshot is not None else []
@@ -234,9 +244,9 @@ def faults_menu(
     add_choice("e", "elect preferred leaders", elect_leaders_action(view))
     add_choice("a", "add a broker", add_broker_action(view))
     return Menu(
-        "faults", choices, digits=view.broker_key_range,
+        "faults", choices, digits=view.broker_hotkeys,
         again=lambda key: (
-            faults_menu(view, partition, perform_action) if _select_by_key(view, key) else None
+            faults_menu(view, partition, perform_action) if _select_broker(view, key) else None
         ),
         facts=[f"fault {fault.number}: {fault.text}" for fault in active[-FAULTS_SHOWN:]],
     )  # fmt: skip

@@ -18,7 +18,7 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui import actions, keys
-from kcluster.tui.feeds import LoadFeed, PageFeed, run_in_thread, start_action
+from kcluster.tui.feeds import LoadRunThread, PageFetchThread, run_in_thread, start_action
 from kcluster.tui.frame import BROKERS_LINE, Frame
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.page import FAR, Page
@@ -28,7 +28,7 @@ from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.terminal.driver import TerminalDriver
 from kcluster.tui.terminal.shutdown import TuiShutdownGuard
-from kcluster.tui.view import UserAction, View
+from kcluster.tui.view import RecordedKeyPress, View
 from kcluster.tui.watch_feed import WatchFeed, error_text
 from kcluster.tui.widgets.canvas import Canvas
 from kcluster.tui.widgets.dialog import Dialog, Menu, MenuChoice, Prompt
@@ -50,10 +50,10 @@ class Top(App[str]):
     ENABLE_COMMAND_PALETTE = False
     CSS = "Screen { background: ansi_default; overflow: hidden; }"
 
-    class Found(Message):
+    class UpdateQueued(Message):
         """Says that the thread that watches the cluster has queued an update or an error."""
 
-    class Call(Message):
+    class RunCallback(Message):
         """Asks the event loop to run a function. Threads use it to change the view."""
 
         def __init__(self, do: Callable[[], object]) -> None:
@@ -87,18 +87,18 @@ class Top(App[str]):
         """The open pages. The first is a page of the bar, and the last one is shown."""
         self.dialog: Dialog | None = None
         self._leave_menu: Dialog | None = None
-        self.load_left: LoadFeed | None = None
+        self.load_left: LoadRunThread | None = None
         """The load whose report is still to be printed after the user has left the TUI."""
         self._watch = watch
-        self._page_feed: PageFeed | None = None
-        self._load_feed: LoadFeed | None = None
+        self._page_feed: PageFetchThread | None = None
+        self._load_feed: LoadRunThread | None = None
         self._bar = {name[0]: name for name in pages_in_bar(view)}
         """The names of the pages in the bar, by their keys."""
         self._frame = Frame(view, pages_in_bar(view))
         self._canvas = Canvas(self.draw, self.click, self.scroll, view.palette)
 
     @property
-    def page(self) -> Page:
+    def current_page(self) -> Page:
         """The page that is shown."""
         return self.pages[-1]
 
@@ -109,8 +109,8 @@ class Top(App[str]):
 
     def on_mount(self) -> None:
         if self._watch is not None:
-            self._watch.on_found = lambda: self.post_message(self.Found())
-            self.on_top_found()
+            self._watch.on_found = lambda: self.post_message(self.UpdateQueued())
+            self.on_top_update_queued()
         if self.ending is not None:
             exit_soon = partial(self.call_in_event_loop, self._exit_without_asking)
             self.ending.set_exit_callback(exit_soon)
@@ -123,7 +123,7 @@ class Top(App[str]):
     def on_unmount(self) -> None:
         if self._watch is not None:
             self._watch.stop()
-        if self._load_feed is not None and self.view.load.is_on and self.load_left is None:
+        if self._load_feed is not None and self.view.load.is_running and self.load_left is None:
             self._load_feed.kill()
         if self._page_feed is not None:
             self._page_feed.stop()
@@ -132,25 +132,25 @@ class Top(App[str]):
 
     def call_in_event_loop(self, callback: Callable[[], object]) -> None:
         """Run `callback` in the event loop and then draw. May be called from any thread."""
-        self.post_message(self.Call(callback))
+        self.post_message(self.RunCallback(callback))
 
-    def on_top_found(self) -> None:
+    def on_top_update_queued(self) -> None:
         while self._watch is not None and not self._watch.found.empty():
             match self._watch.found.get():
                 case str(problem):
                     self.view.problem = problem
                     self.draw()
                 case update:
-                    self.update(update)
+                    self.apply_cluster_update(update)
 
-    def update(self, update: ClusterUpdate) -> None:
+    def apply_cluster_update(self, update: ClusterUpdate) -> None:
         """Show a new state of the cluster."""
         self.view.update(update)
         if not self.view.is_frozen:
-            self.page.update()
+            self.current_page.on_cluster_update()
             self.draw()
 
-    def on_top_call(self, message: Call) -> None:
+    def on_top_run_callback(self, message: RunCallback) -> None:
         message.do()
         self.draw()
 
@@ -173,15 +173,19 @@ class Top(App[str]):
     def open(self, page: Page) -> None:
         self._show_pages([*self.pages, page])
 
-    def open_partition(self, topic: str, partition: int, above: Page | None = None) -> None:
+    def open_partition(self, topic: str, partition: int, records_page: Page | None = None) -> None:
         from kcluster.tui.pages.partition import PartitionPage  # noqa: PLC0415 - slow
 
-        page = PartitionPage(self, topic, partition, above)
-        shown = page.partition()
-        if shown is not None and not shown.is_offline and self.view.selected_state == "running":
+        page = PartitionPage(self, topic, partition, records_page)
+        shown = page.selected_partition()
+        if (
+            shown is not None
+            and not shown.is_offline
+            and self.view.selected_process_state == "running"
+        ):
             # The key `k` kills the broker that the page is about. But one that was killed stays
             # selected, so that `r` starts it.
-            self.view.select(shown.leader)
+            self.view.select_process(shown.leader)
         self.open(page)
 
     def open_records(self, topic: str, partition: int | None = None) -> None:
@@ -191,7 +195,7 @@ class Top(App[str]):
 
     def switch_to(self, page_class: type[Page]) -> None:
         page = self._top_level_page(page_class)
-        if page is not self.page:
+        if page is not self.current_page:
             self._show_pages([page])
 
     def back(self) -> None:
@@ -202,10 +206,10 @@ class Top(App[str]):
             self._page_feed.stop()
             self._page_feed = None
         self.pages = pages
-        if self.page.every_s:
-            self._page_feed = PageFeed(self.page, self.call_in_event_loop)
+        if self.current_page.every_s:
+            self._page_feed = PageFetchThread(self.current_page, self.call_in_event_loop)
             self._page_feed.start()
-        self.page.update()
+        self.current_page.on_cluster_update()
         self.draw()
 
     def show_dialog(self, dialog: Dialog) -> None:
@@ -227,7 +231,7 @@ class Top(App[str]):
             self.view.show_note(f"not possible: this TUI was started {how}", "warn")
         return not self.view.is_read_only and self.view.snapshot is not None
 
-    def perform_action(self, action: actions.Action) -> None:
+    def perform_action(self, action: actions.ClusterAction) -> None:
         view = self.view
         view.add_command_event(action.command, action.broker)
         view.show_note(f"{action.doing}: {action.command}")
@@ -247,7 +251,7 @@ class Top(App[str]):
 
     async def on_event(self, event: events.Event) -> None:
         """Offer a key to the open dialog first, then to the page, and then to the application."""
-        if isinstance(event, events.Key) and self.press(event.key, event.character or ""):
+        if isinstance(event, events.Key) and self.handle_key(event.key, event.character or ""):
             self.draw()
         elif isinstance(event, events.Paste) and self.dialog is not None:
             self.dialog.paste(event.text)
@@ -255,7 +259,7 @@ class Top(App[str]):
         else:
             await super().on_event(event)
 
-    def press(self, key: str, character: str) -> bool:
+    def handle_key(self, key: str, character: str) -> bool:
         """Handle a key. Return False if it has no meaning here."""
         self.view.show_note("")
         if key == "ctrl+j":
@@ -265,7 +269,7 @@ class Top(App[str]):
             # Two of them always leave the TUI, whatever was open before the first.
             self.dialog = None
             if dialog is self._leave_menu:
-                self._leave(LEAVE_RUNNING, waits_for_load=False)
+                self._exit_after_load(LEAVE_RUNNING, waits_for_load=False)
                 return True
         elif dialog is not None:
             is_used = dialog.press(key, character)
@@ -274,10 +278,13 @@ class Top(App[str]):
             if is_used:
                 return True
         if (page := self._bar.get(key)) is not None:
-            self._record_key_action("page", page)
+            self._record_user_action("page", page)
             self.switch_to(import_page(page))
             return True
-        for target, entries in ((self.page, self.page.active_keys()), (self, keys.KEYS)):
+        for target, entries in (
+            (self.current_page, self.current_page.active_keys()),
+            (self, keys.KEYS),
+        ):
             for entry in self.view.available_keys(entries):
                 if key in entry.keys.split(","):
                     if not entry.breaks or self.may_change_cluster():
@@ -294,7 +301,7 @@ class Top(App[str]):
         """Call the method for a key. Its argument is given in the entry, or is the key itself for
         the digits and the cursor keys."""
         action, _, argument = entry.action.partition("(")
-        self._record_key_action(action, argument.rstrip(")") or str(self.view.selected))
+        self._record_user_action(action, argument.rstrip(")") or str(self.view.selected))
         method = getattr(target, f"{'action' if target is self else 'on'}_{action}")
         if argument:
             method(int(argument[:-1]))
@@ -303,8 +310,8 @@ class Top(App[str]):
         else:
             method()
 
-    def _record_key_action(self, action: str, about: str) -> None:
-        self.view.done.append(UserAction(action, self.page.name, about))
+    def _record_user_action(self, action: str, about: str) -> None:
+        self.view.done.append(RecordedKeyPress(action, self.current_page.name, about))
 
     def click(self, x: int, y: int) -> None:
         self.view.show_note("")
@@ -318,40 +325,40 @@ class Top(App[str]):
         elif y == 0:
             name = self._frame.page_bar(self.pages[0].name).value_at(x)
             if name is not None:
-                self.press(name[0], name[0])
+                self.handle_key(name[0], name[0])
         elif self.view.snapshot is not None and y >= self._frame.page_top:
-            self.page.click(x, y - self._frame.page_top)
+            self.current_page.click(x, y - self._frame.page_top)
         elif self.view.snapshot is not None and y == BROKERS_LINE:
-            id = self._frame.process_at(x, self._canvas.size.width)
+            id = self._frame.process_id_at(x, self._canvas.size.width)
             if id is not None:
-                self.view.select(id)
+                self.view.select_process(id)
         self.draw()
 
     def scroll(self, by: int) -> None:
         """Handle a turn of the mouse wheel. `by` is -1 for up."""
         if self.dialog is None:
-            self.page.move(by * WHEEL)
+            self.current_page.move(by * WHEEL)
             self.draw()
 
     # --- keys of all pages ----------------------------------------------------------------
 
     def action_select(self, id: int) -> None:
-        if not self.view.select(id):
+        if not self.view.select_process(id):
             self.view.show_note(f"there is no broker {id}", "warn")
 
     def action_next_broker(self, by: int) -> None:
-        self.view.select_next(by)
+        self.view.select_next_process(by)
 
     def action_move(self, key: str) -> None:
-        room = self.page.room
+        room = self.current_page.room
         by = {"up": -1, "down": 1, "pageup": -room, "pagedown": room, "home": -FAR, "end": FAR}
-        self.page.move(by[key])
+        self.current_page.move(by[key])
 
     def action_enter(self) -> None:
-        self.page.open_selected()
+        self.current_page.open_selected()
 
     def action_escape(self) -> None:
-        if not self.page.handle_escape():
+        if not self.current_page.handle_escape():
             self.back()
 
     def action_level(self) -> None:
@@ -364,9 +371,9 @@ class Top(App[str]):
         self.switch_to(Events)
 
     def action_log(self) -> None:
-        from kcluster.tui.pages.log import LogPage  # noqa: PLC0415 - slow
+        from kcluster.tui.pages.process_log import ProcessLogPage  # noqa: PLC0415 - slow
 
-        self._toggle_page(LogPage, lambda: LogPage(self))
+        self._toggle_page(ProcessLogPage, lambda: ProcessLogPage(self))
 
     def action_clients(self) -> None:
         from kcluster.tui.pages.clients import Clients  # noqa: PLC0415 - rarely needed
@@ -398,19 +405,19 @@ class Top(App[str]):
             view.show_note(f"saved as {path}", "good")
 
     def action_help(self) -> None:
-        page = self.page
+        page = self.current_page
         self._toggle_page(Help, lambda: Help(self, page, pages_in_bar(self.view)))
 
     def _toggle_page(self, kind: type[Page], make: Callable[[], Page]) -> None:
         """Open a page, or go back when it is shown already."""
-        if isinstance(self.page, kind):
+        if isinstance(self.current_page, kind):
             self.back()
         else:
             self.open(make())
 
     def action_run(self) -> None:
         if self.view.companion is not None:
-            self.view.companion.on_run()
+            self.view.companion.run_step_commands()
 
     # --- keys that change the cluster -----------------------------------------------------
 
@@ -418,10 +425,10 @@ class Top(App[str]):
         self.show_dialog(actions.kill_menu(self.view, self.perform_action))
 
     def action_pause(self) -> None:
-        self.perform_action(actions.pause_or_resume(self.view))
+        self.perform_action(actions.pause_or_resume_action(self.view))
 
     def action_restart(self) -> None:
-        self.perform_action(actions.restart_or_start(self.view))
+        self.perform_action(actions.restart_or_start_action(self.view))
 
     def action_stop(self) -> None:
         if self.view.selected == COORDINATOR:
@@ -431,23 +438,27 @@ class Top(App[str]):
             self.perform_action(actions.process_action(self.view, Stop([self.view.selected])))
 
     def action_faults(self) -> None:
-        self.show_dialog(actions.faults_menu(self.view, self.page.partition(), self.perform_action))
+        self.show_dialog(
+            actions.faults_menu(
+                self.view, self.current_page.selected_partition(), self.perform_action
+            )
+        )
 
     def action_load(self) -> None:
         state = self.view.load
         if state.phase == "ending":
             self.view.show_note("the load is reading every replica; its result follows", "warn")
-        elif state.is_on and self._load_feed is not None:
+        elif state.is_running and self._load_feed is not None:
             state.phase = "ending"
-            self._load_feed.finish()
+            self._load_feed.stop_and_verify()
         else:
             self._start_load()
 
     def _start_load(self) -> None:
         view = self.view
-        state = view.load = LoadState("starting", command=actions.load_command(view))
+        state = view.load = LoadState("starting", command=actions.load_test_command_line(view))
         view.add_command_event(state.command)
-        self._load_feed = LoadFeed(
+        self._load_feed = LoadRunThread(
             view.name,
             lambda latest: self.call_in_event_loop(lambda: state.update(latest)),
             lambda problem: self.call_in_event_loop(lambda: state.fail(problem)),
@@ -461,32 +472,37 @@ class Top(App[str]):
     def action_leave(self) -> None:
         view = self.view
         if view.is_read_only or view.is_external or view.problem or view.snapshot is None:
-            self._leave(LEAVE_RUNNING)
+            self._exit_after_load(LEAVE_RUNNING)
             return
-        keep, stop = partial(self._leave, LEAVE_RUNNING), partial(self._leave, STOP_CLUSTER)
+        keep, stop = (
+            partial(self._exit_after_load, LEAVE_RUNNING),
+            partial(self._exit_after_load, STOP_CLUSTER),
+        )
         choices = [
             MenuChoice("q", "keep the cluster running (also Ctrl-C)", keep),
             MenuChoice("s", "stop it and keep its data", stop),
         ]
-        title = "leave, end the load and print its result" if view.load.is_on else "leave the TUI"
+        title = (
+            "leave, end the load and print its result" if view.load.is_running else "leave the TUI"
+        )
         self.dialog = self._leave_menu = Menu(title, choices)
 
-    def _leave(self, result: str, *, waits_for_load: bool = True) -> None:
+    def _exit_after_load(self, result: str, *, waits_for_load: bool = True) -> None:
         """End the application. A running load ends first, and its result is shown. When the user
         does not wait for the result, it is printed in the terminal."""
 
-        def leave() -> None:
+        def exit_tui() -> None:
             self.load_left = self._load_feed
             self.exit(result)
 
         state = self.view.load
-        feed = self._load_feed if state.is_on else None
+        feed = self._load_feed if state.is_running else None
         if feed is not None and state.phase != "ending":
             state.phase = "ending"
-            feed.finish()
+            feed.stop_and_verify()
         if feed is None or not waits_for_load:
-            leave()
+            exit_tui()
             return
         from kcluster.tui.pages.load_result import LoadResultPage  # noqa: PLC0415 - slow
 
-        self.open(LoadResultPage(self, leave))
+        self.open(LoadResultPage(self, exit_tui))

@@ -1,8 +1,8 @@
 """Background threads that fetch data for the TUI and pass it to a callback.
 
 run_in_thread   calls a function in a thread, such as an action
-PageFeed        the data of a page, fetched again and again while the page is shown
-LoadFeed        figures of a checked load, which runs in a child process
+PageFetchThread        the data of a page, fetched again and again while the page is shown
+LoadRunThread        figures of a checked load, which runs in a child process
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker
 from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
 from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedVerdict
-from kcluster.tui.actions import LOAD, Action
+from kcluster.tui.actions import LOAD, ClusterAction
 from kcluster.tui.page import Page
 from kcluster.tui.watch_feed import error_text
 
@@ -33,7 +33,7 @@ FIGURES_S: Final = 0.4
 """The minimum time between two updates of the load's figures, so that its rate does not flicker."""
 
 
-def start_action(action: Action, on_finished: Callable[[str, str], object]) -> None:
+def start_action(action: ClusterAction, on_finished: Callable[[str, str], object]) -> None:
     """Run the action in a thread, and then call `on_finished` with the error message and the
     action's result. Each is "" if there was no error, or if the result is not a string."""
 
@@ -45,7 +45,7 @@ def start_action(action: Action, on_finished: Callable[[str, str], object]) -> N
     )
 
 
-class PageFeed(threading.Thread):
+class PageFetchThread(threading.Thread):
     """A thread that calls a page's `fetch` repeatedly while that page is shown."""
 
     def __init__(self, page: Page, do_soon: Callable[[Callable[[], object]], object]) -> None:
@@ -90,7 +90,7 @@ def run_in_thread(
     threading.Thread(target=call_and_report, name="work", daemon=True).start()
 
 
-class LoadFeed(threading.Thread):
+class LoadRunThread(threading.Thread):
     """Runs a load that writes records and then checks that none was lost. It runs in a worker
     process, so that it does not slow down the TUI."""
 
@@ -117,9 +117,9 @@ class LoadFeed(threading.Thread):
         )
         self.pid = self._worker.process.pid
 
-    def finish(self) -> None:
+    def stop_and_verify(self) -> None:
         """Have the load stop writing, read every replica, and report."""
-        self._worker.stop()
+        self._worker.request_stop()
 
     def kill(self) -> None:
         """End the load without a report."""
@@ -127,7 +127,7 @@ class LoadFeed(threading.Thread):
 
     def run(self) -> None:
         try:
-            self.report = self._worker.result(self._show_progress)
+            self.report = self._worker.wait_for_result(self._show_progress)
         except KclusterError as error:
             self.problem = f"error: {error}"
             self._on_problem(self.problem)

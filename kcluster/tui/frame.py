@@ -6,12 +6,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.tui import keys
-from kcluster.tui.overview import brokers, panels
+from kcluster.tui.overview import brokers, status_lines
 from kcluster.tui.page import Page
 from kcluster.tui.view import View
 from kcluster.tui.widgets.clickable import ClickableRow
 from kcluster.tui.widgets.dialog import Dialog, Prompt
-from kcluster.tui.widgets.lines import Line, Row, fit_line, plain_text, split_at_column, width_of
+from kcluster.tui.widgets.lines import Line, Row, fit_line, plain_text, slice_at_column, width_of
 from kcluster.tui.widgets.symbols import ASCII, to_ascii
 
 WIDTH_MIN, HEIGHT_MIN = 60, 16
@@ -45,19 +45,19 @@ class Frame:
         self.dialog_at = None
         if width < WIDTH_MIN or height < HEIGHT_MIN:
             return _too_small_notice(width, height)
-        lines = [self.page_bar(pages[0].name).line(width), panels.health_line(view, width)]
+        lines = [self.page_bar(pages[0].name).line(width), status_lines.health_line(view, width)]
         shown: object = pages[-1]
         below = []
         if view.companion is not None and view.companion is not shown:
             is_x_taken = keys.binds_key(pages[-1].active_keys(), "x")
-            banner = view.companion.banner(width, is_x_taken=is_x_taken)
+            banner = view.companion.task_banner_lines(width, is_x_taken=is_x_taken)
             below = [fit_line(line, width) for line in banner]
         below.append(self._footer(pages[-1], dialog, width))
         if view.snapshot is None:
             lines += [fit_line((), width)] * (height - len(lines) - len(below)) + below
         else:
             if height >= BROKERS_FROM and not pages[-1].has_brokers:
-                lines.append(brokers.status_line(view, width).line(width))
+                lines.append(brokers.broker_states_line(view, width).line(width))
             self.page_top = len(lines)
             page = pages[-1].draw(width, height - len(lines) - len(below))
             lines += [*page, *below]
@@ -85,26 +85,26 @@ class Frame:
         row.add("Shift+letter", "dim")
         return row
 
-    def process_at(self, x: int, width: int) -> int | None:
+    def process_id_at(self, x: int, width: int) -> int | None:
         """Return the id of the process that is shown at column `x` of the line about the
         brokers."""
         if self.page_top <= BROKERS_LINE:
             return None
-        return brokers.status_line(self._view, width).value_at(x)
+        return brokers.broker_states_line(self._view, width).value_at(x)
 
     def _footer(self, page: Page, dialog: Dialog | None, width: int) -> Line:
         """Return the last line of the TUI: a prompt, a note, or the list of keys."""
         view = self._view
         if isinstance(dialog, Prompt):
-            return dialog.line(width)
+            return dialog.draw_line(width)
         row = Row()
         if view.note:
             row.add(f" {view.note}  ", view.note_style or "focus")
             if width - row.width < KEYS_WIDTH_MIN:
                 return row.line(width)
         text = keys.footer_text(
-            width - row.width, view.broker_key_range, view.available_keys(keys.KEYS),
-            view.available_keys(page.active_keys()), view.selected_state,
+            width - row.width, view.broker_hotkeys, view.available_keys(keys.KEYS),
+            view.available_keys(page.active_keys()), view.selected_process_state,
             is_read_only=view.is_read_only,
         )  # fmt: skip
         return row.add(text, "dim").line(width)
@@ -115,8 +115,8 @@ class Frame:
         at_x, at_y = (width - wide) // 2, max(2, (len(lines) - len(overlay)) // 2)
         self.dialog_at = (at_x, at_y, at_x + wide, at_y + len(overlay))
         for place, line in enumerate(overlay, at_y):
-            behind = split_at_column(lines[place], at_x + wide, is_rest=True)
-            lines[place] = (*split_at_column(lines[place], at_x), *line, *behind)
+            behind = slice_at_column(lines[place], at_x + wide, is_rest=True)
+            lines[place] = (*slice_at_column(lines[place], at_x), *line, *behind)
 
 
 def _too_small_notice(width: int, height: int) -> list[Line]:

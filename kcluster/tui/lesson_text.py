@@ -9,7 +9,7 @@ from rich.cells import chop_cells
 from kcluster.basics.model import pluralize
 from kcluster.client_core.results import Group
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tools.learn.conditions import command_starts_with, idle_members, lag_of
+from kcluster.tools.learn.conditions import command_starts_with, count_idle_members, lag_of
 from kcluster.tools.learn.course import LessonCourse
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import EMPTY, Line, Row, clean, left, right, shorten, width_of
@@ -70,7 +70,7 @@ def text_block(
 # --- the parts of a lesson ------------------------------------------------------------------
 
 
-def guess_lines(
+def quiz_question_lines(
     course: LessonCourse, cursor_index: int, width: int, symbols: Symbols
 ) -> list[Line]:
     """Draw the opening of a lesson: what it will show, and the question whose answer the user
@@ -98,7 +98,7 @@ def step_lines(
     `advice` says what to do when the step takes too long."""
     lesson = course.open
     assert lesson is not None
-    assert lesson.step is not None
+    assert lesson.current_step is not None
     lines: list[Line] = []
     if before := lesson.noticed.get(lesson.place - 1):
         lines += [*text_block(before, width, "", DONE, "good"), EMPTY]
@@ -116,7 +116,7 @@ def step_lines(
         lines.append((("    the topics of this lesson are being created", "dim"),))
     elif any(
         command_starts_with(line, words)
-        for line in lesson.step.commands
+        for line in lesson.current_step.commands
         for words in lesson.read.own
     ):
         lines.append((("    this counts only when x runs it, not in another terminal", "dim"),))
@@ -131,7 +131,7 @@ def end_lines(course: LessonCourse, shown: int, width: int) -> list[Line]:
     end = lesson.lesson.end
     if shown:
         lines = [
-            *text_block(course.fill_in(end.why), width),
+            *text_block(course.resolve_placeholders(end.why), width),
             EMPTY,
             *text_block(lesson.lesson.learn, width, "title", DONE, "good"),
             EMPTY,
@@ -228,7 +228,7 @@ def _reads_any_topic(group: Group, topics: Iterable[str]) -> bool:
 
 
 def _group_line(group: Group) -> Line:
-    idle = idle_members(group)
+    idle = count_idle_members(group)
     without = f", {idle} without a partition" if idle else ""
     return (
         (f" group {clean(group.group)}: ", "label"),

@@ -53,7 +53,7 @@ class ListPage(Page, Generic[R]):
         """Return the line with the column names, or None if the list has none."""
         return None
 
-    def footer_lines(self, width: int, height: int) -> list[Line]:
+    def lines_below_list(self, width: int, height: int) -> list[Line]:
         """Return the lines below the list, for example details of the row under the cursor."""
         return []
 
@@ -117,7 +117,7 @@ class ListPage(Page, Generic[R]):
 
     def draw(self, width: int, height: int) -> list[Line]:
         inner, symbols = width - 2, self.view.symbols
-        below = self.footer_lines(width, height)
+        below = self.lines_below_list(width, height)
         height -= len(below)
         head = self.header_line(inner - 2)
         lines: list[Line] = [] if head is None else [((("  "), ""), *head)]

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.actions import Action
+from kcluster.tui.actions import ClusterAction
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Dialog
@@ -30,8 +30,9 @@ class PageHost(Protocol):
     def open(self, page: Page) -> None:
         """Show the page above the present one. Escape goes back."""
 
-    def open_partition(self, topic: str, partition: int, above: Page | None = None) -> None:
-        """Open the logs of a partition. `above` is the page of its records, if that is open."""
+    def open_partition(self, topic: str, partition: int, records_page: Page | None = None) -> None:
+        """Open the logs of a partition. `records_page` is the page of its records, if that is
+        open."""
 
     def open_records(self, topic: str, partition: int | None = None) -> None:
         """Open the records of a topic, or of one partition."""
@@ -45,7 +46,7 @@ class PageHost(Protocol):
     def show_dialog(self, dialog: Dialog) -> None:
         """Show a menu, a form or a prompt."""
 
-    def perform_action(self, action: Action) -> None:
+    def perform_action(self, action: ClusterAction) -> None:
         """Carry out a command on the cluster, and show it as an event."""
 
     def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
@@ -115,13 +116,13 @@ class Page:
     def click(self, x: int, y: int) -> None:
         """Handle a click at this place, counted from the upper left corner of the page."""
 
-    def partition(self) -> PartitionStatus | None:
+    def selected_partition(self) -> PartitionStatus | None:
         """The partition that the page is about, for the menu of faults."""
         return None
 
     # --- data -----------------------------------------------------------------------------
 
-    def update(self) -> None:
+    def on_cluster_update(self) -> None:
         """The application calls this when the view has a new snapshot or new events."""
 
     def watched_partitions(self) -> Sequence[tuple[str, int]]:

@@ -36,7 +36,7 @@ class PageConnections:
         self._admin = self._admin or self._view.admin(self._timeout_ms)
         return self._admin
 
-    def processes(self) -> tuple[ControlClient, BusClient]:
+    def control_and_bus_clients(self) -> tuple[ControlClient, BusClient]:
         """Return the connections to the supervisor and the servers of a local cluster."""
         self._processes = self._processes or (connect(self._view.name), BusClient())
         return self._processes
@@ -47,7 +47,7 @@ class PageConnections:
         self._admin = self._processes = None
 
 
-class JournalSummary(Generic[T]):
+class CachedJournalSummary(Generic[T]):
     """A value that is computed from all stored events, and again after a relevant new event."""
 
     def __init__(

@@ -34,7 +34,7 @@ class TuiLauncher:
         self._watch = watch
         symbols = ASCII if is_ascii else UNICODE
         self._view = View(watch.cluster, symbols, is_read_only, palette, watch.external, registry)
-        self._view.add_history(watch.before)
+        self._view.add_past_events(watch.before)
 
     def draw_first_picture(self, picture: FirstPicture) -> None:
         """Show the Overview, unless the cluster does not respond soon."""

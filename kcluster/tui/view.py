@@ -23,7 +23,7 @@ from kcluster.observe.snapshot import (
 )
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.keys import KeyBinding
-from kcluster.tui.overview.load_figures import LoadState, OtherLoads
+from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
@@ -32,7 +32,7 @@ from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
     from kcluster.registry.client import RegistryClient
 
 EVENTS_MAX = 2_000
@@ -62,7 +62,7 @@ COMMAND = "command"
 """The type of events about what this TUI did itself."""
 
 
-class UserAction(NamedTuple):
+class RecordedKeyPress(NamedTuple):
     """Something that the user has done in this TUI."""
 
     action: str
@@ -73,17 +73,17 @@ class UserAction(NamedTuple):
     """What the action was about, such as the selected broker's id or the name of a page."""
 
 
-class BackgroundPage(Protocol):
+class BackgroundLesson(Protocol):
     """A page that stays active while others are shown, such as the open lesson."""
 
-    def follow(self, update: ClusterUpdate) -> None:
+    def advance_lesson(self, update: ClusterUpdate) -> None:
         """Handle a new state of the cluster."""
 
-    def banner(self, width: int, *, is_x_taken: bool) -> list[Line]:
+    def task_banner_lines(self, width: int, *, is_x_taken: bool) -> list[Line]:
         """Draw the lines that other pages show above the list of keys. `is_x_taken` says whether
         the page that is shown uses the key x itself."""
 
-    def on_run(self) -> None:
+    def run_step_commands(self) -> None:
         """Handle the key x, when the page that is shown does not use it."""
 
 
@@ -93,7 +93,7 @@ class View:
     symbols: Symbols = UNICODE
     is_read_only: bool = False
     palette: Palette = EITHER
-    external: Target | None = None
+    external: ConnectionTarget | None = None
     """The address of a cluster that is known only through Kafka's requests, and how to authenticate
     there. None for the local cluster with this `name`."""
     registry: RegistryClient | None = None
@@ -117,10 +117,10 @@ class View:
     """Time of the snapshot at which the note was made."""
     load: LoadState = field(default_factory=LoadState)
     """The load that this TUI has started last."""
-    other_loads: OtherLoads = field(default_factory=OtherLoads)
-    done: deque[UserAction] = field(default_factory=lambda: deque(maxlen=DONE_MAX))
+    other_loads: OtherTerminalLoads = field(default_factory=OtherTerminalLoads)
+    done: deque[RecordedKeyPress] = field(default_factory=lambda: deque(maxlen=DONE_MAX))
     """What the user has done, the newest last."""
-    companion: BackgroundPage | None = None
+    companion: BackgroundLesson | None = None
     _pending: list[ClusterEvent] = field(default_factory=list)
     _pending_snapshot: ClusterSnapshot | None = None
     _seq: count[int] = field(default_factory=lambda: count(-2, -1))
@@ -157,15 +157,15 @@ class View:
         return [key for key in keys if key.only in (None, self.cluster_kind)]
 
     @property
-    def target(self) -> Target:
+    def connection_target(self) -> ConnectionTarget:
         """The address to which the TUI's Kafka clients connect. For an external cluster, some
         reachable brokers are added to the bootstrap address, because the broker there may be
         down."""
-        from kcluster.client.transport.connect import Target  # noqa: PLC0415 - the start needs no client
+        from kcluster.client.transport.connect import ConnectionTarget  # noqa: PLC0415 - the start needs no client
 
         to, snapshot = self.external, self.snapshot
         if to is None:
-            return Target(cluster=self.name)
+            return ConnectionTarget(cluster=self.name)
         if snapshot is None or snapshot.external is None:
             return to
         others = [format_address(b.host, b.port) for b in snapshot.brokers if self.is_reachable(b)]
@@ -182,7 +182,7 @@ class View:
         from kcluster.client.admin import connect_admin  # noqa: PLC0415 - as above
         from kcluster.client_core.admin import OPERATION_MS  # noqa: PLC0415 - as above
 
-        admin = connect_admin(self.target, timeout_ms or OPERATION_MS)
+        admin = connect_admin(self.connection_target, timeout_ms or OPERATION_MS)
         if self.is_external:
             try:
                 admin.cluster()  # Pages name brokers by id, so the client needs their addresses.
@@ -196,14 +196,14 @@ class View:
     def update(self, update: ClusterUpdate) -> None:
         self.problem = ""
         if self.companion is not None:
-            self.companion.follow(update)
+            self.companion.advance_lesson(update)
         if self.is_frozen:
             self._pending_snapshot = update.snapshot
             self._pending = (self._pending + update.events)[-EVENTS_MAX:]
             return
         self._apply_snapshot(update.snapshot, update.events)
 
-    def add_history(self, events: Iterable[ClusterEvent]) -> None:
+    def add_past_events(self, events: Iterable[ClusterEvent]) -> None:
         """Add the events that happened before the first update."""
         for event in events:
             self.recent_events.append(event)
@@ -236,13 +236,13 @@ class View:
             self.note = ""
         if snapshot.external is None:
             self.outages.update(snapshot, events)
-            self._sample_processes(snapshot)
+            self._sample_traffic_and_cpu(snapshot)
         else:
             self._sample_record_rates(snapshot)
         if self.selected not in self._selectable_ids():
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
 
-    def _sample_processes(self, snapshot: ClusterSnapshot) -> None:
+    def _sample_traffic_and_cpu(self, snapshot: ClusterSnapshot) -> None:
         at_ms = snapshot.at_ms
         self.traffic.setdefault(COORDINATOR, TrafficHistory()).update(snapshot.coordinator, at_ms)
         for broker in snapshot.brokers:
@@ -258,7 +258,7 @@ class View:
         for broker in snapshot.brokers:
             is_up = self.is_reachable(broker)
             rate = rates.get(broker.id) if broker.leads and is_up else 0.0
-            self.traffic[broker.id].add_records(rate, snapshot.at_ms, is_running=is_up)
+            self.traffic[broker.id].add_record_rate(rate, snapshot.at_ms, is_running=is_up)
 
     def records_per_s(self, partition: PartitionStatus) -> float | None:
         """Return the write rate that was measured for a partition of an external cluster, or
@@ -273,30 +273,34 @@ class View:
         """The load whose statistics the Overview shows. It is this TUI's own, unless that is not
         running and another terminal's is, or only another terminal has started one."""
         other = self.other_loads.newest
-        if other is None or self.load.is_on or (self.load.phase != "off" and not other.is_on):
+        if (
+            other is None
+            or self.load.is_running
+            or (self.load.phase != "off" and not other.is_running)
+        ):
             return self.load
         return other
 
     # --- brokers --------------------------------------------------------------------------
 
     @property
-    def selected_name(self) -> str:
+    def selected_process_name(self) -> str:
         return f"broker {self.selected}" if self.selected != COORDINATOR else "the coordinator"
 
     @property
-    def coordinator_key(self) -> str:
+    def coordinator_hotkey(self) -> str:
         """The key that selects the coordinator: C when the key 0 selects broker 0."""
         return "C" if any(broker.id == 0 for broker in self.brokers) else "0"
 
     @property
-    def selected_state(self) -> str:
+    def selected_process_state(self) -> str:
         for broker in self.brokers:
             if broker.id == self.selected:
                 return broker.state
         return self.snapshot.coordinator.state if self.snapshot is not None else ""
 
     @property
-    def broker_key_range(self) -> str:
+    def broker_hotkeys(self) -> str:
         """The digits that select a broker: 1-3, or 1 where there is one broker."""
         ids = [broker.id for broker in self.brokers if broker.id < 10]
         return f"{ids[0]}-{ids[-1]}" if len(ids) > 1 else "".join(map(str, ids))
@@ -308,11 +312,11 @@ class View:
         ids = [broker.id for broker in self.snapshot.brokers]
         return [COORDINATOR, *ids] if self.snapshot.external is None else ids
 
-    def select_next(self, by: int) -> None:
+    def select_next_process(self, by: int) -> None:
         if ids := self._selectable_ids():
             self.selected = ids[(ids.index(self.selected) + by) % len(ids)]
 
-    def select(self, id: int) -> bool:
+    def select_process(self, id: int) -> bool:
         """Select the process. Returns False when there is no such broker."""
         ids = self._selectable_ids()
         id = bus_address_of_id(id, ids)
@@ -323,7 +327,7 @@ class View:
 
     # --- events ---------------------------------------------------------------------------
 
-    def events(self) -> list[ClusterEvent]:
+    def filtered_events(self) -> list[ClusterEvent]:
         """The events that `level` selects, oldest first."""
         if self.level == "all":
             return list(self.recent_events)

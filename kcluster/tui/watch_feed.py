@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.watch import ClusterUpdate, watch
 from kcluster.processes.datadir.journal import last_events
@@ -16,7 +16,7 @@ from kcluster.supervisor_client.find import cluster_directory, running_cluster
 from kcluster.wire.bus.events import ClusterEvent
 
 if TYPE_CHECKING:
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
     from kcluster.observe.remote.watch import ExternalWatch
 
 AGAIN_S = 1.0
@@ -29,7 +29,9 @@ class WatchFeed(threading.Thread):
     """A thread that watches the cluster. It queues the updates until the application takes them, so
     it can start before the application."""
 
-    def __init__(self, name: str, interval_ms: int = 250, external: Target | None = None) -> None:
+    def __init__(
+        self, name: str, interval_ms: int = 250, external: ConnectionTarget | None = None
+    ) -> None:
         """Create the thread. Raises UsageError when the cluster cannot be reached. With `external`,
         the feed follows that cluster at a pace that depends on its size, and `name` is only its
         title."""
@@ -100,5 +102,5 @@ class WatchFeed(threading.Thread):
 def error_text(problem: KclusterError | OSError) -> str:
     if isinstance(problem, ControlTimeout | UsageError):
         hint = f"; try: {problem.hint}" if problem.hint else ""
-        return rewrite_commands(problem.what + hint)
+        return make_hints_runnable(problem.what + hint)
     return str(problem)

@@ -7,7 +7,7 @@ bus/                the messages between kcluster's own processes
 apis                the APIs and versions that brokers support
 offered_apis        those of them that each release of Apache Kafka has
 error_responses     puts an error into the response to any request
-name_lookup         finds APIs, errors and other codes by the names that people type
+code_lookup         finds APIs, errors and other codes by the names that people type
 consumer_protocol   the subscriptions and assignments of classic consumer groups
 acl, security       ACLs; the kinds of authentication and authorization that a cluster uses
 certificate_names   reads the name of a certificate's subject

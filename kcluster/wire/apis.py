@@ -59,24 +59,24 @@ class Api(msgspec.Struct, frozen=True):
         return version >= self.flexible_from and self.key != API_VERSIONS
 
     @property
-    def module(self) -> str:
+    def module_name(self) -> str:
         """The name of the modules for this API: `create_topics` for CreateTopics. They are in
         `wire/messages/`, in `core/broker/apis/`, and for some in `core/controller/apis/`."""
         return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", self.name).lower()
 
     @property
-    def request(self) -> type[Message]:
+    def request_class(self) -> type[Message]:
         return _message_class(self.key, "Request")
 
     @property
-    def response(self) -> type[Message]:
+    def response_class(self) -> type[Message]:
         return _message_class(self.key, "Response")
 
 
 @functools.cache
 def _message_class(api_key: int, suffix: str) -> type[Message]:
     api = APIS[api_key]
-    module = importlib.import_module(f"kcluster.wire.messages.{api.module}")
+    module = importlib.import_module(f"kcluster.wire.messages.{api.module_name}")
     cls: type[Message] = getattr(module, api.name + suffix)
     return cls
 

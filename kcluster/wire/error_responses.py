@@ -61,7 +61,9 @@ def error_response(
 ) -> Message:
     """Build the response that fails a whole request with `error`. `why` is the error message, for
     responses that have one. `version` is that of the request; without it, the latest."""
-    response: Message = _build_error_struct(APIS[api_key].response, request, error, why, version)
+    response: Message = _build_error_struct(
+        APIS[api_key].response_class, request, error, why, version
+    )
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
     return response
@@ -85,7 +87,7 @@ def _build_error_struct(
         if name in _ERRORS:
             value = error
         elif field.is_array and _has_error_field(field.type):
-            named = _matching_entries(field.type, request_part)
+            named = _request_entries_for(field.type, request_part)
             value = [_build_error_struct(field.type, entry, error, why, version) for entry in named]
         elif name == "error_message":
             value = why
@@ -102,7 +104,7 @@ def _build_error_struct(
     return response
 
 
-def _matching_entries(cls: Any, request_part: Any) -> list[Any]:
+def _request_entries_for(cls: Any, request_part: Any) -> list[Any]:
     """Return the entries in the request's lists that are answered by response structs of class
     `cls`."""
     if not isinstance(request_part, Struct):
@@ -119,7 +121,7 @@ def _matching_entries(cls: Any, request_part: Any) -> list[Any]:
         entry
         for field in lists
         for thing in getattr(request_part, field.name) or ()
-        for entry in _matching_entries(cls, thing)
+        for entry in _request_entries_for(cls, thing)
         if isinstance(entry, Struct)
     ]
 
@@ -137,14 +139,14 @@ def replace_with_error(
         _set_error(response, error, is_selected)
     else:
         for topic in filter(is_selected, topics_of(response)):
-            for part in partitions_in(topic, partition):
+            for part in entries_for_partition(topic, partition):
                 _set_error(part, error, None)
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
 
 
 def _set_error(response: Struct, error: int, is_selected: IsSelected | None) -> None:
-    if is_selected is not None and _is_topic(type(response)):
+    if is_selected is not None and _is_topic_struct(type(response)):
         if not is_selected(response):
             return
         is_selected = None
@@ -165,13 +167,13 @@ def topics_of(request: Struct) -> Iterator[Struct]:
     for field in fields_of(type(request)):
         if field.is_array and isinstance(field.type, type):
             for entry in getattr(request, field.name) or ():
-                if _is_topic(field.type):
+                if _is_topic_struct(field.type):
                     yield entry
                 else:
                     yield from topics_of(entry)
 
 
-def partitions_in(topic: Struct, partition: int) -> list[Any]:
+def entries_for_partition(topic: Struct, partition: int) -> list[Any]:
     """Return the entries for this partition in a topic of a request or a response."""
     parts = getattr(topic, _partition_field(type(topic)), None) or ()
     return [part for part in parts if _partition_index(part) == partition]
@@ -190,11 +192,11 @@ def _partition_field(cls: type[Struct]) -> str:
     return next((f.name for f in fields_of(cls) if f.is_array and "partition" in f.name), "")
 
 
-def has_topics(cls: type[Struct], *, with_partitions: bool = False) -> bool:
+def has_topic_field(cls: type[Struct], *, with_partitions: bool = False) -> bool:
     """Whether requests of this class can name topics, or partitions of topics."""
     return any(
-        (_is_topic(field.type) and (not with_partitions or _partition_field(field.type)))
-        or has_topics(field.type, with_partitions=with_partitions)
+        (_is_topic_struct(field.type) and (not with_partitions or _partition_field(field.type)))
+        or has_topic_field(field.type, with_partitions=with_partitions)
         for field in fields_of(cls)
         if field.is_array and isinstance(field.type, type)
     )
@@ -209,7 +211,7 @@ def split_request(
     selected, others = request, request
     has_others = False
     for field in fields_of(type(request)):
-        if field.is_array and isinstance(field.type, type) and _is_topic(field.type):
+        if field.is_array and isinstance(field.type, type) and _is_topic_struct(field.type):
             selected, _ = split_entries(selected, field.name, is_selected)
             _, others = split_entries(others, field.name, is_selected)
             if partition is not None and (name := _partition_field(field.type)):
@@ -276,7 +278,7 @@ def merge_partition_responses(response: Message, more: Message, is_selected: IsS
             getattr(topic, name).extend(getattr(refused, name))
 
 
-def request_order(request: Message) -> dict[str | bytes, int]:
+def request_positions(request: Message) -> dict[str | bytes, int]:
     """Return the position of each name and topic id in the request's lists, for `sort_results`."""
     places: dict[str | bytes, int] = {}
     for field in fields_of(type(request)):
@@ -288,7 +290,7 @@ def request_order(request: Message) -> dict[str | bytes, int]:
 
 def sort_results(response: M, order: Mapping[str | bytes, int]) -> M:
     """Sort the results in a response into the order of the request's entries. `order` is the
-    result of `request_order`."""
+    result of `request_positions`."""
 
     def position_in_request(result: Any) -> int:
         positions = (order[key] for key in _entry_keys(result) if key in order)
@@ -327,7 +329,7 @@ def _identifying_fields(cls: Any) -> frozenset[str]:
 
 
 @functools.cache
-def _is_topic(cls: type[Struct]) -> bool:
+def _is_topic_struct(cls: type[Struct]) -> bool:
     """Whether structs of this class stand for a topic."""
     names = cls.__struct_fields__
     has_name = "name" in names and "Topic" in cls.__name__

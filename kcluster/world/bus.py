@@ -40,7 +40,7 @@ from zmq.backend import zmq_poll
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.core.turn import Buffer, Event, MessageReceived, Send
+from kcluster.core.turn import Buffer, Event, MessageReceived, OutgoingMessage
 from kcluster.wire.bus.faults import ClientFault, LinkFault, SetFaults
 from kcluster.wire.bus.servers import (
     CLIENT_REQUESTS,
@@ -100,7 +100,7 @@ _JOINED: Final = bytes([JOINED])
 _PEER_IDENTITY = re.compile(rb"p(-?[0-9]{1,9})\.([0-9]{1,18})")
 
 
-def is_bound(endpoint: str) -> bool:
+def endpoint_exists(endpoint: str) -> bool:
     """Whether processes can connect to the endpoint. The file of an ipc endpoint may have been
     deleted."""
     path = endpoint.removeprefix("ipc://")
@@ -113,7 +113,7 @@ def peer_identity(id: int, incarnation: int) -> bytes:
     return b"p%d.%d" % (id, incarnation)
 
 
-class BusCounts(msgspec.Struct):
+class DroppedMessageCounts(msgspec.Struct):
     """The number of dropped messages for each reason, for `kcluster status` and tests."""
 
     malformed: int = 0
@@ -157,7 +157,7 @@ class Bus:
         calls `update_peers` for its own bus."""
         self.id = id
         self.incarnation = incarnation
-        self.counts = BusCounts()
+        self.counts = DroppedMessageCounts()
         self.on_faults: Callable[[SetFaults], None] = lambda message: None
         """Called when the supervisor sends other faults for this process."""
         self._faults: BusFaults | None = None
@@ -207,10 +207,10 @@ class Bus:
             self._context.destroy(linger=linger_ms)
             self._peers.clear()
 
-    def bind_again(self) -> None:
+    def rebind_if_socket_deleted(self) -> None:
         """Bind the endpoint again if its file was deleted. The old listener stays, because ZeroMQ
         would close all connections that it has accepted."""
-        if not is_bound(self.endpoint):
+        if not endpoint_exists(self.endpoint):
             with contextlib.suppress(zmq.ZMQError):  # The directory is missing: try again later.
                 self._router.bind(self.endpoint)
 
@@ -267,7 +267,7 @@ class Bus:
 
     # --- out ------------------------------------------------------------------------------
 
-    def send(self, sends: Sequence[Send]) -> None:
+    def send(self, sends: Sequence[OutgoingMessage]) -> None:
         shared: dict[int, zmq.Frame] = {}
         """Large payload frames by their `id`. Several peers get the same frame without a copy."""
         faults = self._faults
@@ -416,11 +416,11 @@ class Bus:
             if envelope[:1] == _JOINED:
                 envelope, joined = split_frame(envelope)
                 payload = [joined]
-            event = self._decode_envelope(identity, envelope, payload)
+            event = self._decode_and_validate(identity, envelope, payload)
             if event is not None:
                 post(event)
 
-    def _decode_envelope(
+    def _decode_and_validate(
         self, identity: bytes, head: bytes, payload: list[Buffer]
     ) -> MessageReceived | None:
         try:
@@ -436,7 +436,7 @@ class Bus:
             if _PEER_IDENTITY.fullmatch(identity) or type(envelope.message) not in CLIENT_REQUESTS:
                 self.counts.misdirected += 1
                 return None
-            received = MessageReceived(self._control_id(identity), 0, envelope.message, payload)
+            received = MessageReceived(self._client_id_for(identity), 0, envelope.message, payload)
             if (
                 self._faults is not None
                 and type(envelope.message) is KafkaRequest
@@ -459,13 +459,13 @@ class Bus:
             self.counts.misdirected += 1
             return None
         if type(message) is Announce:
-            self.bind_again()
+            self.rebind_if_socket_deleted()
             self.update_peers(message.processes)
         elif type(message) is SetFaults:
             self.on_faults(message)
         return MessageReceived(source, incarnation, message, payload)
 
-    def _control_id(self, identity: bytes) -> int:
+    def _client_id_for(self, identity: bytes) -> int:
         id = self._control_ids.pop(identity, None)
         if id is None:
             if len(self._control_ids) >= CONTROL_CONNECTIONS:

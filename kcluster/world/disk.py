@@ -5,9 +5,9 @@ after its path has changed or its entry was removed, for example by a response t
 by an fsync in a thread. They keep the `OpenFile`, and the descriptor is closed with the last
 reference to it.
 
-**Durability.** Written bytes survive when the process is killed. Only `Sync` and a durable
-`Replace` survive a power failure. A new file name is durable only when its directory is synced,
-too. So the first `Sync` of a file in this incarnation, and the first after it was created or
+**Durability.** Written bytes survive when the process is killed. Only `SyncFile` and a durable
+`ReplaceFile` survive a power failure. A new file name is durable only when its directory is synced,
+too. So the first `SyncFile` of a file in this incarnation, and the first after it was created or
 renamed, also syncs the directories above it (INV-18).
 
 **Threads.** An fsync waits for the device, so it runs in a thread. Everything else is done in the
@@ -32,16 +32,16 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from kcluster.core.turn import (
-    Append,
+    AppendToFile,
     Buffer,
     Delete,
     DiskOperation,
     Rename,
-    Replace,
-    Sync,
+    ReplaceFile,
     SyncCompleted,
+    SyncFile,
     Truncate,
-    Volume,
+    VolumeInfo,
 )
 from kcluster.errors import DiskError
 from kcluster.world import platform
@@ -55,7 +55,7 @@ BUFFERS_PER_WRITE = 1024
 """The most buffers that one pwritev accepts (IOV_MAX of Linux and macOS)."""
 
 TEMPORARY = ".tmp"
-"""The suffix of the temporary file that a `Replace` writes before it renames it."""
+"""The suffix of the temporary file that a `ReplaceFile` writes before it renames it."""
 
 
 class OpenFile:
@@ -85,11 +85,11 @@ class RealDisk:
         portable: bool = False,
     ) -> None:
         """All paths are relative to `root`, which is created if it is missing. `call_in_loop` is
-        `loop.call_soon_threadsafe`. Without it, a `Sync` runs at once in the caller's thread.
+        `loop.call_soon_threadsafe`. Without it, a `SyncFile` runs at once in the caller's thread.
         `portable` avoids functions that only Linux has."""
         self.root = root
         self.on_synced: Callable[[SyncCompleted], None] | None = None
-        """Called in the loop's thread when a `Sync` has ended."""
+        """Called in the loop's thread when a `SyncFile` has ended."""
         self._prefix = os.path.join(root, "")
         self._call_in_loop = call_in_loop
         self._portable = portable
@@ -102,9 +102,9 @@ class RealDisk:
         self._deleted_in: set[str] = set()
         """The directories with deletions that may not be durable yet."""
         self._name_changes = 0
-        """The number of creations, renames and deletions. If one of them happens during a `Sync`,
-        the `Sync` makes no name durable."""
-        self._syncs: dict[str, deque[Sync]] = {}
+        """The number of creations, renames and deletions. If one of them happens during a
+        `SyncFile`, the `SyncFile` makes no name durable."""
+        self._syncs: dict[str, deque[SyncFile]] = {}
         """The syncs of each file. The first one runs, and the others wait for it."""
         self._threads: ThreadPoolExecutor | None = None
         self._deleter: ThreadPoolExecutor | None = None
@@ -145,13 +145,15 @@ class RealDisk:
         except OSError as error:
             raise DiskError(error.errno or errnos.EIO, directory, "list") from error
 
-    def volume(self) -> Volume:
+    def volume(self) -> VolumeInfo:
         try:
             status = os.statvfs(self.root)
         except OSError:
-            return Volume(os.path.abspath(self.root), -1, -1)
+            return VolumeInfo(os.path.abspath(self.root), -1, -1)
         block = status.f_frsize
-        return Volume(os.path.abspath(self.root), status.f_blocks * block, status.f_bavail * block)
+        return VolumeInfo(
+            os.path.abspath(self.root), status.f_blocks * block, status.f_bavail * block
+        )
 
     def open(self, path: str) -> OpenFile:
         """Open the file for reading and writing. Raises FileNotFoundError and other OSErrors."""
@@ -166,16 +168,17 @@ class RealDisk:
     # --- operations -----------------------------------------------------------------------
 
     def perform(self, operation: DiskOperation) -> int:
-        """Carry out an operation. Returns 0, or the errno of the failure. A `Sync` is only started.
+        """Carry out an operation. Returns 0, or the errno of the failure. A `SyncFile` is only
+        started.
 
         Every change of a file goes through this method, so `FaultyDisk` injects faults here.
         """
         try:
-            if type(operation) is Append:
+            if type(operation) is AppendToFile:
                 self._append(operation.path, operation.position, operation.buffers, operation.size)
                 return 0
             match operation:
-                case Replace(path, data, durable):
+                case ReplaceFile(path, data, durable):
                     self._replace(path, data, durable)
                 case Truncate(path, size):
                     self._truncate(path, size)
@@ -183,7 +186,7 @@ class RealDisk:
                     self._rename(source, target)
                 case Delete(path, is_unhurried):
                     self._delete(path, is_unhurried)
-                case Sync(path, _):
+                case SyncFile(path, _):
                     self._sync(operation)
         except OSError as error:
             return error.errno or errnos.EIO
@@ -206,7 +209,7 @@ class RealDisk:
         except FileNotFoundError:
             file = self._create(path)
         if not file.is_own:
-            file = self._unshare_file(path, file)
+            file = self._copy_if_hard_linked(path, file)
         first = buffers if len(buffers) <= BUFFERS_PER_WRITE else buffers[:BUFFERS_PER_WRITE]
         done = platform.write_at(file.fd, first, position, portable=self._portable) if first else 0
         if done < size:
@@ -240,7 +243,7 @@ class RealDisk:
         elif status.st_size > size:
             os.ftruncate(file.fd, size)
 
-    def _unshare_file(self, path: str, file: OpenFile) -> OpenFile:
+    def _copy_if_hard_linked(self, path: str, file: OpenFile) -> OpenFile:
         """Return the file, after replacing it by a copy if it has another hard link."""
         status = os.fstat(file.fd)
         if status.st_nlink > 1:
@@ -281,7 +284,7 @@ class RealDisk:
         self._files.pop(temporary, None)
         self._cache_open_file(path, file)
         if durable:
-            for name in _unsynced_names(path, self._durable_names):
+            for name in _unsynced_dir_entries(path, self._durable_names):
                 self._sync_directory_of(name)
                 self._durable_names.add(name)
 
@@ -364,9 +367,9 @@ class RealDisk:
         while len(self._files) >= self._open_files_max:
             del self._files[next(iter(self._files))]
         self._files[path] = file
-        self._index_path(path)
+        self._register_known_path(path)
 
-    def _index_path(self, path: str) -> None:
+    def _register_known_path(self, path: str) -> None:
         """Add this path and the directories above it to the index of known paths, by which a
         directory's cache entries are found when it is renamed or deleted."""
         while directory := os.path.dirname(path):
@@ -395,7 +398,7 @@ class RealDisk:
 
     # --- syncs ----------------------------------------------------------------------------
 
-    def _sync(self, operation: Sync) -> None:
+    def _sync(self, operation: SyncFile) -> None:
         file = self.open(operation.path)
         if operation.beside:
             self.open(operation.beside)  # If it is missing, this fails before anything has begun.
@@ -406,8 +409,8 @@ class RealDisk:
         self._syncs[operation.path] = deque([operation])
         self._start_sync(operation, file)
 
-    def _start_sync(self, operation: Sync, file: OpenFile) -> None:
-        names = _unsynced_names(operation.path, self._durable_names)
+    def _start_sync(self, operation: SyncFile, file: OpenFile) -> None:
+        names = _unsynced_dir_entries(operation.path, self._durable_names)
         if not names and os.path.dirname(operation.path) in self._deleted_in:
             names = [operation.path]
         changes = self._name_changes
@@ -443,7 +446,7 @@ class RealDisk:
         return 0
 
     def _on_sync_done(
-        self, operation: Sync, names: Sequence[str], changes: int, errno: int
+        self, operation: SyncFile, names: Sequence[str], changes: int, errno: int
     ) -> None:
         if not errno and changes == self._name_changes:
             self._durable_names.update(names)
@@ -466,7 +469,7 @@ class RealDisk:
         platform.sync_directory(os.path.dirname(self._prefix + name))
 
 
-def _unsynced_names(path: str, durable: set[str]) -> Sequence[str]:
+def _unsynced_dir_entries(path: str, durable: set[str]) -> Sequence[str]:
     """`path` and the directories above it whose names may not be durable yet."""
     names = []
     while path and path not in durable:

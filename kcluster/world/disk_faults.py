@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync
+from kcluster.core.turn import AppendToFile, DiskOperation, Rename, ReplaceFile, SyncFile
 from kcluster.wire.bus.faults import DiskFault
 
 
@@ -23,33 +23,35 @@ class DiskFaults(msgspec.Struct, eq=False):
         return any(fault.is_full and not fault.topic for fault in self._faults)
 
     def perform(self, operation: DiskOperation) -> int:
-        if isinstance(operation, Sync):
+        if isinstance(operation, SyncFile):
             return self._perform(operation)  # `before_sync` follows in the thread of the sync
         path = operation.source if isinstance(operation, Rename) else operation.path
         faults = [fault for fault in self._faults if fault.affects(path)]
-        if errno := _wait_or_fail(faults):
+        if errno := _apply_delay_and_errno(faults):
             return errno
         if any(fault.is_full for fault in faults):
-            if isinstance(operation, Append):
+            if isinstance(operation, AppendToFile):
                 return self._fail_as_full_disk(operation)
-            if isinstance(operation, Replace):
+            if isinstance(operation, ReplaceFile):
                 return errnos.ENOSPC
         return self._perform(operation)
 
     def before_sync(self, path: str) -> int:
         """Apply the faults to a sync that is about to begin. Returns its errno if it has to fail,
         otherwise 0."""
-        return _wait_or_fail([fault for fault in self._faults if fault.affects(path)])
+        return _apply_delay_and_errno([fault for fault in self._faults if fault.affects(path)])
 
-    def _fail_as_full_disk(self, append: Append) -> int:
+    def _fail_as_full_disk(self, append: AppendToFile) -> int:
         """Write only the first half of an append and return ENOSPC, like a disk that becomes
         full."""
         part = b"".join(append.buffers)[: append.size // 2]
-        errno = self._perform(Append(append.path, append.position, append.owner, [part], len(part)))
+        errno = self._perform(
+            AppendToFile(append.path, append.position, append.owner, [part], len(part))
+        )
         return errno or errnos.ENOSPC
 
 
-def _wait_or_fail(faults: Sequence[DiskFault]) -> int:
+def _apply_delay_and_errno(faults: Sequence[DiskFault]) -> int:
     """Sleep for the delay of these faults, and return the errno with which the operation fails, or
     0."""
     if delay_ms := sum(fault.delay_ms for fault in faults):

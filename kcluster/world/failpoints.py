@@ -30,7 +30,15 @@ from pathlib import Path
 import msgspec
 
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
-from kcluster.core.turn import Append, Buffer, Delete, DiskOperation, Rename, Replace, Truncate
+from kcluster.core.turn import (
+    AppendToFile,
+    Buffer,
+    Delete,
+    DiskOperation,
+    Rename,
+    ReplaceFile,
+    Truncate,
+)
 from kcluster.world.disk import TEMPORARY
 from kcluster.world.failpoints_file import CHANGED, FAILPOINTS_FILE
 
@@ -99,9 +107,9 @@ class Failpoints:
         it."""
         try:
             match operation:
-                case Append():
+                case AppendToFile():
                     return self._append(operation)
-                case Replace(path, data, _):
+                case ReplaceFile(path, data, _):
                     self._before_replace(path, data)
                 case Truncate(path, _):
                     self._trigger("file.truncate", path)
@@ -123,17 +131,17 @@ class Failpoints:
             return error.errno or errnos.EIO
         return 0
 
-    def _append(self, append: Append) -> int:
+    def _append(self, append: AppendToFile) -> int:
         path, position = append.path, append.position
         is_metadata = path.startswith(METADATA)
         if not position and not is_metadata:
             self._trigger("segment.roll", path)
 
-        def write_part(size: int) -> None:
+        def write_partially(size: int) -> None:
             part = b"".join(append.buffers)[:size]
-            self._perform(Append(path, position, append.owner, [part], len(part)))
+            self._perform(AppendToFile(path, position, append.owner, [part], len(part)))
 
-        self._trigger("metadata.append" if is_metadata else "log.append", path, write_part)
+        self._trigger("metadata.append" if is_metadata else "log.append", path, write_partially)
         errno = self._perform(append)
         point = "metadata.after_write" if is_metadata else "log.after_write_before_index"
         self._trigger(point, path)
@@ -146,10 +154,10 @@ class Failpoints:
         is_snapshot = path.endswith(".snapshot") or path.startswith(METADATA)
         point = "snapshot.before_rename" if is_snapshot else "checkpoint.before_rename"
         if any(rule.point == point for rule in self._rules):
-            self._perform(Replace(path + TEMPORARY, data))
+            self._perform(ReplaceFile(path + TEMPORARY, data))
             self._trigger(point, path)
 
-    def _matching_rules(self, point: str, path: str) -> list[Failpoint]:
+    def _count_hit_and_due_rules(self, point: str, path: str) -> list[Failpoint]:
         """Return the failpoint rules that are due for this point and path. Each call counts as
         passing the point once."""
         due = []
@@ -172,7 +180,7 @@ class Failpoints:
     ) -> None:
         """Carry out the rules that apply at this failpoint. Raises OSError if one of them is a
         failure."""
-        for rule in self._matching_rules(point, path):
+        for rule in self._count_hit_and_due_rules(point, path):
             match rule.action:
                 case "kill":
                     os.kill(os.getpid(), signal.SIGKILL)

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from kcluster.core.turn import Volume
+from kcluster.core.turn import VolumeInfo
 from kcluster.world.disk import TEMPORARY, OpenFile, RealDisk
 from kcluster.world.failpoints_file import CHANGED, FAILPOINTS_FILE
 from kcluster.world.synced_sizes import WHOLE, SyncedSizes
@@ -69,7 +69,7 @@ class FaultyDisk(RealDisk):
         else:
             vars(self).pop("perform", None)
 
-    def volume(self) -> Volume:
+    def volume(self) -> VolumeInfo:
         volume = super().volume()
         if self._faults is not None and self._faults.is_full:
             return msgspec.structs.replace(volume, usable_bytes=0)
@@ -82,9 +82,9 @@ class FaultyDisk(RealDisk):
             self._synced_sizes.set(path, 0)
         return super()._create(path, flags)
 
-    def _unshare_file(self, path: str, file: OpenFile) -> OpenFile:
+    def _copy_if_hard_linked(self, path: str, file: OpenFile) -> OpenFile:
         """Record the synced size of a file that existed already, before the first append to it."""
-        file = super()._unshare_file(path, file)
+        file = super()._copy_if_hard_linked(path, file)
         self._synced_sizes.lower(path, _file_size(file))
         return file
 

@@ -29,7 +29,7 @@ LINKS_MAX: Final = 1_000
 T = TypeVar("T")
 
 
-class LinkCounts(msgspec.Struct):
+class FaultedMessageCounts(msgspec.Struct):
     """The number of messages that faults have affected."""
 
     dropped: int = 0
@@ -57,7 +57,7 @@ class LinkFaults(Generic[T]):
     def __init__(self, loop: Loop, deliver: Callable[[T], None]) -> None:
         """Create the fault injection for one direction of messages, without any faults yet.
         `deliver` is the callback that sends or receives a message when it is due."""
-        self.counts = LinkCounts()
+        self.counts = FaultedMessageCounts()
         self._loop = loop
         self._pass_on = deliver
         self._chance = Random()

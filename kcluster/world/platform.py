@@ -100,7 +100,7 @@ def may_fork() -> bool:
     return threading.active_count() == 1 if is_threaded is None else not is_threaded()
 
 
-def new_session() -> None:
+def detach_from_terminal() -> None:
     """Leave the terminal's session, so that Ctrl-C does not reach this process."""
     # The error means that the process leads a process group, so it is not in the terminal's one.
     with contextlib.suppress(PermissionError):
@@ -182,7 +182,7 @@ def file_limit() -> int:
     return FILE_LIMIT if soft == resource.RLIM_INFINITY else soft
 
 
-def widen_file_table(count: int = FILE_TABLE) -> None:
+def preallocate_fd_table(count: int = FILE_TABLE) -> None:
     """Enlarge the kernel's table of this process's file descriptors to `count`, or to the limit if
     that is lower.
 

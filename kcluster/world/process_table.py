@@ -21,10 +21,10 @@ if TYPE_CHECKING:  # most commands need neither, and the import is slow
     from asyncio import AbstractEventLoop, TimerHandle
 
 POLL_S = 0.01
-"""How often the fallback of `PidWatch` checks whether a process has exited."""
+"""How often the fallback of `ProcessExitWatcher` checks whether a process has exited."""
 
 
-class PidWatch:
+class ProcessExitWatcher:
     """Calls `on_exit(pid, status)` once, when a process has exited.
 
     `status` is that of `waitpid`, or -1 when the process is not a child of this one. The exit
@@ -129,7 +129,7 @@ def _stat_fields(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/stat").read_text("ascii", "replace").rpartition(")")[2].split()
 
 
-def is_stopped(pid: int, *, portable: bool = False) -> bool:
+def is_suspended(pid: int, *, portable: bool = False) -> bool:
     """Whether the process is stopped, by a signal or a debugger."""
     if not portable:
         try:
@@ -145,14 +145,14 @@ def is_stopped(pid: int, *, portable: bool = False) -> bool:
         return False
 
 
-def await_stopped(pid: int) -> None:
+def await_suspended(pid: int) -> None:
     """Wait until all threads of a process that has received SIGSTOP are stopped, or until it has
     exited."""
     if hasattr(os, "waitid"):  # macOS lacks it before Python 3.13
         with contextlib.suppress(ChildProcessError):
             os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             return
-    while is_alive(pid) and not is_stopped(pid):  # it is no child of this process
+    while is_alive(pid) and not is_suspended(pid):  # it is no child of this process
         time.sleep(0.001)
 
 
@@ -191,7 +191,7 @@ def cpu_ms(pid: int, *, portable: bool = False) -> int:
         return 0
 
 
-def has_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
+def has_file_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
     """Whether the process has the file open. For a directory, this works only on Linux. Returns
     False when the process has exited, or belongs to another user."""
     if not portable:
@@ -220,7 +220,7 @@ def kill_if_holding_file(pid: int, path: str | Path, *, portable: bool = False) 
         with contextlib.suppress(OSError):
             fd = os.pidfd_open(pid)
     try:
-        if not has_open(pid, path, portable=portable):
+        if not has_file_open(pid, path, portable=portable):
             return False
         if fd >= 0 and hasattr(signal, "pidfd_send_signal"):
             signal.pidfd_send_signal(fd, signal.SIGKILL)

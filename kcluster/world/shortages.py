@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from kcluster.core.turn import Volume
+from kcluster.core.turn import VolumeInfo
 from kcluster.wire.bus.monitoring import ResourceShortage
 from kcluster.world import platform
 from kcluster.world.descriptors import OWN
@@ -28,7 +28,7 @@ DISK_BYTES: Final = 100 << 20
 """A disk with less free space than this counts as full."""
 
 
-def find_shortages(server: KafkaServer, volume: Volume) -> list[ResourceShortage]:
+def find_shortages(server: KafkaServer, volume: VolumeInfo) -> list[ResourceShortage]:
     """The current shortages of a broker, the worst first."""
     shortages = []
     if 0 <= volume.usable_bytes < DISK_BYTES:
@@ -42,7 +42,7 @@ def find_shortages(server: KafkaServer, volume: Volume) -> list[ResourceShortage
         shortages.append(ResourceShortage("descriptors", max(_lowest_free_fd(), count), limit))
     elif count >= most or is_refusing:
         shortages.append(ResourceShortage("connections", count, most))
-    if server.paused_s() > PAUSED_S:
+    if server.longest_memory_pause_s() > PAUSED_S:
         shortages.append(ResourceShortage("requests", server.queued_bytes, server.queued_bytes_max))
     return shortages
 

@@ -22,7 +22,7 @@ class SlowWorkThread:
         self._post = post
         self._thread = ThreadPoolExecutor(1, "slow-work")
 
-    def begin(self, event: Any) -> None:
+    def submit(self, event: Any) -> None:
         """Call `event.run()` in the thread, and then post the event to the state machine. `run`
         must not touch the state machine."""
         self._thread.submit(self._run_and_post, event)

@@ -60,7 +60,7 @@ class SyncedSizes:
     def get(self, path: str) -> int:
         key = crc64.xz(path.encode())
         try:
-            record = os.pread(self._fd, _RECORD.size, _record_position(key))
+            record = os.pread(self._fd, _RECORD.size, _slot_position(key))
             stored_key, size = _RECORD.unpack(record)
         except (OSError, struct.error):  # The table may end before this record.
             return WHOLE
@@ -69,7 +69,7 @@ class SyncedSizes:
     def set(self, path: str, size: int) -> None:
         key = crc64.xz(path.encode())
         try:
-            os.pwrite(self._fd, _RECORD.pack(key, size), _record_position(key))
+            os.pwrite(self._fd, _RECORD.pack(key, size), _slot_position(key))
         except OSError:
             return
 
@@ -79,5 +79,5 @@ class SyncedSizes:
             self.set(path, size)
 
 
-def _record_position(key: int) -> int:
+def _slot_position(key: int) -> int:
     return (1 + key % RECORDS) * _RECORD.size

@@ -23,10 +23,10 @@ from typing import Any, Protocol
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import (
-    Core,
     DiskOperation,
     Event,
     ProcessStalled,
+    StateMachine,
     Timer,
     Turn,
     World,
@@ -62,7 +62,7 @@ class TurnDriver:
 
     def __init__(
         self,
-        core: Core,
+        core: StateMachine,
         world: EventSource,
         loop: Loop,
         *,
@@ -142,7 +142,7 @@ class TurnDriver:
 
     def _run_first_turn(self, begin: Callable[[Turn], None]) -> None:
         try:
-            run_turn(_FirstTurnCore(self._core, begin), [Timer()], self._turn, self._world)
+            run_turn(_StartupCoreAdapter(self._core, begin), [Timer()], self._turn, self._world)
             if self._after_turn is not None:
                 self._after_turn()
         except Exception as error:
@@ -170,18 +170,18 @@ class TurnDriver:
         self._on_bug(error if error is not None else RuntimeError(str(context.get("message"))))
 
 
-class _FirstTurnCore:
+class _StartupCoreAdapter:
     """Wraps a state machine for its first turn, which calls `begin` in place of `handle`."""
 
-    def __init__(self, core: Core, begin: Callable[[Turn], None]) -> None:
+    def __init__(self, core: StateMachine, begin: Callable[[Turn], None]) -> None:
         self._core = core
         self._begin = begin
 
     def handle(self, event: Event, turn: Turn) -> None:
         self._begin(turn)
 
-    def settle(self, turn: Turn) -> None:
-        self._core.settle(turn)
+    def after_writes(self, turn: Turn) -> None:
+        self._core.after_writes(turn)
 
     def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         self._core.on_disk_failure(turn, operation, errno)

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from kcluster.core.turn import DiskOperation, Event, Reply, Send, Timer, Volume
+from kcluster.core.turn import DiskOperation, Event, OutgoingMessage, Reply, Timer, VolumeInfo
 from kcluster.world import platform
 from kcluster.world.bus import Bus
 from kcluster.world.descriptors import divide_descriptors
@@ -75,13 +75,13 @@ class RealWorld:
     def list(self, directory: str) -> list[str]:
         return self.disk.list(directory)
 
-    def volume(self) -> Volume:
+    def volume(self) -> VolumeInfo:
         return self.disk.volume()
 
     def perform(self, operation: DiskOperation) -> int:
         return self.disk.perform(operation)
 
-    def send(self, sends: Sequence[Send]) -> None:
+    def send(self, sends: Sequence[OutgoingMessage]) -> None:
         if self.bus is not None:
             self.bus.send(sends)
 
@@ -101,6 +101,6 @@ class RealWorld:
     def release_buffers(self) -> None:
         server, bus = self.server, self.bus
         if server is not None and server.unhandled:
-            server.release()
+            server.release_request_memory()
         if bus is not None and bus.may_have_missed:
             bus.poll_missed_messages()

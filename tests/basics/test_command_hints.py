@@ -126,7 +126,7 @@ def test_from_another_directory_the_path_is_absolute_and_quoted(
 )
 def test_hints_name_the_cluster_of_the_command_line(line: str, text: str, printed: str) -> None:
     command_hints.remember_command_line(line.split())
-    assert command_hints.rewrite_commands(text) == printed
+    assert command_hints.make_hints_runnable(text) == printed
 
 
 def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -135,20 +135,22 @@ def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch)
         ["topic", "describe", "a", "-b", "h:1", "--tls", "--user", "al ice", "--ca=x"]
     )
     options = "--tls --user 'al ice' --ca=x"
-    assert command_hints.rewrite_commands("try: kcluster topic ls, which") == (
+    assert command_hints.make_hints_runnable("try: kcluster topic ls, which") == (
         f"try: kcluster topic ls -b h:1 {options}, which"
     )
     assert (
-        command_hints.rewrite_commands("kcluster consume a -b h:1")
+        command_hints.make_hints_runnable("kcluster consume a -b h:1")
         == f"kcluster consume {options} a -b h:1"
     )
-    assert command_hints.rewrite_commands("kcluster events") == "kcluster events"
+    assert command_hints.make_hints_runnable("kcluster events") == "kcluster events"
     command_hints.remember_command_line(["produce", "a", "-c", "x", "--user", "alice"])
-    assert command_hints.rewrite_commands("kcluster acl ls") == "kcluster acl ls -c x"
+    assert command_hints.make_hints_runnable("kcluster acl ls") == "kcluster acl ls -c x"
     command_hints.remember_command_line(["topic", "ls", "--client-config", "f"])
-    assert command_hints.rewrite_commands("kcluster acl ls") == "kcluster acl ls --client-config f"
+    assert (
+        command_hints.make_hints_runnable("kcluster acl ls") == "kcluster acl ls --client-config f"
+    )
     command_hints.remember_command_line(["up", "--tls"])
-    assert command_hints.rewrite_commands("kcluster topic ls") == "kcluster topic ls"
+    assert command_hints.make_hints_runnable("kcluster topic ls") == "kcluster topic ls"
 
 
 @pytest.mark.parametrize(
@@ -159,7 +161,7 @@ def test_a_shell_passes_on_the_name_and_the_cluster_of_a_hint(
 ) -> None:
     monkeypatch.setattr(command_hints, "program_name", lambda: r"printf '%s\0'")
     monkeypatch.setattr(command_hints, "_target", ("-c", "other"))
-    line = command_hints.rewrite_commands(command_hints.command_with_name("group members", name))
+    line = command_hints.make_hints_runnable(command_hints.command_with_name("group members", name))
     assert line.isprintable()
     words = subprocess.check_output(["bash", "-c", line]).decode().split("\0")[:-1]
     assert words == ["group", "members", "-c", "other", *["--"] * name.startswith("-"), name]

@@ -13,7 +13,7 @@ import pytest
 
 from kcluster.basics import extras
 from kcluster.errors import UsageError
-from kcluster.processes.check_machine import OK, WARNING, check_dependencies, check_extra
+from kcluster.processes.check_machine import OK, WARNING, check_dependencies, check_extra_installed
 from kcluster.registry.formats.schema import SchemaType, import_format_module
 
 ROOT = Path(__file__).parents[2]
@@ -143,9 +143,9 @@ def test_schemas_give_the_same_advice(
 def test_doctor_warns_of_a_missing_extra(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert check_extra("web").verdict == OK
-    monkeypatch.setitem(extras.EXTRAS, "web", extras.Extra("pages", {"absent>=1": "absent"}))
+    assert check_extra_installed("web").verdict == OK
+    monkeypatch.setitem(extras.EXTRAS, "web", extras.PackageExtra("pages", {"absent>=1": "absent"}))
     environment.as_uv_tool('directory = "/"')
-    found = check_extra("web")
+    found = check_extra_installed("web")
     assert (found.verdict, found.text) == (WARNING, "web, for pages: absent is missing")
     assert found.hint == "uv tool install '/[registry,web]'"

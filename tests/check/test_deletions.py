@@ -32,7 +32,7 @@ def test_a_request_deletes_the_records_below_its_offset_only() -> None:
 
 def test_retention_deletes_old_records_only() -> None:
     deletions = DeletionChecker()
-    deletions.allow_retention_ms("orders", 500)
+    deletions.record_retention_ms("orders", 500)
     deletions.check_log_start(seen(3), BATCHES, 1_503)
     with pytest.raises(InvariantViolated):
         deletions.check_log_start(seen(4), BATCHES, 1_503)
@@ -40,7 +40,7 @@ def test_retention_deletes_old_records_only() -> None:
 
 def test_retention_by_size_leaves_at_least_retention_bytes() -> None:
     deletions = DeletionChecker()
-    deletions.allow_retention_bytes("orders", 100)
+    deletions.record_retention_bytes("orders", 100)
     deletions.check_log_start(seen(3, 100), BATCHES, 0)
     with pytest.raises(InvariantViolated):
         deletions.check_log_start(seen(4, 99), BATCHES, 0)
@@ -63,13 +63,13 @@ def test_a_segment_is_passed_when_all_its_records_are_below_the_log_start() -> N
 def test_no_replica_keeps_segments_below_its_log_start() -> None:
     deletions = DeletionChecker()
     first, second = (TP, b"id", 0), (TP, b"id", 4)
-    deletions.check_old_segments(1, {first})
-    deletions.check_old_segments(2, {first})
-    deletions.check_old_segments(1, {second})
+    deletions.check_old_segments_deleted(1, {first})
+    deletions.check_old_segments_deleted(2, {first})
+    deletions.check_old_segments_deleted(1, {second})
     deletions.on_broker_exit(1)
-    deletions.check_old_segments(1, {second})
+    deletions.check_old_segments_deleted(1, {second})
     with pytest.raises(InvariantViolated, match="has not deleted"):
-        deletions.check_old_segments(1, {first, second})
+        deletions.check_old_segments_deleted(1, {first, second})
 
 
 def test_a_replica_may_lack_its_first_records_after_a_power_failure_until_it_is_in_the_isr() -> (

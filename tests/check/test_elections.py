@@ -3,7 +3,7 @@
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.elections import CREATE_WAIT_MS, ElectionChecker, ProposedIsr
+from kcluster.check.elections import CREATE_WAIT_MS, ControllerChecker, ProposedIsr
 from kcluster.check.observations import InvariantViolated
 from kcluster.core.metadata.records import PartitionChanged
 
@@ -27,14 +27,14 @@ def test_an_isr_change_of_an_older_epoch_must_not_be_accepted():
     before, after = state([1, 2]), state([1, 2, 3], partition_epoch=6)
     proposed = ProposedIsr([1, 2, 3], [10, 20, 30], 3, 5)
     epochs = {1: 10, 2: 20, 3: 30}
-    ElectionChecker().check_isr_change(TP, proposed, before, after, epochs)
+    ControllerChecker().check_isr_change(TP, proposed, before, after, epochs)
     for stale in (
         ProposedIsr([1, 2, 3], [10, 20, 30], 3, 4),
         ProposedIsr([1, 2, 3], [10, 20, 30], 2, 5),
     ):
-        broken("INV-9", ElectionChecker().check_isr_change, TP, stale, before, after, epochs)
+        broken("INV-9", ControllerChecker().check_isr_change, TP, stale, before, after, epochs)
         # The controller may refuse it.
-        ElectionChecker().check_isr_change(TP, stale, before, before, epochs)
+        ControllerChecker().check_isr_change(TP, stale, before, before, epochs)
 
 
 def test_a_previous_incarnation_must_not_join_an_isr():
@@ -42,7 +42,7 @@ def test_a_previous_incarnation_must_not_join_an_isr():
     proposed = ProposedIsr([1, 2, 3], [10, 20, 30], 3, 5)
     broken(
         "INV-10",
-        ElectionChecker().check_isr_change,
+        ControllerChecker().check_isr_change,
         TP,
         proposed,
         before,
@@ -52,40 +52,42 @@ def test_a_previous_incarnation_must_not_join_an_isr():
 
 
 def test_a_leader_must_not_propose_a_replica_by_the_position_of_its_previous_incarnation():
-    elections = ElectionChecker(incarnations={(3, 30): 7})
-    elections.check_isr_proposal(TP, 3, 30, 7)
-    broken("INV-10", elections.check_isr_proposal, TP, 3, 30, 6)
+    elections = ControllerChecker(incarnations={(3, 30): 7})
+    elections.check_proposed_incarnation(TP, 3, 30, 7)
+    broken("INV-10", elections.check_proposed_incarnation, TP, 3, 30, 6)
 
 
 def test_a_replica_must_leave_isr_and_elr_after_a_lossy_restart():
     key = (bytes(16), 0)
     for place in (state([1, 3]), state([1], elr=[3])):
-        broken("INV-11", ElectionChecker().check_registration, 3, set(), {TP: place})
-        ElectionChecker().check_registration(3, {key}, {TP: place})
-    ElectionChecker().check_registration(3, set(), {TP: state([1, 2])})
-    ElectionChecker().check_registration(3, set(), {TP: state([3], leader=3, recovering=True)})
+        broken("INV-11", ControllerChecker().check_isr_after_restart, 3, set(), {TP: place})
+        ControllerChecker().check_isr_after_restart(3, {key}, {TP: place})
+    ControllerChecker().check_isr_after_restart(3, set(), {TP: state([1, 2])})
+    ControllerChecker().check_isr_after_restart(
+        3, set(), {TP: state([3], leader=3, recovering=True)}
+    )
 
 
 def test_a_leader_must_not_stop_while_another_replica_could_lead():
-    broken("REP-8", ElectionChecker().check_shutdown, 1, {TP: state([1, 2])}, lambda *_: True)
-    ElectionChecker().check_shutdown(1, {TP: state([1, 2])}, lambda *_: False)
-    ElectionChecker().check_shutdown(2, {TP: state([1, 2])}, lambda *_: True)
+    broken("REP-8", ControllerChecker().check_shutdown, 1, {TP: state([1, 2])}, lambda *_: True)
+    ControllerChecker().check_shutdown(1, {TP: state([1, 2])}, lambda *_: False)
+    ControllerChecker().check_shutdown(2, {TP: state([1, 2])}, lambda *_: True)
 
 
 def test_create_topics_must_not_be_answered_before_all_brokers_have_applied_it():
-    elections = ElectionChecker()
-    elections.record_live_brokers({"orders": None}, frozenset({1, 2, 3}), 100)
-    broken("REP-10", elections.check_create_response, "orders", {1, 2}, 200)
-    elections.check_create_response("orders", {1, 2, 3}, 200)
-    elections.check_create_response("orders", {1, 2}, 100 + CREATE_WAIT_MS)
+    elections = ControllerChecker()
+    elections.track_topics_and_brokers({"orders": None}, frozenset({1, 2, 3}), 100)
+    broken("REP-10", elections.check_topic_propagated, "orders", {1, 2}, 200)
+    elections.check_topic_propagated("orders", {1, 2, 3}, 200)
+    elections.check_topic_propagated("orders", {1, 2}, 100 + CREATE_WAIT_MS)
     # A broker that was fenced in between does not count, even when it is back.
-    elections.record_live_brokers({"orders": None}, frozenset({1, 2}), 200)
-    elections.record_live_brokers({"orders": None}, frozenset({1, 2, 3}), 300)
-    elections.check_create_response("orders", {1, 2}, 400)
+    elections.track_topics_and_brokers({"orders": None}, frozenset({1, 2}), 200)
+    elections.track_topics_and_brokers({"orders": None}, frozenset({1, 2, 3}), 300)
+    elections.check_topic_propagated("orders", {1, 2}, 400)
 
 
 def test_a_deleted_partition_is_not_checked_by_its_last_durable_state() -> None:
-    elections, tp, key = ElectionChecker(), TopicPartition("t", 0), (b"t" * 16, 0)
+    elections, tp, key = ControllerChecker(), TopicPartition("t", 0), (b"t" * 16, 0)
     elections.record_durable_epochs({key: 3})
     elections.check_isr_is_durable(tp, key, 3)
     with pytest.raises(InvariantViolated, match="leaders learn only durable ISR changes"):

@@ -5,30 +5,30 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import MemberHistory, find_anomalies
+from kcluster.check.groups import GroupMemberHistory, find_anomalies
 
 TP = TopicPartition("orders", 0)
 GROUP_PARTITION = ("g", TP)
 KNOWN = {TP: [0, 1, 2, 3, 5]}
 
 
-def commit(history: MemberHistory, generation: int, offset: int, member: str = "a") -> None:
+def commit(history: GroupMemberHistory, generation: int, offset: int, member: str = "a") -> None:
     made = history.record_commit(GROUP_PARTITION, member, generation, offset)
     made.acknowledged = history.next_logical_time()
 
 
-def read(history: MemberHistory, offset: int) -> None:
+def read(history: GroupMemberHistory, offset: int) -> None:
     asked = history.next_logical_time()
     history.record_offset_fetch(GROUP_PARTITION, "b", offset, asked)
 
 
-def give(history: MemberHistory, *offsets: int) -> None:
+def give(history: GroupMemberHistory, *offsets: int) -> None:
     for offset in offsets:
         history.record_delivery(GROUP_PARTITION, offset)
 
 
-def good() -> MemberHistory:
-    history = MemberHistory()
+def good() -> GroupMemberHistory:
+    history = GroupMemberHistory()
     history.record_assignment("g", 1, "a", [TP])
     read(history, -1)
     give(history, 0, 1, 2)
@@ -41,7 +41,7 @@ def good() -> MemberHistory:
     return history
 
 
-def names(history: MemberHistory) -> set[str]:
+def names(history: GroupMemberHistory) -> set[str]:
     return {name for name, _ in find_anomalies(history, KNOWN)}
 
 
@@ -51,31 +51,31 @@ def test_a_correct_history_has_no_anomalies_and_counts_repeated_records() -> Non
     assert history.repeated == 1
 
 
-def share(history: MemberHistory) -> None:
+def share(history: GroupMemberHistory) -> None:
     history.record_assignment("g", 2, "a", [TP])
 
 
-def forget(history: MemberHistory) -> None:
+def forget(history: GroupMemberHistory) -> None:
     read(history, -1)
 
 
-def go_back(history: MemberHistory) -> None:
+def go_back(history: GroupMemberHistory) -> None:
     read(history, 3)
 
 
-def invent(history: MemberHistory) -> None:
+def invent(history: GroupMemberHistory) -> None:
     read(history, 4)
 
 
-def commit_late(history: MemberHistory) -> None:
+def commit_late(history: GroupMemberHistory) -> None:
     commit(history, 1, 6)
 
 
-def skip(history: MemberHistory) -> None:
+def skip(history: GroupMemberHistory) -> None:
     del history.given[GROUP_PARTITION][1]
 
 
-def commit_ahead(history: MemberHistory) -> None:
+def commit_ahead(history: GroupMemberHistory) -> None:
     history.given[GROUP_PARTITION][5] = history.next_logical_time()
 
 
@@ -98,7 +98,7 @@ def test_an_anomaly_is_found_by_its_name(damage, name: str) -> None:  # type: ig
 
 
 def test_a_group_that_was_deleted_uses_its_generations_again() -> None:
-    history = MemberHistory()
+    history = GroupMemberHistory()
     history.record_assignment("g", 1, "a", [TP])
     history.record_deletion("g")
     history.record_assignment("g", 1, "b", [TP])
@@ -110,7 +110,7 @@ def test_a_group_that_was_deleted_uses_its_generations_again() -> None:
 
 
 def test_a_deletion_excuses_no_two_owners_before_it_or_in_another_group() -> None:
-    history = MemberHistory()
+    history = GroupMemberHistory()
     history.record_assignment("g", 1, "a", [TP])
     history.record_deletion("other")
     history.record_assignment("g", 1, "b", [TP])
@@ -119,7 +119,7 @@ def test_a_deletion_excuses_no_two_owners_before_it_or_in_another_group() -> Non
 
 
 def test_a_paused_member_may_receive_its_assignment_after_the_group_was_deleted() -> None:
-    history = MemberHistory()
+    history = GroupMemberHistory()
     asked = history.next_logical_time()
     history.record_deletion("g")
     history.record_assignment("g", 1, "b", [TP])
@@ -179,7 +179,7 @@ def test_a_commit_that_was_returned_is_known_without_its_acknowledgement() -> No
     assert history.last_known_commit(GROUP_PARTITION) == 6
     read(history, 8)
     assert history.last_known_commit(GROUP_PARTITION) == 8
-    assert MemberHistory().last_known_commit(GROUP_PARTITION) == -1
+    assert GroupMemberHistory().last_known_commit(GROUP_PARTITION) == -1
 
 
 def test_a_returned_offset_may_be_the_older_of_two_commits_with_it() -> None:

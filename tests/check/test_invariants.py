@@ -9,8 +9,8 @@ from kcluster.check.invariants import InvariantChecker
 from kcluster.check.observations import (
     InvariantViolated,
     ObservedBatch,
-    ObservedPosition,
     ObservedReplica,
+    ObservedReplicaPosition,
 )
 from kcluster.core.metadata.records import PartitionChanged
 
@@ -169,8 +169,8 @@ def test_consumers_must_not_read_above_the_high_watermark():
 
 def test_the_metadata_image_at_an_offset_must_be_the_same_everywhere():
     partition = Partition()
-    partition.ledger.check_image("broker 1", 5, 1)
-    broken("INV-17", partition, lambda: partition.ledger.check_image("broker 2", 5, 2))
+    partition.ledger.check_metadata_image("broker 1", 5, 1)
+    broken("INV-17", partition, lambda: partition.ledger.check_metadata_image("broker 2", 5, 2))
 
 
 def test_a_high_watermark_must_not_be_beyond_the_log():
@@ -182,7 +182,7 @@ def test_a_change_of_the_isr_must_move_the_high_watermark():
     partition = Partition()
     partition.write(batch(0))
     partition.decide(isr=[1, 2])
-    positions = tuple(ObservedPosition(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
+    positions = tuple(ObservedReplicaPosition(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
     shrunk = frozenset({1, 2})
     broken(
         "INV-4",
@@ -196,7 +196,7 @@ def test_a_leader_that_died_during_its_turn_need_not_have_moved_the_high_waterma
     partition = Partition()
     partition.write(batch(0))
     partition.decide(isr=[1, 2])
-    positions = tuple(ObservedPosition(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
+    positions = tuple(ObservedReplicaPosition(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
     shrunk = frozenset({1, 2})
     partition.look(1, isr=shrunk, maximal_isr=shrunk, positions=positions, is_settled=False)
 
@@ -204,15 +204,15 @@ def test_a_leader_that_died_during_its_turn_need_not_have_moved_the_high_waterma
 def test_a_follower_must_hold_all_records_below_its_position():
     partition = Partition()
     partition.write(batch(0), ids=(1,))
-    positions = (ObservedPosition(2, 12, 1, has_stream=True),)
+    positions = (ObservedReplicaPosition(2, 12, 1, has_stream=True),)
     broken("INV-4", partition, lambda: partition.look(1, positions=positions))
     # The position of an incarnation that has ended is not checked.
-    partition.look(1, positions=(ObservedPosition(2, 11, 1, has_stream=True),))
+    partition.look(1, positions=(ObservedReplicaPosition(2, 11, 1, has_stream=True),))
 
 
 def test_a_leader_must_not_push_records_that_it_has_not_written():
     partition = Partition()
-    partition.look(1, positions=(ObservedPosition(2, 12, 0, has_stream=True),))
+    partition.look(1, positions=(ObservedReplicaPosition(2, 12, 0, has_stream=True),))
     partition.logs[2].append(batch(0))
     broken("REP-1", partition, lambda: partition.look(2))
 
@@ -249,7 +249,7 @@ def test_only_an_eligible_replica_may_be_elected():
 def test_another_replica_may_be_elected_when_all_eligible_ones_have_lost_data():
     partition = Partition()
     partition.decide(isr=[], elr=[1], leader=-1, leader_epoch=1)
-    partition.ledger.elections.check_registration(1, set(), {})
+    partition.ledger.elections.check_isr_after_restart(1, set(), {})
     partition.decide(isr=[2], elr=[], leader=2, leader_epoch=2, recovering=True)
     assert partition.state.recovering
 

@@ -4,7 +4,7 @@ it yet."""
 from __future__ import annotations
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import MemberHistory, find_anomalies
+from kcluster.check.groups import GroupMemberHistory, find_anomalies
 
 TP = TopicPartition("orders", 0)
 GROUP_PARTITION = ("g", TP)
@@ -14,12 +14,12 @@ class Heartbeats:
     """A history of heartbeats. Each is answered before the next one is sent."""
 
     def __init__(self) -> None:
-        self.history = MemberHistory()
+        self.history = GroupMemberHistory()
 
     def beat(self, member: str, *, gives: bool = False, claims: bool = False) -> Heartbeats:
         asked, responded = self.history.next_logical_time(), self.history.next_logical_time()
         if claims:
-            self.history.ownership.record_claim(GROUP_PARTITION, member, asked, responded)
+            self.history.ownership.record_heartbeat_claim(GROUP_PARTITION, member, asked, responded)
         if gives:
             self.history.ownership.record_assignment(GROUP_PARTITION, member, asked, responded)
         return self

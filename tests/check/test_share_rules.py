@@ -8,8 +8,8 @@ from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.check.deletions import DeletionChecker
 from kcluster.check.observations import InvariantViolated, ObservedBatch
 from kcluster.check.partition import TrackedPartition
-from kcluster.check.share_deliveries import DeliveryChecker, MemberSessions
-from kcluster.check.share_states import ShareGroupSettings, ShareState
+from kcluster.check.share_deliveries import DeliveryChecker, MemberShareSessions
+from kcluster.check.share_states import ShareGroupSettings, SharePartitionChecker
 from kcluster.wire.bus.share_commands import ShareKey
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import ShareSnapshotValue, StateBatch
@@ -27,11 +27,11 @@ class Story:
         log = TrackedPartition(TopicPartition("t", 0))
         log.add_committed(ObservedBatch(0, 9, 0, 0), "")
         self.deletions = DeletionChecker()
-        self.state = ShareState(KEY, TERMS, log, self.deletions)
+        self.state = SharePartitionChecker(KEY, TERMS, log, self.deletions)
         self.deliveries = DeliveryChecker(self.state)
         self.moment = itertools.count(1).__next__
-        self.a, self.b = MemberSessions("a"), MemberSessions("b")
-        self.a.open(1, self.moment(), self.moment())
+        self.a, self.b = MemberShareSessions("a"), MemberShareSessions("b")
+        self.a.record_opened(1, self.moment(), self.moment())
         self.store(0, epoch=-1)
 
     def store(self, start, *archived, epoch=0, decision=0, created=0):
@@ -81,7 +81,7 @@ def test_a_confirmed_renewal_extends_a_lock(story):
 def test_an_accepted_record_is_delivered_only_to_a_fetch_from_before_its_commit(story):
     story.send(AcknowledgeType.ACCEPT, 0)
     with breaks("SHR-2"):
-        story.state.check_acknowledged(range(1), story.moment())
+        story.state.check_ack_is_committed(range(1), story.moment())
     early = story.moment()
     story.store(1)
     with breaks("SHR-2"):
@@ -135,12 +135,12 @@ def test_no_state_from_before_a_reset_is_used(story):
 
 
 def test_a_session_ends_with_the_connection_that_has_opened_it_last(story):
-    story.a.open(2, story.moment(), story.moment())
+    story.a.record_opened(2, story.moment(), story.moment())
     story.a.on_disconnect(1, story.moment(), 10)
     with breaks("SHR-9"):
-        story.a.check_session_lost()
+        story.a.check_loss_is_justified()
     story.a.on_disconnect(2, story.moment(), 10)
-    story.a.check_session_lost()
+    story.a.check_loss_is_justified()
     with breaks("SHR-9"):
         story.deliver(story.b, 2, at_ms=10)
 

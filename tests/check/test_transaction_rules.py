@@ -15,7 +15,7 @@ from kcluster.check.observations import (
 )
 from kcluster.check.transaction_rules import (
     AbortedFilter,
-    LogTransactions,
+    PartitionTransactions,
     ProducerEpochChecker,
     TransactionStateChecker,
 )
@@ -41,10 +41,10 @@ def marker(offset: int, says: Marker, producer: int = 7, epoch: int = 0) -> Obse
     return ObservedBatch(offset, offset, 0, 0, producer, epoch, attributes=attributes, marker=says)
 
 
-def log_of(*batches: ObservedBatch) -> LogTransactions:
-    log = LogTransactions()
+def log_of(*batches: ObservedBatch) -> PartitionTransactions:
+    log = PartitionTransactions()
     for batch in batches:
-        log.add_committed(batch, "here")
+        log.add_replicated_batch(batch, "here")
     return log
 
 
@@ -91,10 +91,12 @@ def test_a_replica_need_not_know_transactions_whose_records_are_deleted() -> Non
 def test_markers_of_earlier_coordinators_are_refused() -> None:
     log = log_of(marker(0, Marker(True, 3)), marker(1, Marker(True, 3)))
     with violates("TXN-9"):
-        log.add_committed(marker(2, Marker(True, 2)), "here")
+        log.add_replicated_batch(marker(2, Marker(True, 2)), "here")
 
 
-def read(log: LogTransactions, batches: list[ObservedBatch], *aborted: tuple[int, int]) -> None:
+def read(
+    log: PartitionTransactions, batches: list[ObservedBatch], *aborted: tuple[int, int]
+) -> None:
     skips = AbortedFilter(aborted)
     for batch in batches:
         log.check_fetched_batch(batch, skips, "here", is_empty=False)

@@ -28,8 +28,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def stopped(name: str, directory: Path | None = None) -> Path:
     """Create the directory of a stopped cluster, and return its path."""
-    workdir = Workdir.claim(name, directory)
-    workdir.set_up_brokers(1, None)
+    workdir = Workdir.lock_and_load(name, directory)
+    workdir.assign_broker_ports(1, None)
     workdir.commit_start()
     workdir.data_dir(1).mkdir(exist_ok=True)
     workdir.release()

@@ -12,7 +12,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.cli.commands import up
-from kcluster.cli.framework import defaults, loader, prestart
+from kcluster.cli.framework import command_loader, option_defaults, supervisor_prestart
 from kcluster.cluster.spec import ClusterSpec
 
 Requests = list[dict[str, Any]]
@@ -41,8 +41,8 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Requests:
         def run(self) -> int:
             return 0
 
-    monkeypatch.setattr(prestart, "launch_supervisor", lambda: None)
-    monkeypatch.setattr(prestart, "take_supervisor", lambda: None)
+    monkeypatch.setattr(supervisor_prestart, "launch_supervisor", lambda: None)
+    monkeypatch.setattr(supervisor_prestart, "take_supervisor", lambda: None)
     monkeypatch.setattr(up, "_UpCommand", Recorded)
     return requests
 
@@ -149,9 +149,11 @@ def test_cluster_at_the_top_of_the_file_applies_to_every_command(
 def test_a_nested_table_sets_options_of_a_command_in_a_group(project: Path) -> None:
     (project / "kcluster.toml").write_text("[topic.create]\npartitions = 6\n[group.ls]\n")
 
-    root: Any = loader.load_commands("topic")
-    values = defaults.read_values(defaults.existing_config_files())
-    assert defaults.default_map(root, "topic", values)["topic"]["create"] == {"partitions": "6"}
+    root: Any = command_loader.load_commands("topic")
+    values = option_defaults.read_values(option_defaults.existing_config_files())
+    assert option_defaults.default_map(root, "topic", values)["topic"]["create"] == {
+        "partitions": "6"
+    }
 
 
 INVALID: list[tuple[str, str, str, str]] = [  # file, command, and the error's first two lines
@@ -251,11 +253,12 @@ def test_without_a_file_none_is_parsed_and_up_starts_its_supervisor_first(
     code = """
 import sys
 from kcluster.cli import main
-from kcluster.cli.framework import prestart
+from kcluster.cli.framework import supervisor_prestart
 def launch():
-    early = [m for m in ('typer', 'tomllib', 'kcluster.cli.framework.defaults') if m in sys.modules]
+    late = ('typer', 'tomllib', 'kcluster.cli.framework.option_defaults')
+    early = [m for m in late if m in sys.modules]
     print('launched before', early)
-prestart.launch_supervisor = launch
+supervisor_prestart.launch_supervisor = launch
 main.run(['up', '--restart', 'sometimes'])
 print([m for m in ('tomllib', 'platformdirs') if m in sys.modules])
 """

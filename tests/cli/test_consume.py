@@ -54,7 +54,7 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
     consumer: Any = Full(clock)
     count = 0
     while clock.now < 180:
-        count += len(reading.poll(consumer, 100))
+        count += len(reading.poll_and_print(consumer, 100))
     assert rate * 20 - 1 <= count <= rate * 20.2 + 2
 
 

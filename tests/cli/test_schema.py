@@ -15,7 +15,7 @@ from kcluster.cli.framework import output
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import UsageError
 from kcluster.observe.files import jsonl
-from kcluster.registry.schema_records import RecordFormatter, encoding_parser
+from kcluster.registry.record_serde import RecordFormatter, make_encoding_line_parser
 from kcluster.wire.records.batches import Record
 from tests.support.cli.prompts import answer
 from tests.support.client.secure_broker import SecureBroker
@@ -227,16 +227,16 @@ def test_json_lines_add_what_is_decoded_and_can_be_written_back(
     line = decoder.json_line(ConsumerRecord(tp, Record(TEA, b"\0\0\0\0\2\x02k")))
     assert (json.loads(line)["decoded"], json.loads(line)["key_decoded"]) == ({"item": "tea"}, "k")
     assert jsonl.parse_record(line, 1)[1:3] == (TEA, b"\0\0\0\0\2\x02k")
-    assert decoder.text(ConsumerRecord(tp, Record(TEA))) == b'{"item":"tea"}\n'
+    assert decoder.value_line(ConsumerRecord(tp, Record(TEA))) == b'{"item":"tea"}\n'
     for stored in (b"plain", b"\0\0\0\0\x09", b"\0\0\0\0\x0a", TEA + b"more"):
-        assert decoder.text(ConsumerRecord(tp, Record(stored))) == stored + b"\n"
+        assert decoder.value_line(ConsumerRecord(tp, Record(stored))) == stored + b"\n"
     assert len(capsys.readouterr().err.splitlines()) == 1
 
 
 def test_produce_encodes_lines_and_names_the_one_that_does_not_fit(registry: Registry) -> None:
     schemas = {"key": ("orders-key", None), "value": ("orders-value", None)}
     lines = produce._make_line_parser(produce.InputFormat.JSONL, None)
-    parse = encoding_parser(registry.client, "orders", schemas, lines, None, output.note)
+    parse = make_encoding_line_parser(registry.client, "orders", schemas, lines, None, output.note)
     for line, value in [
         (b'{"key": "7", "value": {"item": "tea"}}', TEA),
         (b'{"key": "7", "value": "old", "decoded": {"item": "tea"}}', TEA),
@@ -254,7 +254,7 @@ def test_produce_keeps_all_digits_of_a_decimal(registry: Registry, given: bytes)
     money = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
     entry = registry.add("prices-value", record("Price", sum=money))
     lines = produce._make_line_parser(produce.InputFormat.JSONL, None)
-    parse = encoding_parser(
+    parse = make_encoding_line_parser(
         registry.client, "p", {"value": ("prices-value", None)}, lines, None, output.note
     )
     found = parse(b'{"value": {"sum": %b}}' % given, 1)

@@ -79,7 +79,7 @@ def caught() -> tuple[SimTrial, TrialOutcome]:
 def test_a_mutants_seed_is_shrunk_and_replays(capsys: pytest.CaptureFixture[str]) -> None:
     trial, whole = caught()
     code, small = as_json(
-        capsys, *shlex.split(trial.command())[2:], "--shrink", "--shrink-runs", "12"
+        capsys, *shlex.split(trial.replay_command())[2:], "--shrink", "--shrink-runs", "12"
     )
     assert code == 11
     assert small["is_repeatable"]

@@ -20,7 +20,7 @@ def test_many_open_transactions_take_few_lines(capsys: pytest.CaptureFixture[str
         for id, each in enumerate(found.partitions)
     ]
     found = msgspec.structs.replace(found, partitions=waiting)
-    output.console().print(status._render_status(found, is_wide=False))
+    output.make_console().print(status._render_status(found, is_wide=False))
     lines = [line for line in capsys.readouterr().out.splitlines() if line.startswith("·")]
     assert len(waiting) == 8 and len(lines) == status.NOTICES_SHOWN + 1
     assert "because of transactional id app-0: " in lines[0]
@@ -31,18 +31,18 @@ def test_the_security_of_a_cluster_is_shown_when_it_has_any(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     found = examples.snapshot()
-    output.console().print(status._render_status(found, is_wide=False))
+    output.make_console().print(status._render_status(found, is_wide=False))
     assert "security" not in capsys.readouterr().out
     security = Security(has_tls=True, mechanisms=("PLAIN",), has_acls=True)
     found = msgspec.structs.replace(found, security=security)
-    output.console().print(status._render_status(found, is_wide=False))
+    output.make_console().print(status._render_status(found, is_wide=False))
     assert "security  TLS, authentication with PLAIN, ACLs" in capsys.readouterr().out
 
 
 def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFixture[str]) -> None:
     kafka = FakeWatchedCluster(partitions=1)
     kafka.log(0).behind = {3: 40}
-    output.console().print(status._render_status(kafka.watch().snapshot(), is_wide=True))
+    output.make_console().print(status._render_status(kafka.watch().snapshot(), is_wide=True))
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
     assert lines[0] == "made-up OK brokers 3/3 controller 100"
     assert "ID STATE ADDRESS LEADS REPLICAS SIZE MAX LAG" in lines
@@ -50,7 +50,7 @@ def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFi
 
     kafka.denied, kafka.dead = {"DescribeLogDirs", "DescribeQuorum"}, {3}
     kafka.do_followers_answer = False
-    output.console().print(status._render_status(kafka.watch().snapshot(), is_wide=False))
+    output.make_console().print(status._render_status(kafka.watch().snapshot(), is_wide=False))
     lines = [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
     assert lines[0] == "made-up DEGRADED brokers 2/3"
     why = "the user lacks the permission DESCRIBE on the cluster"

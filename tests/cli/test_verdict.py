@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli.framework import loader
+from kcluster.cli.framework import command_loader
 from kcluster.cli.reports.verdict import rebuild_command_line
 
-ROOT: Any = loader.load_commands()
+ROOT: Any = command_loader.load_commands()
 
 
 def context(line: str) -> Any:

@@ -13,7 +13,7 @@ from kcluster.client.runners.driver import LOGGER
 def test_each_reason_is_shown_once(capsys: pytest.CaptureFixture[str]) -> None:
     logger = logging.getLogger(LOGGER)
     handlers = list(logger.handlers)
-    with wait_reasons.show_reasons(), wait_reasons.show_reasons():
+    with wait_reasons.print_client_warnings(), wait_reasons.print_client_warnings():
         wait_reasons.print_reason("topic a does not exist", "; waiting for it")
         for reason in ("b has no leader", "b has no leader", "topic a does not exist", "c is down"):
             logger.warning("still waiting: %s", reason)

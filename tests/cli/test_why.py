@@ -35,9 +35,9 @@ def test_a_crash_is_named_although_its_elections_are_gone(
 def stopped_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, journal: FakeJournal) -> None:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     monkeypatch.delenv("KCLUSTER_CLUSTER", raising=False)
-    workdir = Workdir.claim("dev")
-    workdir.set_up_brokers(1, None)
-    workdir.save()
+    workdir = Workdir.lock_and_load("dev")
+    workdir.assign_broker_ports(1, None)
+    workdir.save_cluster_file()
     workdir.release()
     (tmp_path / "dev/logs").mkdir(exist_ok=True)
     lines = b"".join(to_journal_line(event, 1) for event in journal.events)

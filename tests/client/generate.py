@@ -17,13 +17,13 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 
-PREFIX = "_waiting_"
+PREFIX = "_impl_"
 
 CLIENTS = {
-    "Producer": ("producer_calls", "ProducerBase", "BlockingRunner"),
-    "Consumer": ("consumer_calls", "ConsumerBase", "OneThreadRunner"),
-    "ShareConsumer": ("share_calls", "ShareConsumerBase", "OneThreadRunner"),
-    "Admin": ("admin_calls", "AdminBase", "BlockingRunner"),
+    "Producer": ("producer_base", "ProducerBase", "BlockingRunner"),
+    "Consumer": ("consumer_base", "ConsumerBase", "OneThreadAtATimeRunner"),
+    "ShareConsumer": ("share_consumer_base", "ShareConsumerBase", "OneThreadAtATimeRunner"),
+    "Admin": ("admin_base", "AdminBase", "BlockingRunner"),
 }
 """The module and the class with the generators of each client, and its runner for threads."""
 
@@ -59,7 +59,7 @@ from __future__ import annotations
 {imports}
 from kcluster.client.runners.asyncio import AsyncRunner
 from kcluster.client.runners.threads import {runner}
-from kcluster.client.runners.interrupts import public
+from kcluster.client.runners.interrupts import checked_and_shielded
 from kcluster.client.{module} import {calls}
 from kcluster.client_core import operations, results
 
@@ -68,7 +68,7 @@ class {client}Methods({calls}, {base}):
 
 
 class Source:
-    """A module of kcluster, such as `client.share_calls`."""
+    """A module of kcluster, such as `client.share_consumer_base`."""
 
     def __init__(self, module: str) -> None:
         self.module = module
@@ -100,7 +100,7 @@ class Source:
         package, _, module = self.module.partition(".")
         late = f"        from kcluster.{package} import {module}  # noqa: PLC0415\n\n"
         return (
-            "    @public\n"
+            "    @checked_and_shielded\n"
             f"    {'async ' * is_async}def {name.removeprefix(PREFIX)}{signature}:\n"
             f"        {_docstring(function)}\n"
             f"{late if module.endswith('_operations') else ''}"
@@ -135,7 +135,9 @@ def files() -> Iterator[tuple[Path, str]]:
         methods = [(own, one, f"self.{one}({{}})") for one in own.functions if PREFIX in one]
         for at, names in OPERATIONS.items() if name == "Admin" else ():
             source = Source(f"client_core.{at}")
-            methods += [(source, one, f"self._do({at}.{one}({{}}))") for one in names.split()]
+            methods += [
+                (source, one, f"self._run_operation({at}.{one}({{}}))") for one in names.split()
+            ]
         imports = {
             line.split()[-1]: line
             for source, _, _ in reversed(methods)

@@ -33,7 +33,7 @@ def test_a_group_that_cannot_be_described_is_shown_with_what_is_known(type: str)
 def test_commands_do_not_count_members_that_are_not_known(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = FakeKafkaRelease()
     cluster.types["app"], cluster.errors["app"] = "future", ErrorCode.GROUP_ID_NOT_FOUND
-    monkeypatch.setattr(group, "open_coordinator_admin", lambda *_: cluster.admin())
+    monkeypatch.setattr(group, "open_group_or_txn_admin", lambda *_: cluster.admin())
     listed = json.loads(CliRunner().invoke(group.app, ["ls", "-o", "json"]).stdout)["groups"]
     assert [(x["type"], x["members"]) for x in listed[:2]] == [("future", None), ("classic", 1)]
     described = CliRunner().invoke(group.app, ["describe", "app"]).stdout

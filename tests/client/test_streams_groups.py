@@ -21,7 +21,7 @@ from tests.support.client_core.fake_cluster_with_groups import ORDERS_0
 def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeKafkaRelease:
     cluster = FakeKafkaRelease()
     cluster.types["app"], cluster.offsets["app"] = "streams", {ORDERS_0: (1, "")}
-    monkeypatch.setattr(group, "open_coordinator_admin", lambda *_: cluster.admin())
+    monkeypatch.setattr(group, "open_group_or_txn_admin", lambda *_: cluster.admin())
     return cluster
 
 

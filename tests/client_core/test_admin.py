@@ -6,7 +6,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import AdminCore, Operation, Pause
 from kcluster.client_core.concurrent import Semaphore, run_concurrently
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import metadata
 from kcluster.wire.records.batches import Record
@@ -40,7 +40,7 @@ def test_the_address_of_a_silent_broker_is_looked_up() -> None:
     cluster = FakeAdminCluster()
     cluster.down.add(2)
     with pytest.raises(ApiError):
-        run(cluster, operations.send_once(2, metadata.MetadataRequest(topics=[]), 12))
+        run(cluster, operations.send_until_response(2, metadata.MetadataRequest(topics=[]), 12))
     assert {each.broker_id for each in cluster.asked} == {1, 2}
 
 
@@ -79,7 +79,7 @@ def test_an_operation_waits_for_a_group_coordinator() -> None:
 
 def test_a_forgotten_operation_has_no_deadline() -> None:
     cluster = FakeAdminCluster()
-    core = AdminCore(Exchange(list(BROKERS)))
+    core = AdminCore(BrokerExchange(list(BROKERS)))
     running = core.start(operations.cluster(), 0)
     core.cancel(running)
     assert running.is_done

@@ -8,8 +8,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.batch_reader import (
     BatchReader,
     FetchPosition,
-    PartitionFetch,
     PartitionFetchResult,
+    PartitionFetchSpec,
     fetch,
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT
@@ -39,7 +39,7 @@ def offsets(fetched: PartitionFetchResult) -> list[int]:
 
 def test_partitions_of_one_broker_share_a_request_and_fail_alone(cluster: FakeCluster) -> None:
     cluster.down.add(3)
-    wanted = [PartitionFetch(cluster.logs[tp].leader, FetchPosition(tp, 2)) for tp in ORDERS]
+    wanted = [PartitionFetchSpec(cluster.logs[tp].leader, FetchPosition(tp, 2)) for tp in ORDERS]
     results = run(cluster, fetch(wanted))
     assert len(cluster.asked) == 3
     assert list(map(offsets, results)) == [[2], [2], []] * 2

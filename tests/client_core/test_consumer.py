@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec, OffsetSpecType
 from kcluster.client_core.consumer_types import ReadProgress
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record, build_batch, crc_of
 from kcluster.wire.records.compression import Compression
@@ -44,7 +44,7 @@ def test_a_search_goes_on_after_a_kill_and_a_deletion_and_knows_how_far_it_is() 
     cluster, core = filled(), consumer()
     core.buffer.search = RecordSearch(["1"])
     core.assign("orders", None, OffsetSpec(OffsetSpecType.OFFSET, 2), 0)
-    while not (first := core.take(1)):
+    while not (first := core.take_records(1)):
         cluster.step(core)
     assert (first[0].offset, core.progress()) == (10, {TP: ReadProgress(2, 11, 30)})
     cluster.kill(cluster.logs[TP].leader)
@@ -76,7 +76,7 @@ def test_after_a_restore_reading_continues_where_the_logs_diverge(later_batches:
     out: list[int] = []
     while len(out) < 2 * later_batches:
         cluster.step(core)
-        out += [consumed.record.offset for consumed in core.take()]
+        out += [consumed.record.offset for consumed in core.take_records()]
     assert out == list(range(12, 12 + 2 * later_batches))
 
 
@@ -88,13 +88,13 @@ def test_fetched_records_that_the_log_no_longer_has_are_not_returned() -> None:
     taken: list[Record] = []
     while not core.is_at_end():
         cluster.step(core)
-        taken += [each.record for each in core.take(5 - len(taken))]
+        taken += [each.record for each in core.take_records(5 - len(taken))]
     log.truncate(12)
     log.add(Record(b"new"), Record(b"new"))
     while len(taken) < 14:
         cluster.step(core)
-        if core.positions()[TP] == 14:
-            taken += [each.record for each in core.take()]
+        if core.fetch_positions()[TP] == 14:
+            taken += [each.record for each in core.take_records()]
     assert [each.offset for each in taken] == list(range(14))
     assert [bytes(each.value or b"") for each in taken[12:]] == [b"new", b"new"]
 
@@ -102,7 +102,7 @@ def test_fetched_records_that_the_log_no_longer_has_are_not_returned() -> None:
 def test_a_topic_is_not_missing_because_a_broker_does_not_respond() -> None:
     cluster = filled()
     patience = Timeouts(request_ms=500, topic_ms=500)
-    core = ConsumerCore(Exchange([1, 2, 3], patience), ConsumerSettings())
+    core = ConsumerCore(BrokerExchange([1, 2, 3], patience), ConsumerSettings())
     core.assign("orders", None, OffsetSpec(), 0)
     core.exchange.outgoing.clear()  # broker 1 is paused, and never answers
     cluster.now_ms = patience.request_ms
@@ -131,7 +131,7 @@ def test_partitions_that_are_added_to_a_whole_topic_are_read_from_their_start(
         got: dict[int, list[int]] = {}
         for _ in range(30):
             cluster.step(core)
-            for consumed in core.take():
+            for consumed in core.take_records():
                 got.setdefault(consumed.partition, []).append(consumed.offset)
         assert got == expected
 
@@ -159,7 +159,7 @@ def test_seek_drops_fetched_records() -> None:
     for _ in range(5):
         cluster.step(core)
     core.seek(TP, OffsetSpec(OffsetSpecType.OFFSET, 28))
-    assert core.take() == []
+    assert core.take_records() == []
     assert read(cluster, core) == [28, 29]
 
 
@@ -174,7 +174,7 @@ def test_every_record_is_returned_once_and_in_order_while_leaders_move(seed: int
         if step % 17 == 0:
             cluster.move_leaders()
         cluster.step(core)
-        for consumed in core.take():
+        for consumed in core.take_records():
             got[consumed.tp.partition].append(consumed.record.offset)
         if core.is_at_end():
             break
@@ -199,7 +199,7 @@ def test_only_assigned_partitions_are_read() -> None:
     core = consumer()
     core.assign("orders", [2], OffsetSpec(), 0)
     assert read(cluster, core) == list(range(30))
-    assert set(core.positions()) == {TopicPartition("orders", 2)}
+    assert set(core.fetch_positions()) == {TopicPartition("orders", 2)}
 
 
 def test_a_partition_with_a_full_buffer_is_not_fetched() -> None:
@@ -208,8 +208,8 @@ def test_a_partition_with_a_full_buffer_is_not_fetched() -> None:
     core.assign("orders", None, OffsetSpec(), 0)
     for _ in range(50):
         cluster.step(core)
-    assert core.positions()[TP] == 12
-    assert len(core.take(5)) == 5
+    assert core.fetch_positions()[TP] == 12
+    assert len(core.take_records(5)) == 5
     assert read(cluster, core) == list(range(5, 300))
 
 
@@ -230,7 +230,7 @@ def test_reading_continues_at_the_new_log_start_after_retention() -> None:
     core.assign("orders", None, OffsetSpec(), 0)
     for _ in range(10):
         cluster.step(core)
-    assert [consumed.record.offset for consumed in core.take()] == [0, 1, 2]
+    assert [consumed.record.offset for consumed in core.take_records()] == [0, 1, 2]
     log = cluster.logs[TP]
     log.log_start_offset = 15
     log.batches = log.batches[5:]
@@ -257,7 +257,7 @@ def test_reading_goes_on_in_other_partitions_and_behind_damaged_records_after_a_
     core.problems.clear()
     read(cluster, core)
     assert core.is_at_end()
-    assert core.positions() == {TP: 3, TopicPartition("orders", 1): 30}
+    assert core.fetch_positions() == {TP: 3, TopicPartition("orders", 1): 30}
     core.seek(tp, OffsetSpec(OffsetSpecType.OFFSET, 6))
     assert read(cluster, core) == list(range(6, 30))
 
@@ -273,10 +273,10 @@ def test_no_record_after_damaged_ones_is_returned() -> None:
     core.assign("orders", None, OffsetSpec(), 0)
     offsets = read(cluster, core)
     while not core.problems:
-        offsets += [consumed.record.offset for consumed in core.take()]
+        offsets += [consumed.record.offset for consumed in core.take_records()]
     assert offsets == list(range(len(offsets)))
     assert 0 < len(offsets) < 20
-    assert core.positions()[TP] == len(offsets)
+    assert core.fetch_positions()[TP] == len(offsets)
     assert not core.has_records
 
 
@@ -314,7 +314,7 @@ def test_a_pattern_follows_the_topics_that_are_created_and_deleted() -> None:
     while cluster.now_ms < until_ms:
         cluster.step(core)
         core.tick(cluster.now_ms)
-        taken += core.take()
+        taken += core.take_records()
     assert [(each.topic, each.offset) for each in taken] == [("orders-eu", 0)]
     assert list(core.exchange.topics) == ["orders-eu"]
     assert core.problems == []
@@ -352,7 +352,7 @@ def beside_an_empty_partition() -> tuple[FakeCluster, ConsumerCore]:
     cluster.create("empty", 1)
     for topic in ("orders", "empty"):
         core.assign(topic, None, OffsetSpec(), 0)
-    while core.positions().get(TP, 0) < 6:
+    while core.fetch_positions().get(TP, 0) < 6:
         cluster.step(core)
     return cluster, core
 
@@ -360,7 +360,7 @@ def beside_an_empty_partition() -> tuple[FakeCluster, ConsumerCore]:
 def test_an_empty_partition_does_not_hold_up_one_whose_buffer_was_full() -> None:
     cluster, core = beside_an_empty_partition()
     count = 0
-    while (count := count + len(core.take(2))) < 290:
+    while (count := count + len(core.take_records(2))) < 290:
         cluster.step(core)
     assert cluster.now_ms < 2000
 
@@ -372,6 +372,6 @@ def test_beside_a_full_buffer_new_records_arrive_soon_with_few_requests() -> Non
         cluster.step(core)
     assert len(cluster.asked) - asked <= 12
     cluster.logs[empty].add(Record(b"new"))
-    while core.positions()[empty] < 1:
+    while core.fetch_positions()[empty] < 1:
         cluster.step(core)
     assert cluster.now_ms < 1200

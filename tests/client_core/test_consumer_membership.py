@@ -10,7 +10,7 @@ from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.client_core.classic_membership import MembershipSettings, MemberState
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordinator_connection import CoordinatorConnection
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.topic_view import PartitionLeader, TopicView
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import consumer_group_heartbeat as h
@@ -44,7 +44,7 @@ class Stage:
     """A member whose coordinator is known. The test answers its requests."""
 
     def __init__(self, **settings: object) -> None:
-        self.exchange = Exchange([1], Timeouts(backoff_ms=20))
+        self.exchange = BrokerExchange([1], Timeouts(backoff_ms=20))
         view = self.exchange.track_topic("orders", 0)
         view.topic_id, view.leaders = ORDERS, {index: PartitionLeader(1, 0) for index in range(4)}
         self.exchange.outgoing.clear()
@@ -58,14 +58,14 @@ class Stage:
 
     def heartbeat(self) -> h.ConsumerGroupHeartbeatRequest:
         """The heartbeat that the member sends now."""
-        self.member.pump(self.now_ms)
+        self.member.send_due_requests(self.now_ms)
         [outgoing], self.exchange.outgoing = self.exchange.outgoing, []
         assert isinstance(outgoing.request, h.ConsumerGroupHeartbeatRequest)
         self._correlation = outgoing.correlation
         return outgoing.request
 
     def is_silent(self) -> bool:
-        self.member.pump(self.now_ms)
+        self.member.send_due_requests(self.now_ms)
         return not self.exchange.outgoing
 
     def answer(
@@ -131,7 +131,7 @@ def test_after_a_standstill_the_member_is_sure_again_with_the_next_response() ->
     stage.now_ms = 3_000
     stage.heartbeat()  # its response arrives after the standstill
     stage.now_ms = 60_000
-    stage.member.check_for_stall(stage.now_ms)
+    stage.member.check_for_process_pause(stage.now_ms)
     assert not stage.member.presence.is_sure
     stage.answer(1)
     assert not stage.member.presence.is_sure
@@ -311,5 +311,5 @@ def test_an_assignment_waits_for_the_name_of_an_unknown_topic_id() -> None:
     stage.answer(1, 0)
     assert stage.owner.news == []
     stage.exchange.topics["orders"].topic_id = ORDERS
-    stage.member.pump(10)
+    stage.member.send_due_requests(10)
     assert stage.owner.news == [("assigned", [0])]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kcluster.basics.model import NO_LEADER
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.wire.messages.metadata import (
     MetadataRequest,
     MetadataResponse,
@@ -15,7 +15,7 @@ from kcluster.wire.messages.metadata import (
 )
 
 
-def ask(exchange: Exchange, broker_id: int, now_ms: int, answers: list[Any]) -> None:
+def ask(exchange: BrokerExchange, broker_id: int, now_ms: int, answers: list[Any]) -> None:
     exchange.send_request(
         broker_id,
         MetadataRequest(),
@@ -25,12 +25,12 @@ def ask(exchange: Exchange, broker_id: int, now_ms: int, answers: list[Any]) -> 
     )
 
 
-def sent_to(exchange: Exchange) -> list[int]:
+def sent_to(exchange: BrokerExchange) -> list[int]:
     sent, exchange.outgoing = exchange.outgoing, []
     return [each.broker_id for each in sent]
 
 
-def throttled(exchange: Exchange, ms: int) -> None:
+def throttled(exchange: BrokerExchange, ms: int) -> None:
     """Broker 1 answers with this throttle time, at 0 ms."""
     ask(exchange, 1, 0, [])
     correlation = exchange.outgoing[-1].correlation
@@ -39,7 +39,7 @@ def throttled(exchange: Exchange, ms: int) -> None:
 
 
 def test_requests_to_a_throttling_broker_wait_and_those_to_others_do_not() -> None:
-    exchange = Exchange([1, 2])
+    exchange = BrokerExchange([1, 2])
     throttled(exchange, 500)
     answers: list[Any] = []
     ask(exchange, 1, 100, answers)
@@ -55,7 +55,7 @@ def test_requests_to_a_throttling_broker_wait_and_those_to_others_do_not() -> No
 
 
 def test_a_throttle_time_is_limited_to_the_request_timeout() -> None:
-    exchange = Exchange([1], Timeouts(request_ms=1000))
+    exchange = BrokerExchange([1], Timeouts(request_ms=1000))
     throttled(exchange, 2**31 - 1)
     ask(exchange, 1, 10, [])
     exchange.tick(1000)
@@ -63,7 +63,7 @@ def test_a_throttle_time_is_limited_to_the_request_timeout() -> None:
 
 
 def test_a_lost_connection_ends_the_throttling() -> None:
-    exchange = Exchange([1])
+    exchange = BrokerExchange([1])
     throttled(exchange, 500)
     exchange.on_connection_lost(1, 10)
     ask(exchange, 1, 10, [])
@@ -71,7 +71,7 @@ def test_a_lost_connection_ends_the_throttling() -> None:
 
 
 def test_a_broker_that_does_not_respond_in_time_is_reported_once() -> None:
-    exchange = Exchange([1, 2], Timeouts(request_ms=1000))
+    exchange = BrokerExchange([1, 2], Timeouts(request_ms=1000))
     answers: list[Any] = []
     ask(exchange, 1, 0, answers)
     ask(exchange, 1, 500, answers)
@@ -88,7 +88,7 @@ def test_a_broker_that_does_not_respond_in_time_is_reported_once() -> None:
     assert answers == [None, None]
 
 
-def described(exchange: Exchange, now_ms: int, *leaders: int) -> None:
+def described(exchange: BrokerExchange, now_ms: int, *leaders: int) -> None:
     """Answer the last request: topic orders has partitions with these leaders."""
     partitions = [
         MetadataResponsePartition(partition_index=index, leader_id=leader, leader_epoch=now_ms)
@@ -101,7 +101,7 @@ def described(exchange: Exchange, now_ms: int, *leaders: int) -> None:
 
 
 def test_metadata_is_refreshed_without_an_error() -> None:
-    exchange = Exchange([1, 2], Timeouts(metadata_ms=300_000))
+    exchange = BrokerExchange([1, 2], Timeouts(metadata_ms=300_000))
     view = exchange.track_topic("orders", 0)
     described(exchange, 10, 1)
     assert exchange.next_deadline() == 300_010
@@ -114,7 +114,7 @@ def test_metadata_is_refreshed_without_an_error() -> None:
 
 
 def test_an_election_is_watched_closely_and_a_long_outage_is_not() -> None:
-    exchange = Exchange([1, 2])
+    exchange = BrokerExchange([1, 2])
     exchange.track_topic("orders", 0)
     described(exchange, 0, 1)
     exchange.refresh_metadata(1_000)
@@ -134,7 +134,7 @@ def test_an_election_is_watched_closely_and_a_long_outage_is_not() -> None:
 
 def test_the_first_brokers_are_asked_again_when_no_known_one_answers() -> None:
     """KIP-899: the brokers may have moved to other addresses."""
-    exchange = Exchange([-1, -2])
+    exchange = BrokerExchange([-1, -2])
     exchange.track_topic("orders", 0)
     described(exchange, 0, 1)
     assert exchange.brokers == [1, 2]
@@ -153,7 +153,7 @@ def test_the_first_brokers_are_asked_again_when_no_known_one_answers() -> None:
 
 
 def test_a_client_without_topics_finds_brokers_that_have_moved() -> None:
-    exchange = Exchange([-1])
+    exchange = BrokerExchange([-1])
     exchange.brokers = [1, 2]  # as after an operation of Admin
     for broker in (1, 2):
         exchange.tick(broker * 100)
@@ -169,7 +169,7 @@ def test_a_client_without_topics_finds_brokers_that_have_moved() -> None:
 
 
 def test_only_a_topic_that_is_not_known_may_be_created() -> None:
-    exchange = Exchange([1], creates_topics=True)
+    exchange = BrokerExchange([1], creates_topics=True)
     exchange.track_topic("orders", 0)
     assert exchange.outgoing[0].request.allow_auto_topic_creation
     described(exchange, 0, 1)
@@ -178,7 +178,7 @@ def test_only_a_topic_that_is_not_known_may_be_created() -> None:
 
 
 def test_another_broker_is_asked_when_one_does_not_respond_soon() -> None:
-    exchange = Exchange([1, 2, 3], Timeouts(another_ms=500))
+    exchange = BrokerExchange([1, 2, 3], Timeouts(another_ms=500))
     view = exchange.track_topic("orders", 0)
     exchange.tick(499)
     assert sent_to(exchange) == [1]
@@ -187,11 +187,11 @@ def test_another_broker_is_asked_when_one_does_not_respond_soon() -> None:
     described(exchange, 510, 1)
     assert view.leaders and exchange.any_broker() == 2
     # The silent broker is not waited for any more.
-    assert not exchange.in_flight()
+    assert not exchange.in_flight_count()
 
 
 def test_a_question_has_failed_when_no_broker_has_answered_in_time() -> None:
-    exchange = Exchange([1, 2, 3], Timeouts(request_ms=1_200, another_ms=500))
+    exchange = BrokerExchange([1, 2, 3], Timeouts(request_ms=1_200, another_ms=500))
     answers: list[tuple[Any, int]] = []
     exchange.send_to_any(MetadataRequest(), 12, lambda *answer: answers.append(answer), now_ms=0)
     while not answers:
@@ -204,7 +204,7 @@ def test_a_question_has_failed_when_no_broker_has_answered_in_time() -> None:
 
 
 def test_a_lost_connection_leaves_the_question_to_the_other_brokers() -> None:
-    exchange = Exchange([1, 2, 3])
+    exchange = BrokerExchange([1, 2, 3])
     answers: list[Any] = []
     exchange.send_to_any(MetadataRequest(), 12, lambda answer, _: answers.append(answer), now_ms=0)
     exchange.tick(500)

@@ -11,7 +11,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core import operations
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.consumer import ConsumerCore, OffsetSpec, OffsetSpecType
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.client_core.wait_explainer import WaitExplainer
 from kcluster.errors import ErrorCode
@@ -48,7 +48,7 @@ class Brokers:
         """Each reason, with the time at which it was first given."""
 
     def run(self, until_ms: int) -> dict[str, int]:
-        exchange: Exchange = self.core.exchange
+        exchange: BrokerExchange = self.core.exchange
         while self.now_ms < until_ms:
             self.now_ms += STEP_MS
             self.core.tick(self.now_ms)
@@ -67,7 +67,7 @@ class Brokers:
 
 
 def producer() -> ProducerCore:
-    core = ProducerCore(Exchange([1]), ProducerSettings(is_idempotent=False), Random(1))
+    core = ProducerCore(BrokerExchange([1]), ProducerSettings(is_idempotent=False), Random(1))
     core.send("orders", b"x", timestamp_ms=0, now_ms=0)
     return core
 
@@ -106,7 +106,7 @@ def test_too_few_replicas_are_named_with_the_setting() -> None:
 def test_the_reason_for_a_missing_leader_names_the_brokers_that_are_down(
     offline: list[int], cause: str
 ) -> None:
-    consumer = ConsumerCore(Exchange([1]))
+    consumer = ConsumerCore(BrokerExchange([1]))
     consumer.assign("orders", None, OffsetSpec(), 0)
     for core in (producer(), consumer):
         brokers = Brokers(core, Metadata=metadata(-1, [], offline))
@@ -137,7 +137,7 @@ def test_the_reason_names_a_missing_topic() -> None:
 
 
 def test_the_reason_of_an_operation_says_what_it_waits_for() -> None:
-    admin = AdminCore(Exchange([1]))
+    admin = AdminCore(BrokerExchange([1]))
     admin.start(operations.offsets([ORDERS_0]), 0)
     assert list(Brokers(admin, Metadata=metadata(-1, [], [])).run(3000)) == [
         "orders-0 has no leader"
@@ -145,14 +145,14 @@ def test_the_reason_of_an_operation_says_what_it_waits_for() -> None:
 
 
 def test_short_waits_and_fetches_without_records_have_no_reason() -> None:
-    consumer = ConsumerCore(Exchange([1]))
+    consumer = ConsumerCore(BrokerExchange([1]))
     consumer.assign("orders", None, OffsetSpec(), 0)
     brokers = Brokers(consumer, Metadata=metadata(-1, [], []))
     assert brokers.run(1900) == {}
     brokers.answers["Metadata"] = metadata(1, [1], [])
     brokers.answers["ListOffsets"] = None
     assert brokers.run(3000) == {}
-    exchange = Exchange([1])
+    exchange = BrokerExchange([1])
     exchange.send_request(1, FindCoordinatorRequest(), 4, lambda *_: None, now_ms=0)
     assert (
         WaitExplainer(exchange).wait_reason(2000) == "broker 1 has not responded to FindCoordinator"
@@ -162,7 +162,7 @@ def test_short_waits_and_fetches_without_records_have_no_reason() -> None:
 def test_a_topic_that_is_created_later_is_read_from_its_start() -> None:
     """A consumer that waits for a topic also needs the record whose producer created it."""
     unknown = m.MetadataResponseTopic(name="orders", error_code=3)
-    consumer = ConsumerCore(Exchange([1], Timeouts(topic_ms=1 << 50)))
+    consumer = ConsumerCore(BrokerExchange([1], Timeouts(topic_ms=1 << 50)))
     consumer.assign("orders", None, OffsetSpec(OffsetSpecType.END), 0)
     brokers = Brokers(consumer, Metadata=m.MetadataResponse(topics=[unknown]))
     brokers.run(60_000)
@@ -173,11 +173,11 @@ def test_a_topic_that_is_created_later_is_read_from_its_start() -> None:
         topic = lo.ListOffsetsTopicResponse(name="orders", partitions=[offset])
         brokers.answers["ListOffsets"] = lo.ListOffsetsResponse(topics=[topic])
         brokers.run(brokers.now_ms + 600 if offset is offsets[0] else brokers.now_ms + 20)
-    assert consumer.begin_offset(ORDERS_0) == 3
+    assert consumer.first_read_offset(ORDERS_0) == 3
 
 
 def test_the_reason_distinguishes_a_paused_broker_from_a_missing_controller() -> None:
-    admin = AdminCore(Exchange([1]))
+    admin = AdminCore(BrokerExchange([1]))
     admin.start(operations.create_topic("t"), 0)
     assert list(Brokers(admin, CreateTopics=None).run(3000)) == [
         "broker 1 has not responded to CreateTopics: it waits for the controller"

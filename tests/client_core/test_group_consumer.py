@@ -16,7 +16,7 @@ from kcluster.client_core.consumer import (
     OffsetSpec,
     OffsetSpecType,
 )
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.group_consumer import (
     GroupConsumerCore,
     PartitionsAssigned,
@@ -112,7 +112,7 @@ def test_a_leaving_member_commits_and_the_others_continue_there(assignor: str) -
     step_until(cluster, cores, lambda: is_shared(cluster, cores), got)
     leaver, stayer = cores
     leaver.leave(cluster.now_ms)
-    step_until(cluster, cores, lambda: leaver.is_out, got)
+    step_until(cluster, cores, lambda: leaver.is_out_of_group, got)
     assert leaver.membership.member_id == ""
     step_until(cluster, cores, lambda: is_shared(cluster, [stayer]) and committed(cluster), got)
     assert sorted(values(got)) == sorted(everything(cluster))
@@ -142,12 +142,12 @@ def test_a_cooperative_member_that_leaves_during_a_rebalance_commits_all_partiti
     taken: list[ConsumerRecord] = []
     while first.membership.state is not MemberState.GIVING_UP:
         cluster.step_all([first, second])
-        taken += first.take()
+        taken += first.take_records()
         first.mark_processed(taken)
         # Delay the commit, so that the member is still giving up partitions when it has to leave.
         cluster.errors["OffsetCommit"] = [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS] * 2
     first.leave(cluster.now_ms)
-    step_until(cluster, [first, second], lambda: first.is_out)
+    step_until(cluster, [first, second], lambda: first.is_out_of_group)
     for tp in cluster.logs:
         offsets = [consumed.record.offset for consumed in taken if consumed.tp == tp]
         assert cluster.offsets[tp] >= max(offsets, default=0)
@@ -166,18 +166,18 @@ def test_a_slow_program_keeps_its_partitions_until_its_next_poll(assignor: str) 
     taken: list[ConsumerRecord] = []
     while len(taken) < 80:
         cluster.step_all([slow])
-        taken += slow.take()
+        taken += slow.take_records()
     other.join(cluster.now_ms)
     until_ms = cluster.now_ms + 60_000
-    while not slow.revoking:
+    while not slow.partitions_to_revoke:
         cluster.step_all([slow, other])
     cluster.requests.clear()
     write(cluster, 5)
     while cluster.now_ms < until_ms:
         cluster.step_all([slow, other])
-        assert not [each for each in slow.take() if each.tp in slow.revoking]
+        assert not [each for each in slow.take_records() if each.tp in slow.partitions_to_revoke]
     assert cluster.requests.count("Heartbeat") >= 50
-    revoking = slow.revoking
+    revoking = slow.partitions_to_revoke
     assert slow.membership.owned >= set(revoking)
     assert not other.membership.owned
     slow.mark_processed(taken)
@@ -195,10 +195,10 @@ def test_revoke_now_does_not_give_up_partitions_that_the_program_has_not_seen() 
     while core.membership.state is not MemberState.STABLE:
         cluster.step_all([core])
     other.join(cluster.now_ms)
-    while not core.revoking:
+    while not core.partitions_to_revoke:
         cluster.step_all([core, other])
-    core.revoke_now(cluster.now_ms, core.revoking[1:])
-    assert core.revoking
+    core.revoke_now(cluster.now_ms, core.partitions_to_revoke[1:])
+    assert core.partitions_to_revoke
 
 
 @pytest.mark.extended
@@ -211,7 +211,7 @@ def test_a_member_that_is_not_polled_leaves_the_group_until_the_next_poll(
     core.join(0)
     while core.membership.state is not MemberState.STABLE:
         cluster.step_all([core])
-    core.record_poll(1_000)
+    core.reset_poll_timer(1_000)
     while core.membership.owned:
         cluster.step_all([core])
     assert 31_000 <= cluster.now_ms <= 31_100
@@ -224,7 +224,7 @@ def test_a_member_that_is_not_polled_leaves_the_group_until_the_next_poll(
         cluster.step_all([core])
     assert not cluster.requests
     step_until(cluster, [core], lambda: core.membership.state is MemberState.STABLE)
-    assert core.problem is None
+    assert core.fatal_error is None
 
 
 def stand_still(cluster: FakeGroupCoordinator, core: GroupConsumerCore, ms: int) -> None:
@@ -241,11 +241,11 @@ def test_a_member_that_was_removed_while_it_stood_still_returns_no_records(assig
     cluster, core = group(), member(assignor)
     stand_still(cluster, core, 13_000)
     cluster.put_out(core.membership.member_id)
-    core.record_poll(cluster.now_ms)
-    assert core.take() == []
+    core.reset_poll_timer(cluster.now_ms)
+    assert core.take_records() == []
     while core.membership.owned:
         core.tick(cluster.now_ms)
-        assert core.take() == []
+        assert core.take_records() == []
         cluster.carry(core.exchange)
     assert core.events[-1] == PartitionsRevoked(tuple(sorted(cluster.logs)), is_lost=True)
     got: list[ConsumerRecord] = []
@@ -258,9 +258,9 @@ def test_a_member_that_stood_still_and_was_not_removed_goes_on_after_one_heartbe
     stand_still(cluster, core, 13_000)
     cluster.requests.clear()
     core.tick(cluster.now_ms)
-    assert core.take() == []
+    assert core.take_records() == []
     cluster.carry(core.exchange)
-    assert core.take()
+    assert core.take_records()
     assert cluster.requests.count("Heartbeat") == 1
 
 
@@ -270,19 +270,19 @@ def test_a_response_from_before_a_standstill_proves_nothing() -> None:
     core.tick(cluster.now_ms)
     assert any(isinstance(each.request, HeartbeatRequest) for each in core.exchange.outgoing)
     cluster.carry(core.exchange)
-    assert core.take(1)
+    assert core.take_records(1)
     core.tick(cluster.now_ms + 1_000)
     cluster.now_ms += 13_000
-    core.record_poll(cluster.now_ms)
+    core.reset_poll_timer(cluster.now_ms)
     cluster.carry(core.exchange)
-    assert core.take() == []
+    assert core.take_records() == []
 
 
 def test_a_member_that_works_for_a_while_gets_its_next_records_at_once() -> None:
     cluster, core = group(), member()
     stand_still(cluster, core, 5_000)
-    core.record_poll(cluster.now_ms)
-    assert core.take()
+    core.reset_poll_timer(cluster.now_ms)
+    assert core.take_records()
 
 
 def test_a_member_without_a_partition_learns_that_and_when_it_gets_one() -> None:
@@ -308,7 +308,7 @@ def test_without_a_limit_a_member_takes_few_enough_records_to_process_them_in_ti
         cluster.step_all([core])
         if not core.consumer.is_at_end():
             continue
-        counts.append(len(core.take()))
+        counts.append(len(core.take_records()))
     assert counts == [500, 200]
 
 
@@ -318,10 +318,10 @@ def test_records_not_marked_as_processed_are_delivered_to_the_next_owner() -> No
     taken: list[ConsumerRecord] = []
     while len(taken) < 20:
         cluster.step_all([core])
-        taken += core.take()
+        taken += core.take_records()
     core.mark_processed(taken[:7])
     core.leave(cluster.now_ms)
-    step_until(cluster, [core], lambda: core.is_out)
+    step_until(cluster, [core], lambda: core.is_out_of_group)
     assert cluster.offsets == {TopicPartition("orders", 0): 7}
     other, got = member(), []
     other.join(cluster.now_ms)
@@ -340,7 +340,7 @@ def test_a_member_reads_what_replaced_records_with_committed_offsets(
     step_until(cluster, [core], lambda: committed(cluster))
     if is_new:
         core.leave(cluster.now_ms)
-        step_until(cluster, [core], lambda: core.is_out)
+        step_until(cluster, [core], lambda: core.is_out_of_group)
         core = member()
         core.join(cluster.now_ms)
     [log] = cluster.logs.values()
@@ -356,7 +356,7 @@ def test_the_first_position_is_committed_before_anything_is_read() -> None:
     core.join(0)
     step_until(cluster, [core], lambda: committed(cluster))
     core.leave(cluster.now_ms)
-    step_until(cluster, [core], lambda: core.is_out)
+    step_until(cluster, [core], lambda: core.is_out_of_group)
     write(cluster, 3)
     other, got = member(start=OffsetSpec(OffsetSpecType.END)), []
     other.join(cluster.now_ms)
@@ -398,8 +398,8 @@ def test_a_member_recovers_from_temporary_errors(
     write(cluster, 3)
     step_until(cluster, [core], lambda: is_shared(cluster, [core]) and committed(cluster))
     core.leave(cluster.now_ms)
-    step_until(cluster, [core], lambda: core.is_out)
-    assert core.problem is None
+    step_until(cluster, [core], lambda: core.is_out_of_group)
+    assert core.fatal_error is None
     assert not cluster.errors[request_name]
     assert cluster.members == {}
 
@@ -410,12 +410,12 @@ def test_a_member_leaves_although_its_last_commit_has_an_old_generation() -> Non
     core.join(0)
     step_until(cluster, [core], lambda: committed(cluster))
     write(cluster, 3)
-    while not (taken := core.take()):
+    while not (taken := core.take_records()):
         cluster.step_all([core])
     core.mark_processed(taken)
     cluster.errors["OffsetCommit"] = [ErrorCode.ILLEGAL_GENERATION]
     core.leave(cluster.now_ms)
-    step_until(cluster, [core], lambda: core.is_out)
+    step_until(cluster, [core], lambda: core.is_out_of_group)
     assert not cluster.errors["OffsetCommit"]
     assert cluster.members == {}
 
@@ -444,11 +444,11 @@ def test_a_permanent_error_ends_the_membership(request_name: str, code: ErrorCod
     cluster, core = group(), member()
     cluster.errors[request_name] = [code]
     core.join(0)
-    step_until(cluster, [core], lambda: core.problem is not None)
-    assert core.problem is not None
-    assert core.problem.code is code
-    assert core.is_out
-    assert core.take() == []
+    step_until(cluster, [core], lambda: core.fatal_error is not None)
+    assert core.fatal_error is not None
+    assert core.fatal_error.code is code
+    assert core.is_out_of_group
+    assert core.take_records() == []
 
 
 def test_a_removed_member_loses_its_partitions_and_commits_nothing() -> None:
@@ -457,7 +457,7 @@ def test_a_removed_member_loses_its_partitions_and_commits_nothing() -> None:
     step_until(cluster, [core], lambda: committed(cluster))
     before = len(cluster.commits)
     write(cluster, 5)
-    while not (taken := core.take()):
+    while not (taken := core.take_records()):
         cluster.step_all([core])
     cluster.put_out(core.membership.member_id)
     core.mark_processed(taken)
@@ -495,7 +495,7 @@ def test_a_static_member_that_comes_back_with_another_topic_reads_that_one(assig
     step_until(cluster, [other, after], lambda: is_shared(cluster, [other, after]), got)
     assert after.membership.owned == {TopicPartition("payments", index) for index in range(2)}
     step_until(cluster, [other, after], lambda: committed(cluster), got)
-    assert {consumed.tp.topic for consumed in after.consumer.take()} <= {"payments"}
+    assert {consumed.tp.topic for consumed in after.consumer.take_records()} <= {"payments"}
 
 
 @BOTH
@@ -539,8 +539,8 @@ def test_a_damaged_assignment_ends_the_membership() -> None:
         each.assignment = b"\0\1\0\0\0\5"
     other = member(instance_id="one")
     other.join(cluster.now_ms)
-    step_until(cluster, [other], lambda: other.problem is not None)
-    assert "damaged assignment" in str(other.problem)
+    step_until(cluster, [other], lambda: other.fatal_error is not None)
+    assert "damaged assignment" in str(other.fatal_error)
 
 
 def test_members_with_different_assignors_share_a_group() -> None:
@@ -567,7 +567,7 @@ def test_a_missing_topic_is_reported_once_and_holds_up_no_other() -> None:
     write(cluster, 3)
     step_until(cluster, [core], lambda: is_shared(cluster, [core]) and committed(cluster))
     assert not core.consumer.problems
-    assert core.problem is None
+    assert core.fatal_error is None
 
 
 def test_a_deleted_topic_is_reported_and_holds_up_no_other() -> None:
@@ -597,7 +597,7 @@ def test_a_damaged_partition_stops_no_other_and_is_committed_up_to_the_damage() 
     write(cluster, 10)
     step_until(cluster, [core], lambda: cluster.offsets.get(whole) == 30)
     assert cluster.offsets[damaged] == 5
-    assert core.problem is None
+    assert core.fatal_error is None
     assert core.is_at_end()
 
 
@@ -631,7 +631,7 @@ def test_leaving_does_not_wait_for_the_end_of_a_rebalance() -> None:
         each for each in core.exchange.outgoing if isinstance(each.request, LeaveGroupRequest)
     ]
     assert leaves.broker_id == cluster.coordinator
-    step_until(cluster, [core], lambda: core.is_out)
+    step_until(cluster, [core], lambda: core.is_out_of_group)
 
 
 def test_leaving_ends_in_time_without_a_coordinator() -> None:
@@ -641,7 +641,7 @@ def test_leaving_ends_in_time_without_a_coordinator() -> None:
     cluster.down = {1, 2, 3}
     began = cluster.now_ms
     core.leave(began)
-    step_until(cluster, [core], lambda: core.is_out, steps=20_000)
+    step_until(cluster, [core], lambda: core.is_out_of_group, steps=20_000)
     assert cluster.now_ms - began <= 5_000 + 5_000 + 2_000
 
 
@@ -670,14 +670,14 @@ def test_every_record_is_read_while_members_come_and_go_and_coordinators_move(
             cluster.put_out(chance.choice(sorted(cluster.members)))
         if chance.random() < 0.005:
             core = chance.choice(cores)
-            if core.is_out:
+            if core.is_out_of_group:
                 core.join(cluster.now_ms)
             else:
                 core.leave(cluster.now_ms)
         cluster.step_all(cores)
         for core in cores:
-            core.record_poll(cluster.now_ms)
-            taken = core.take(5)
+            core.reset_poll_timer(cluster.now_ms)
+            taken = core.take_records(5)
             # A removed member may have read a record. It is enough that any member has read it
             # before its offset is committed.
             got += taken
@@ -689,8 +689,8 @@ def test_every_record_is_read_while_members_come_and_go_and_coordinators_move(
             checked[tp] = max(offset, checked.get(tp, 0))
     cluster.loss = 0
     for core in cores:
-        if core.is_out:
-            assert core.problem is None
+        if core.is_out_of_group:
+            assert core.fatal_error is None
             core.join(cluster.now_ms)
     # Remove members that no consumer knows, because the response with their id was lost.
     known = {core.membership.member_id for core in cores}
@@ -714,9 +714,9 @@ def test_a_member_that_leaves_commits_past_a_marker_at_the_end_of_the_log() -> N
     core.join(0)
     while not core.consumer.is_at_end():
         cluster.step_all([core])
-    core.mark_processed(core.take())
+    core.mark_processed(core.take_records())
     core.leave(cluster.now_ms)
-    step_until(cluster, [core], lambda: core.is_out)
+    step_until(cluster, [core], lambda: core.is_out_of_group)
     assert committed(cluster)
 
 
@@ -731,7 +731,7 @@ def test_a_transactional_member_learns_that_uncommitted_records_were_taken_away(
     taken: list[ConsumerRecord] = []
     while len(taken) < 80:
         cluster.step_all([first])
-        taken += first.take()
+        taken += first.take_records()
     if is_committed:
         first.on_transaction_commit(dict.fromkeys(cluster.logs, 20))
     second.join(cluster.now_ms)
@@ -743,12 +743,12 @@ def test_a_transactional_member_learns_that_uncommitted_records_were_taken_away(
 def test_a_member_with_a_pattern_rejoins_when_matching_topics_change(assignor: str) -> None:
     cluster = group(partitions=2, records=1)
     core = GroupConsumerCore(
-        Exchange([1, 2, 3], Timeouts(pattern_ms=200, topic_ms=100)), "counts",
+        BrokerExchange([1, 2, 3], Timeouts(pattern_ms=200, topic_ms=100)), "counts",
         re.compile("orders.*"), OffsetSpec(OffsetSpecType.END),
         membership=MembershipSettings(assignor=assignor), consumer=ConsumerSettings(max_wait_ms=20),
     )  # fmt: skip
     core.join(0)
-    assert not core.is_out
+    assert not core.is_out_of_group
     got: list[ConsumerRecord] = []
     step_until(cluster, [core], lambda: committed(cluster), got)
     assert cluster.generation == 1

@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.client_core.committed_offsets import offset_fetch_request
 from kcluster.client_core.exchange import OutgoingRequest
 from kcluster.client_core.negotiation import CORRELATION, VersionNegotiator
-from kcluster.client_core.offsets import offset_fetch_request
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import APIS, api_of
 from kcluster.wire.codec.message import Message, encode
@@ -29,7 +29,7 @@ def fetch(broker: int = 1, correlation: int = 1) -> OutgoingRequest:
 
 
 def answer(version: int = 3, error: ErrorCode = ErrorCode.NONE, **served: str) -> memoryview:
-    keys = {api.module: api.key for api in APIS.values()}
+    keys = {api.module_name: api.key for api in APIS.values()}
     response = ApiVersionsResponse(
         error_code=error,
         api_keys=[
@@ -43,37 +43,37 @@ def answer(version: int = 3, error: ErrorCode = ErrorCode.NONE, **served: str) -
 
 def test_requests_wait_until_the_supported_versions_are_known() -> None:
     negotiation = VersionNegotiator()
-    [question] = negotiation.prepare(fetch(correlation=1))
+    [question] = negotiation.set_version_or_queue(fetch(correlation=1))
     assert (question.correlation, question.version) == (CORRELATION, 3)
-    assert negotiation.prepare(fetch(correlation=2)) == []
+    assert negotiation.set_version_or_queue(fetch(correlation=2)) == []
     released = negotiation.on_response(1, answer(fetch="4-11"))
     assert [(each.correlation, each.version) for each in released] == [(1, 11), (2, 11)]
-    [third] = negotiation.prepare(fetch(correlation=3))
+    [third] = negotiation.set_version_or_queue(fetch(correlation=3))
     assert third.version == 11
 
 
 def test_the_version_is_never_raised() -> None:
     negotiation = VersionNegotiator()
-    negotiation.prepare(fetch())
+    negotiation.set_version_or_queue(fetch())
     [released] = negotiation.on_response(1, answer(fetch="4-18"))
     assert released.version == 12
 
 
 def test_each_new_connection_begins_with_api_versions() -> None:
     negotiation = VersionNegotiator()
-    negotiation.prepare(fetch(1))
+    negotiation.set_version_or_queue(fetch(1))
     negotiation.on_response(1, answer(fetch="4-18"))
-    [question] = negotiation.prepare(fetch(2))
+    [question] = negotiation.set_version_or_queue(fetch(2))
     assert (question.broker_id, question.correlation) == (2, CORRELATION)
     negotiation.forget_broker(1)
-    [question] = negotiation.prepare(fetch(1))
+    [question] = negotiation.set_version_or_queue(fetch(1))
     assert question.correlation == CORRELATION
     assert negotiation.on_response(2, answer(fetch="4-5"))[0].version == 5
 
 
 def test_api_versions_is_repeated_in_a_version_that_the_broker_supports() -> None:
     negotiation = VersionNegotiator()
-    negotiation.prepare(fetch())
+    negotiation.set_version_or_queue(fetch())
     refusal = answer(0, ErrorCode.UNSUPPORTED_VERSION, api_versions="0-1")
     [question] = negotiation.on_response(1, refusal)
     assert (question.correlation, question.version) == (CORRELATION, 1)
@@ -85,19 +85,21 @@ def test_api_versions_is_repeated_in_a_version_that_the_broker_supports() -> Non
 @pytest.mark.parametrize("served", ["0-3", "13-18"])
 def test_a_request_without_a_common_version_is_refused(served: str) -> None:
     negotiation = VersionNegotiator()
-    negotiation.prepare(fetch())
+    negotiation.set_version_or_queue(fetch())
     with pytest.raises(ApiError, match=f"supports Fetch only in versions {served}$"):
         negotiation.on_response(1, answer(fetch=served))
 
 
 def test_unsupported_apis_are_refused_and_metadata_that_creates_topics() -> None:
     negotiation = VersionNegotiator()
-    negotiation.prepare(fetch())
+    negotiation.set_version_or_queue(fetch())
     negotiation.on_response(1, answer(fetch="4-12", metadata="0-3"))
     with pytest.raises(ApiError, match="supports Metadata only in versions 0-3"):
-        negotiation.prepare(OutgoingRequest(1, 5, MetadataRequest(), 12, MetadataResponse))
+        negotiation.set_version_or_queue(
+            OutgoingRequest(1, 5, MetadataRequest(), 12, MetadataResponse)
+        )
     negotiation.forget_broker(1)
-    negotiation.prepare(fetch())
+    negotiation.set_version_or_queue(fetch())
     with pytest.raises(ApiError, match="does not support Fetch"):
         negotiation.on_response(1, answer(metadata="0-12"))
 
@@ -105,8 +107,10 @@ def test_unsupported_apis_are_refused_and_metadata_that_creates_topics() -> None
 def lowered(request: Message, highest: int) -> int:
     """The version in which a request is sent to a broker that has none above `highest`."""
     api, negotiation = api_of(request), VersionNegotiator()
-    negotiation.prepare(OutgoingRequest(1, 1, request, api.versions.high, api.response))
-    [released] = negotiation.on_response(1, answer(**{api.module: f"0-{highest}"}))
+    negotiation.set_version_or_queue(
+        OutgoingRequest(1, 1, request, api.versions.high, api.response_class)
+    )
+    [released] = negotiation.on_response(1, answer(**{api.module_name: f"0-{highest}"}))
     return released.version
 
 

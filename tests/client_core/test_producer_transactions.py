@@ -7,7 +7,7 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.client_core.producer_transactions import TransactionPhase
 from kcluster.errors import (
@@ -387,13 +387,15 @@ def test_a_read_committed_consumer_gets_exactly_the_committed_records(seed: int)
     cluster = FakeTransactionCoordinator(seed, protocol=1 + seed % 2)
     cluster.create("orders", 2)
     producers = [Producer(cluster, transactional_id=id) for id in ("billing", "shipping")]
-    consumer = ConsumerCore(Exchange([1, 2, 3]), ConsumerSettings(isolation_level="read_committed"))
+    consumer = ConsumerCore(
+        BrokerExchange([1, 2, 3]), ConsumerSettings(isolation_level="read_committed")
+    )
     consumer.assign("orders", None, OffsetSpec(), cluster.now_ms)
     taken: dict[TopicPartition, list[bytes | None]] = {tp: [] for tp in cluster.logs}
 
     def read() -> None:
         cluster.step(consumer)
-        for consumed in consumer.take():
+        for consumed in consumer.take_records():
             taken[consumed.tp].append(consumed.value)
 
     for number in range(80):
@@ -413,7 +415,7 @@ def test_a_read_committed_consumer_gets_exactly_the_committed_records(seed: int)
         if producer.transactions.state is TransactionPhase.OPEN:
             producer.commit()
     ends = {tp: log.end_offset for tp, log in cluster.logs.items()}
-    while consumer.positions() != ends:
+    while consumer.fetch_positions() != ends:
         read()
     read()
     assert taken == cluster.committed()
@@ -429,11 +431,13 @@ def test_reading_to_the_end_ends_before_an_open_transaction(
     is_open.send(b"2")
     is_open.flush()
     done.run(b"3")
-    consumer = ConsumerCore(Exchange([1, 2, 3]), ConsumerSettings(isolation_level="read_committed"))
+    consumer = ConsumerCore(
+        BrokerExchange([1, 2, 3]), ConsumerSettings(isolation_level="read_committed")
+    )
     consumer.assign("orders", [0], OffsetSpec(), cluster.now_ms)
     while not consumer.is_at_end():
         cluster.step(consumer)
-    assert [consumed.value for consumed in consumer.take()] == [b"1"]
+    assert [consumed.value for consumed in consumer.take_records()] == [b"1"]
 
 
 def test_an_empty_transactional_id_is_refused() -> None:

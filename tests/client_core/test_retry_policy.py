@@ -13,7 +13,7 @@ from kcluster.client_core import group_operations, replica_operations, share_ope
 from kcluster.client_core import operations as ops
 from kcluster.client_core import security_operations as security
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.wait_explainer import WaitExplainer
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.wire.messages import alter_client_quotas as aq
@@ -46,7 +46,7 @@ class Limited(FakeCluster):
         """The topics of each request."""
 
     def run(self, operation: Operation[Any], patience: Timeouts | None = None) -> Any:
-        core = AdminCore(Exchange(list(BROKERS), patience))
+        core = AdminCore(BrokerExchange(list(BROKERS), patience))
         running = core.start(operation, self.now_ms)
         while not running.is_done:
             self.step(core)
@@ -153,7 +153,7 @@ def test_a_timeout_tells_deleted_topics_from_throttled_ones() -> None:
 
 def test_a_repeated_change_without_a_response_may_have_taken_effect() -> None:
     cluster = Limited(free_ms=1_000)
-    core = AdminCore(Exchange(list(BROKERS)))
+    core = AdminCore(BrokerExchange(list(BROKERS)))
     running = core.start(ops.create_topic("a"), 0)
     cluster.step(core)
     cluster.paused.update(BROKERS)
@@ -179,7 +179,7 @@ def test_a_quota_that_names_no_time_is_not_asked_in_a_tight_loop() -> None:
 
 def test_a_client_says_that_it_waits_for_the_quota() -> None:
     cluster = Limited(free_ms=90_000)
-    core = AdminCore(Exchange(list(BROKERS), FOR_COMMANDS))
+    core = AdminCore(BrokerExchange(list(BROKERS), FOR_COMMANDS))
     core.start(ops.create_topic("a"), 0)
     cluster.step(core)
     for now_ms in (2_000, 80_000):

@@ -64,7 +64,7 @@ def test_a_slow_consumer_holds_no_more_than_its_buffer(codec: Compression) -> No
             for _ in range(5):
                 cluster.step(core)
             assert tracemalloc.get_traced_memory()[0] < 1.5 * BUFFER_BYTES
-            taken = len(core.take(None if count else 1))
+            taken = len(core.take_records(None if count else 1))
             assert taken * 100_000 < BUFFER_BYTES
             count += taken
     finally:
@@ -86,12 +86,12 @@ def test_paused_partitions_that_fill_the_buffer_do_not_hold_up_the_others() -> N
     for _ in range(10):
         cluster.step(core)
     paused = [TopicPartition("orders", 0)]
-    assert core.positions()[paused[0]] == 1
+    assert core.fetch_positions()[paused[0]] == 1
     core.set_paused(paused, is_paused=True)
     taken = []
     for _ in range(30):
         cluster.step(core)
-        taken += core.take()
+        taken += core.take_records()
     assert [(each.partition, each.offset) for each in taken] == [(1, n) for n in range(5)]
     core.set_paused(paused, is_paused=False)
     assert read(cluster, core) == list(range(5))
@@ -120,15 +120,15 @@ def lines_of_a_member(partitions: int) -> dict[str, int]:
 
     def poll() -> None:
         for _ in range(10):
-            core.record_poll(cluster.now_ms)
+            core.reset_poll_timer(cluster.now_ms)
             core.tick(cluster.now_ms)
             core.next_deadline()
-            core.mark_processed(core.take(1))
+            core.mark_processed(core.take_records(1))
             core.is_at_end()
 
     def close() -> None:
         core.leave(cluster.now_ms)
-        step_until(cluster, cores, lambda: core.is_out)
+        step_until(cluster, cores, lambda: core.is_out_of_group)
 
     lines = {"start": lines_run(start)}
     core.tick(cluster.now_ms)

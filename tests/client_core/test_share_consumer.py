@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
-from kcluster.client_core.exchange import Exchange, OutgoingRequest
+from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest
 from kcluster.client_core.share_consumer import LINGER_MS, ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.client_core.topic_view import PartitionLeader
@@ -52,7 +52,7 @@ class Stage:
     """A member with one partition on each broker. Broker 1 leads partition 0, and so on."""
 
     def __init__(self, brokers: int = 1, *, joins: bool = True, **settings: Any) -> None:
-        self.exchange = Exchange([1, 2, 3])
+        self.exchange = BrokerExchange([1, 2, 3])
         self.view = self.exchange.track_topic("jobs", 0)
         self.view.topic_id = JOBS
         self.view.leaders = {index: PartitionLeader(index + 1, 0) for index in range(brokers)}
@@ -147,7 +147,7 @@ def test_only_acquired_records_are_returned_and_offsets_without_one_are_gaps() -
     stage = Stage()
     records = batch([0, 1, 2, 4, 5]) + batch([6], attributes=CONTROL) + batch([7, 8])
     stage.deliver(stage.fetches()[0], records, (1, 4, 2), (6, 9, 1))
-    taken = stage.core.take(0)
+    taken = stage.core.take_records(0)
     assert [(each.offset, each.delivery_count) for each in taken] == [
         (1, 2), (2, 2), (4, 2), (7, 1), (8, 1),
     ]  # fmt: skip
@@ -205,12 +205,12 @@ def test_an_acknowledgement_that_fails_is_reported_and_not_repeated(
     stage.hold(2)
     stage.core.acknowledge_remaining(ACCEPT, 0)
     [request] = stage.commit()
-    assert stage.core.unconfirmed_partitions == {TopicPartition("jobs", 0)}
+    assert stage.core.partitions_with_pending_acks == {TopicPartition("jobs", 0)}
     if code is None:
         stage.exchange.on_connection_lost(1, 0)
     else:
         stage.confirm(request, code, as_whole=as_whole)
-    assert (stage.results(), stage.core.unconfirmed_partitions) == ([(0, 1, outcome)], set())
+    assert (stage.results(), stage.core.partitions_with_pending_acks) == ([(0, 1, outcome)], set())
     [fetch] = stage.fetches()
     assert (fetch.request.share_session_epoch, acknowledged(fetch)) == (epoch, [])
 
@@ -363,11 +363,13 @@ def test_a_member_that_does_not_poll_leaves_and_joins_again_with_the_next_poll()
 def test_the_error_says_that_the_id_belongs_to_another_kind_of_group() -> None:
     stage = Stage(joins=False)
     stage.confirm(stage.exchange.outgoing.pop(), ErrorCode.GROUP_ID_NOT_FOUND, as_whole=True)
-    assert "not a share group" in str(stage.core.problem)
+    assert "not a share group" in str(stage.core.fatal_error)
 
 
 def test_the_error_says_that_a_broker_has_no_share_groups() -> None:
     stage = Stage(joins=False)
-    stage.core.unsupported(stage.exchange.outgoing.pop(), ApiError(ErrorCode.UNSUPPORTED_VERSION))
+    stage.core.on_unsupported_request(
+        stage.exchange.outgoing.pop(), ApiError(ErrorCode.UNSUPPORTED_VERSION)
+    )
     stage.wait(0)
-    assert "has no share groups" in str(stage.core.problem)
+    assert "has no share groups" in str(stage.core.fatal_error)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kcluster import AsyncCluster, Cluster
-from kcluster.cli.framework import loader
+from kcluster.cli.framework import command_loader
 from kcluster.cluster.asynchronous import AsyncFaults
 from kcluster.cluster.fault_methods import KillOptions
 from kcluster.cluster.faults import Faults
@@ -228,7 +228,7 @@ RENAMED = {
     ],
 )
 def test_python_has_each_option_of_a_command(command: str, method, left_out: str) -> None:
-    found = loader.load_commands(command.split(maxsplit=1)[0])
+    found = command_loader.load_commands(command.split(maxsplit=1)[0])
     for word in command.split():
         found = found.commands[word]
     offered = {*inspect.signature(method).parameters, "name"}
@@ -241,7 +241,11 @@ def test_python_has_each_option_of_a_command(command: str, method, left_out: str
     ("blocking", "asynchronous", "left_out"),
     [
         # These members are for kcluster's own code.
-        (Cluster, AsyncCluster, "own_admin own_producer destination forked timed_out"),
+        (
+            Cluster,
+            AsyncCluster,
+            "own_admin own_producer connection_arguments after_fork_in_child timeout_error",
+        ),
         (Faults, AsyncFaults, ""),
     ],
 )

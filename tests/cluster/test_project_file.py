@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES
 from kcluster.cli import main
-from kcluster.cli.framework import loader
+from kcluster.cli.framework import command_loader
 from kcluster.cluster.project import tables
 from kcluster.cluster.project.file import TOPIC_COMMANDS, Project
 from kcluster.cluster.spec import ClusterSpec
@@ -139,4 +139,4 @@ def test_config_show_checks_the_tables_and_prints_no_password(
 def test_the_names_of_tables_are_not_those_of_commands() -> None:
     assert {*PROJECT_TABLES} == {"brokers", *tables.NAMED, *tables.LISTED}
     assert {*PROJECT_TABLES}.isdisjoint(COMMANDS)
-    assert {*loader.load_commands("topic").commands["topic"].commands} == TOPIC_COMMANDS
+    assert {*command_loader.load_commands("topic").commands["topic"].commands} == TOPIC_COMMANDS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition
+from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, ConfigKey
 from kcluster.config.brokers import SYNONYMS
 from kcluster.config.groups import GROUP_SETTINGS
 from tests.support.config.kafka_defaults import DEFAULTS, KAFKA
@@ -18,7 +18,7 @@ def rows(*cells: Iterable[str]) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in cells)
 
 
-def honoured(definitions: dict[str, Definition]) -> list[Definition]:
+def honoured(definitions: dict[str, ConfigKey]) -> list[ConfigKey]:
     found = [
         definition
         for definition in definitions.values()
@@ -27,11 +27,11 @@ def honoured(definitions: dict[str, Definition]) -> list[Definition]:
     return sorted(found, key=lambda definition: definition.name)
 
 
-def default(definition: Definition) -> str:
+def default(definition: ConfigKey) -> str:
     return "" if definition.default in (None, "") else f"`{definition.default}`"
 
 
-def reasons(definitions: dict[str, Definition], field: str) -> dict[str, list[str]]:
+def reasons(definitions: dict[str, ConfigKey], field: str) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for definition in sorted(definitions.values(), key=lambda definition: definition.name):
         why = getattr(definition, field)
@@ -58,7 +58,7 @@ def broker_settings() -> str:
     )
 
 
-def own_settings(definitions: dict[str, Definition], of: str) -> str:
+def own_settings(definitions: dict[str, ConfigKey], of: str) -> str:
     return f"| setting | default | default of all {of} | meaning |\n|---|---|---|---|\n" + rows(
         *(
             (
@@ -72,7 +72,7 @@ def own_settings(definitions: dict[str, Definition], of: str) -> str:
     )
 
 
-def by_reason(definitions: dict[str, Definition], field: str, head: str) -> str:
+def by_reason(definitions: dict[str, ConfigKey], field: str, head: str) -> str:
     found = reasons(definitions, field)
     return f"| {head} | settings |\n|---|---|\n" + rows(
         *((why, ", ".join(names)) for why, names in sorted(found.items()))

@@ -10,7 +10,7 @@ from kcluster.config.groups import (
     check_group_bounds,
     check_group_config,
     min_max_setting_names,
-    reset_duration_ms,
+    offset_reset_duration_ms,
 )
 from kcluster.config.startup_settings import parse_settings
 from kcluster.core.coordinators.groups.share.settings import settings_of
@@ -33,7 +33,7 @@ def test_every_number_of_share_groups_has_both_bounds() -> None:
 )  # fmt: skip
 def test_a_duration_is_read_as_by_java(duration: str, ms: int) -> None:
     value = check_group_config("share.auto.offset.reset", f" by_duration:{duration}")
-    assert reset_duration_ms(value) == ms
+    assert offset_reset_duration_ms(value) == ms
 
 
 @pytest.mark.parametrize(

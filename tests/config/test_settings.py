@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.config import TOPIC_SETTINGS, Definition, Kind, LogConfig, Settings
+from kcluster.config import TOPIC_SETTINGS, ConfigKey, ConfigType, LogConfig, Settings
 
 
-def other_value(definition: Definition) -> str:
+def other_value(definition: ConfigKey) -> str:
     """A value that differs from the default."""
-    if definition.kind is Kind.BOOLEAN:
+    if definition.kind is ConfigType.BOOLEAN:
         return "false" if definition.default == "true" else "true"
     if definition.choices:
         return next(choice for choice in definition.choices if choice != definition.default)
-    if definition.kind is Kind.LIST:
+    if definition.kind is ConfigType.LIST:
         return "*"
     return "2" if definition.default == "1" else "1"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kcluster.config import Settings
-from kcluster.config.startup_settings import kafka_name, parse_settings
-from kcluster.config.users import stored_setting_warnings
+from kcluster.config.principal_settings import stored_setting_warnings
+from kcluster.config.startup_settings import env_to_kafka_name, parse_settings
 from tests.support.config.user_cases import SUPER_USERS
 
 
@@ -98,9 +98,9 @@ def test_of_several_names_for_a_setting_the_one_with_the_smallest_unit_counts(
 
 
 def test_names_of_environment_variables_are_converted() -> None:
-    assert kafka_name("KAFKA_LOG_RETENTION_HOURS") == "log.retention.hours"
-    assert kafka_name("KAFKA_A__B___C") == "a_b-c"
-    assert kafka_name("log.retention.hours") == "log.retention.hours"
+    assert env_to_kafka_name("KAFKA_LOG_RETENTION_HOURS") == "log.retention.hours"
+    assert env_to_kafka_name("KAFKA_A__B___C") == "a_b-c"
+    assert env_to_kafka_name("log.retention.hours") == "log.retention.hours"
 
 
 @pytest.mark.parametrize("name", ["super.users", "KAFKA_SUPER_USERS"])

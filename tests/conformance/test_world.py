@@ -7,7 +7,14 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, MessageReceived, Send, Sync, SyncCompleted, Timer
+from kcluster.core.turn import (
+    AppendToFile,
+    MessageReceived,
+    OutgoingMessage,
+    SyncCompleted,
+    SyncFile,
+    Timer,
+)
 from kcluster.wire.bus.servers import Ack, Announce, Envelope, Heartbeat, Push
 from tests.support.conformance.ends import Ends
 
@@ -25,7 +32,7 @@ def heartbeat(n: int) -> Heartbeat:
 
 def test_a_message_arrives_with_its_source_its_incarnation_and_its_payload(ends: Ends) -> None:
     arena = bytearray(b"x" * 300_000)
-    ends.send(1, [Send(2, Push([]), [b"small", memoryview(arena), b""])])
+    ends.send(1, [OutgoingMessage(2, Push([]), [b"small", memoryview(arena), b""])])
     ends.run_until(lambda: bool(ends.received[2]))
     (event,) = ends.received[2]
     assert type(event) is MessageReceived
@@ -34,14 +41,14 @@ def test_a_message_arrives_with_its_source_its_incarnation_and_its_payload(ends:
 
 
 def test_messages_between_two_processes_keep_their_order(ends: Ends) -> None:
-    ends.send(1, [Send(2, heartbeat(n)) for n in range(500)])
+    ends.send(1, [OutgoingMessage(2, heartbeat(n)) for n in range(500)])
     ends.run_until(lambda: len(ends.received[2]) == 500)
     assert [event.message.broker_epoch for event in ends.received[2]] == list(range(500))
 
 
 def test_a_payload_stays_valid_as_long_as_it_has_a_reference(ends: Ends) -> None:
     for n in range(5):
-        ends.send(1, [Send(2, Push([]), [bytes([n]) * 100_000])])
+        ends.send(1, [OutgoingMessage(2, Push([]), [bytes([n]) * 100_000])])
     ends.run_until(lambda: len(ends.received[2]) == 5)
     assert [bytes(event.payload[0][:1]) for event in ends.received[2]] == [
         bytes([n]) for n in range(5)
@@ -83,21 +90,21 @@ def test_messages_of_an_incarnation_are_dropped_after_the_next_one_is_announced(
 
 
 def test_a_message_to_an_unknown_process_is_dropped(ends: Ends) -> None:
-    ends.send(1, [Send(77, Ack([])), Send(2, Ack([]))])
+    ends.send(1, [OutgoingMessage(77, Ack([])), OutgoingMessage(2, Ack([]))])
     ends.run_until(lambda: len(ends.received[2]) == 1)
 
 
-def append(path: str) -> Append:
+def append(path: str) -> AppendToFile:
     owner: Any = None
-    return Append(path, 0, owner, [b"abc"], 3)
+    return AppendToFile(path, 0, owner, [b"abc"], 3)
 
 
 def test_the_syncs_of_a_file_end_in_order(ends: Ends) -> None:
     for path in ("a", "b"):
         assert ends.perform(1, append(path)) == 0
     for token in range(3):
-        assert ends.perform(1, Sync("a", token)) == 0
-        assert ends.perform(1, Sync("b", 10 + token)) == 0
+        assert ends.perform(1, SyncFile("a", token)) == 0
+        assert ends.perform(1, SyncFile("b", 10 + token)) == 0
     assert ends.received[1] == [], "a sync ends in a later turn"
     ends.run_until(lambda: len(ends.received[1]) == 6)
     for path, first in (("a", 0), ("b", 10)):
@@ -106,7 +113,7 @@ def test_the_syncs_of_a_file_end_in_order(ends: Ends) -> None:
 
 
 def test_a_sync_of_a_missing_file_fails_at_once(ends: Ends) -> None:
-    assert ends.perform(1, Sync("missing", 1)) == errno.ENOENT
+    assert ends.perform(1, SyncFile("missing", 1)) == errno.ENOENT
 
 
 def test_timers_fire_in_the_order_of_their_deadlines_and_never_early(ends: Ends) -> None:

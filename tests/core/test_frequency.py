@@ -6,12 +6,12 @@ from kcluster.core.event_rate_limit import PERIOD_MS, SHOWN, EventRateLimit
 
 
 def allowed(frequency: EventRateLimit, begin_ms: int, count: int) -> int:
-    return sum(frequency.allows(begin_ms + number) for number in range(count))
+    return sum(frequency.try_acquire(begin_ms + number) for number in range(count))
 
 
 def test_rare_events_are_all_reported() -> None:
     frequency = EventRateLimit()
-    assert all(frequency.allows(number * PERIOD_MS // SHOWN) for number in range(100))
+    assert all(frequency.try_acquire(number * PERIOD_MS // SHOWN) for number in range(100))
 
 
 def test_frequent_events_are_reported_again_after_a_quiet_period() -> None:

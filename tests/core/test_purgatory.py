@@ -6,7 +6,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcluster.core.purgatory import Deadlines, DeadlinesDue, OffsetQueue, Waiter
+from kcluster.core.purgatory import Deadlines, DeadlinesDue, OffsetWaitQueue, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
 
@@ -71,7 +71,7 @@ def test_postponed_waiters_give_up_at_the_end_of_that_time(
     for wait_ms in waits_ms:
         deadlines.add(turn, wait_ms, Punctual([], str(wait_ms)))
     turn.now_ms += frozen_ms
-    deadlines.postpone(turn, least_ms)
+    deadlines.postpone_near_deadlines(turn, least_ms)
     ring(deadlines, turn, start_ms + 200_000)
     assert sorted(given_up) == [
         (wait_ms, max(wait_ms, frozen_ms + least_ms)) for wait_ms in sorted(waits_ms)
@@ -109,7 +109,7 @@ def test_who_was_removed_does_not_expire() -> None:
 
 
 def test_an_offset_decides_all_up_to_it_in_order() -> None:
-    queue, told, turn = OffsetQueue(), list[str](), Turn()
+    queue, told, turn = OffsetWaitQueue(), list[str](), Turn()
     waiter: Any = Patient(told)
     queue.add(5, waiter, 0)
     queue.add(9, waiter, 1)

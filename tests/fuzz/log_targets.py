@@ -13,7 +13,7 @@ from kcluster.config import LogConfig
 from kcluster.core.log.checkpoints import format_offsets, parse_offsets
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.leader_epochs import LeaderEpochs
-from kcluster.core.log.partition_log import PartitionLog, Restart
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.partition_metadata import format_metadata, parse_metadata
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
@@ -22,16 +22,16 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA_DIRECTORY
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.metadata.segments import file_name as metadata_name
-from kcluster.core.turn import Append, Sync, SyncCompleted, Turn
+from kcluster.core.turn import AppendToFile, SyncCompleted, SyncFile, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimDisk, SimFile
-from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, check_crc
+from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, has_valid_crc
 from tests.fuzz.inputs import Reader, mended
 from tests.fuzz.wire_targets import replayed
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 
 CONFIG = LogConfig(segment_bytes=2000, index_interval_bytes=0, retention_ms=-1)
-RESTARTS = (Restart.CRASH, Restart.CLEAN, Restart.LOSSY)
+RESTARTS = (RestartKind.CRASH, RestartKind.CLEAN, RestartKind.LOSSY)
 INT64_MAX = (1 << 63) - 1
 MAGIC_BYTES = 20
 """Of a snapshot of the metadata log."""
@@ -73,7 +73,7 @@ def partition(data: bytes) -> None:
         assert not bench.turn.disk, "a refused log is left as it was"
         return
     assert not bench.failed
-    is_scanned = restart is not Restart.CLEAN and recovery_point == 0
+    is_scanned = restart is not RestartKind.CLEAN and recovery_point == 0
     try:
         stands(bench, log)
         _goes_on(bench)
@@ -95,7 +95,7 @@ def stands(bench: Bench, log: PartitionLog) -> None:
     while position < len(content):
         header = HEADER.unpack_from(content, position)
         size = header[1] + LENGTH_OVERHEAD
-        assert check_crc(content, position, size)
+        assert has_valid_crc(content, position, size)
         assert header[0] == expected or (expected is None and header[0] <= log.log_start_offset)
         expected = header[0] + header[6] + 1
         position += size
@@ -131,7 +131,7 @@ def _goes_on(bench: Bench) -> None:
     )
     bench.log_start_offset = log.log_start_offset
     bench.recovery_point = 0
-    again = bench.reopen(Restart.CRASH)
+    again = bench.reopen(RestartKind.CRASH)
     stands(bench, again)
     after = (
         bench.content(),
@@ -159,7 +159,7 @@ def pushed(data: bytes) -> None:
     stands(bench, bench.log)
     before = bench.content(), bench.log.producers.last_batches()
     assert before[0] == batches
-    stands(bench, bench.reopen(Restart.CRASH))
+    stands(bench, bench.reopen(RestartKind.CRASH))
     assert (bench.content(), bench.log.producers.last_batches()) == before
 
 
@@ -245,8 +245,8 @@ def _carry_out(disk: SimDisk, log: MetadataLog, turn: Turn) -> None:
         operations, turn.disk = turn.disk, []
         for operation in operations:
             assert disk.perform(operation) == 0
-            if isinstance(operation, Append):
+            if isinstance(operation, AppendToFile):
                 log.on_written(turn, operation)
-            elif isinstance(operation, Sync):
+            elif isinstance(operation, SyncFile):
                 log.on_synced(turn, SyncCompleted(operation.path, operation.token))
         log.start_sync(turn)

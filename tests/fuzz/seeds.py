@@ -32,9 +32,9 @@ from kcluster.wire.messages.list_offsets import (
     ListOffsetsTopic,
 )
 from kcluster.wire.records import group_records
+from kcluster.wire.records.batch_rewriting import empty_batch
 from kcluster.wire.records.batches import BatchBuilder, Record, build_batch
 from kcluster.wire.records.compression import Compression, compress
-from kcluster.wire.records.walk import empty_batch
 from tests.fuzz.inputs import Writer
 from tests.fuzz.log_targets import CONFIG
 from tests.support.core.broker.stage import fetch, produce
@@ -72,13 +72,13 @@ def request_header() -> Seeds:
     for key in KEYS:
         api = APIS[key]
         for version in sorted({api.versions.low, api.versions.high}):
-            yield b"".join(map(bytes, request_frame(api.request(), version, 7, "client")))[4:]
+            yield b"".join(map(bytes, request_frame(api.request_class(), version, 7, "client")))[4:]
 
 
 def messages() -> Seeds:
     random = Random(1)
     for number, key in enumerate(KEYS):
-        for bit, cls in ((0, APIS[key].request), (0x80, APIS[key].response)):
+        for bit, cls in ((0, APIS[key].request_class), (0x80, APIS[key].response_class)):
             low, high = valid_versions(cls)
             for version in sorted({low, high}):
                 body = encode(sample(cls, version, random), version)
@@ -134,9 +134,9 @@ BUS: Final[list[bus.Message]] = [
     bus.ProducerIdBlock(1, 0, 1000),
     bus.Forward(1, 19, 7, None, 1000),
     bus.LogDirFailed(1, [(bytes(16), 0)]),
-    bus.Open([bus.OpenEntry(bytes(16), 0, 1, 2, 3, 4, 5)]),
+    bus.Open([bus.OpenStreamEntry(bytes(16), 0, 1, 2, 3, 4, 5)]),
     bus.Diverge([bus.DivergeEntry(1, 2, 3)]),
-    bus.Refuse([bus.RefuseEntry(1, 6)]),
+    bus.Refuse([bus.RefusedStream(1, 6)]),
     bus.Push([bus.PushEntry(1, 2, 3, 4, 5)]),
     bus.Ack([bus.AckEntry(1, 2, 3, 4)]),
     monitoring.Replicas(
@@ -269,7 +269,7 @@ def broker() -> Seeds:
     for number, key in enumerate(KEYS):
         api = APIS[key]
         for version in sorted({api.versions.low, api.versions.high}):
-            body = encode(sample(api.request, version, random), version)[:2000]
+            body = encode(sample(api.request_class, version, random), version)[:2000]
             writer = Writer().number(0).number(number).number(version - api.versions.low)
             yield writer.part(body).rest(b"")
     times = ListOffsetsRequest(

@@ -25,7 +25,7 @@ from kcluster.wire.bus import control
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import parse_request_header, parse_response_header
 from kcluster.wire.codec.message import Message, decode_with_end, encode, valid_versions
-from kcluster.wire.records import group_records, walk
+from kcluster.wire.records import batch_rewriting, group_records
 from kcluster.wire.records.batch_header import Field
 from kcluster.wire.records.batches import (
     HEADER,
@@ -36,7 +36,7 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression, decompress
-from kcluster.wire.records.skim import skim_records
+from kcluster.wire.records.record_summaries import skim_records
 from kcluster.wire.records.streaming_compression import decompress_pieces
 from tests.fuzz.inputs import Reader, mended
 from tests.support.core.coordinators.fake_log import FakeShardLog
@@ -71,7 +71,7 @@ def messages(data: bytes) -> None:
     reader = Reader(data)
     api = APIS[_ordered_apis()[reader.number() % len(APIS)]]
     choice = reader.number()
-    cls = api.response if choice & 0x80 else api.request
+    cls = api.response_class if choice & 0x80 else api.request_class
     low, high = valid_versions(cls)
     same_again(cls, low + (choice & 0x7F) % (high - low + 1), reader.rest())
 
@@ -144,7 +144,7 @@ def _walk(batch: bytes, records: list[Record] | None, is_valid: bool) -> None:
         return
     header = HEADER.unpack_from(batch)
     try:
-        parts = list(walk.RecordWalker(header, batch))
+        parts = list(batch_rewriting.RecordWalker(header, batch))
     except RemoteProtocolError:
         return
     assert sum(len(walked) for _, walked in parts) == header[Field.RECORD_COUNT]
@@ -153,7 +153,7 @@ def _walk(batch: bytes, records: list[Record] | None, is_valid: bool) -> None:
     [(body, walked)] = parts
     for horizon_ms in (None, 0, WALL_MS):
         kept = walked[::2]
-        shorter = walk.rebuild_batch(header, [(body, kept)], horizon_ms)
+        shorter = batch_rewriting.rebuild_batch(header, [(body, kept)], horizon_ms)
         if records is not None:
             expected = [(record.offset, record.key, record.value) for record in records[::2]]
             found = read_records(shorter)

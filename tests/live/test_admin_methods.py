@@ -19,7 +19,7 @@ from kcluster.client import (
     UsageError,
 )
 from kcluster.client.admin import connect_admin
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.wire.bus.control import Heal, SetFault
 from kcluster.wire.bus.faults import LinkFault
 from tests.support.live.clusters import LiveCluster
@@ -108,7 +108,7 @@ def test_a_user_gets_its_password_for_both_mechanisms_and_is_deleted(
 
 
 def test_a_read_only_admin_reads_quotas_and_users_and_changes_nothing(cluster: LiveCluster) -> None:
-    with connect_admin(Target(cluster.bootstrap, is_read_only=True)) as admin:
+    with connect_admin(ConnectionTarget(cluster.bootstrap, is_read_only=True)) as admin:
         assert "nobody" not in admin.describe_user_scram_credentials()
         assert not admin.describe_client_quotas({"user": "nobody"})
         for change in (

@@ -27,8 +27,8 @@ from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.core.coordinators.groups.records import offset_record
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
-from kcluster.core.log.partition_log import PartitionLog, Restart
-from kcluster.core.turn import Append, Sync, SyncCompleted, Turn
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
+from kcluster.core.turn import AppendToFile, SyncCompleted, SyncFile, Turn
 from kcluster.processes.servers import compactor
 from kcluster.wire.records.batches import build_batch
 from kcluster.world.disk import RealDisk
@@ -47,9 +47,9 @@ def carry_out(disk: RealDisk, log: PartitionLog, turn: Turn) -> None:
     operations, turn.disk = turn.disk, []
     for operation in operations:
         assert disk.perform(operation) == 0
-        if isinstance(operation, Append):
+        if isinstance(operation, AppendToFile):
             operation.owner.on_written(turn, operation)
-        elif isinstance(operation, Sync):
+        elif isinstance(operation, SyncFile):
             log.syncs.on_synced(SyncCompleted(operation.path, operation.token))
 
 
@@ -60,7 +60,7 @@ def write_job(root: str, records: int) -> None:
     disk.on_synced = lambda event: None
     config = LogConfig(segment_bytes=SEGMENT_BYTES, is_compacted=True, applies_retention=False)
     log = PartitionLog(tp, f"{OFFSETS_TOPIC}-0", disk, config)
-    log.open(turn, Restart.CLEAN)
+    log.open(turn, RestartKind.CLEAN)
     for number in range(records // OFFSETS_OF_A_COMMIT):
         entry = OffsetAndMetadata(number, 0, "", WALL_MS + number)
         places = [("orders", (number + index) % PARTITIONS) for index in range(OFFSETS_OF_A_COMMIT)]

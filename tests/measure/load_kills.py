@@ -132,8 +132,8 @@ def main() -> None:
             await_running(control)
             await_acknowledgements(load, 1000)
         finally:
-            load.finish()
-        report = load.check_replicas()
+            load.stop_and_drain()
+        report = load.check_and_report()
     names = {id: process_name(id) for id in killed}
     print(
         json.dumps(

@@ -251,8 +251,8 @@ def main() -> None:
                 for name in options.steps.split(","):
                     figures[name] = measure(load, steps, name)
             finally:
-                load.finish()
-        report = load.check_replicas()
+                load.stop_and_drain()
+        report = load.check_and_report()
     figures["report"] = json.loads(msgspec.json.encode(report))
     print(json.dumps(figures))
     sys.exit(exit_code(report))

@@ -28,9 +28,9 @@ from kcluster.registry.records import SchemaVersion, encode_record
 
 CHILD = """
 import socket, sys
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.registry.server import serve
-serve([socket.socket(fileno=int(sys.argv[1]))], lambda: Target(sys.argv[2]))
+serve([socket.socket(fileno=int(sys.argv[1]))], lambda: ConnectionTarget(sys.argv[2]))
 """
 
 

@@ -159,7 +159,7 @@ def kill(brokers: Brokers, victim: int) -> float:
     """Returns the time of the kill. The supervisor of kcluster is not asked to do it."""
     if not isinstance(brokers, KclusterBrokers):
         return brokers.kill([victim]) / 1e9
-    os.kill(next(x.pid for x in brokers.control.states() if x.id == victim), signal.SIGKILL)
+    os.kill(next(x.pid for x in brokers.control.process_states() if x.id == victim), signal.SIGKILL)
     return time.monotonic()
 
 

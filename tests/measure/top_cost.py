@@ -28,7 +28,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.tui.terminal.background import QUERY
+from kcluster.tui.terminal.background_colour import QUERY
 from tests.support.live.clusters import LiveCluster
 
 NAME = "cost"

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from kcluster.core import traces as t
 from kcluster.observe.event_traces import trace_of
-from kcluster.processes.supervisor.event_texts import Fields
+from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.wire.bus.events import ClusterEvent, from_journal_line, to_journal_line
 from tests.support.observe.fake_journal import FakeJournal
 

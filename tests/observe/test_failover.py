@@ -1,4 +1,4 @@
-"""`Failover` follows a kill when events arrive, are missed, or do not arrive at all."""
+"""`FailoverRunner` follows a kill when events arrive, are missed, or do not arrive at all."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe import failover
-from kcluster.observe.failover import Failover
-from kcluster.observe.timeline import Timeline
+from kcluster.observe.failover import FailoverRunner
+from kcluster.observe.failover_timeline import Timeline
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
@@ -27,7 +27,7 @@ class FakeSupervisor:
     def __init__(self, batches: list[list[ClusterEvent]]) -> None:
         self._batches = batches
 
-    def states(self) -> list[bus.ProcessState]:
+    def process_states(self) -> list[bus.ProcessState]:
         return [bus.ProcessState(1, 1, "", 0, "killed")]
 
     def run_command(self, command: c.Kill) -> c.Done:
@@ -72,10 +72,10 @@ def follow(
     until: str = "recovered",
     timeout_ms: int = 10_000,
 ) -> Timeline:
-    monkeypatch.setattr(failover, "read_image", images)
+    monkeypatch.setattr(failover, "request_metadata_image", images)
     fake = cast(ControlClient, FakeSupervisor(batches))
-    follows = Failover(fake, fake, cast(BusClient, None))
-    return follows.kill(c.Kill([1]), until, timeout_ms)
+    follows = FailoverRunner(fake, fake, cast(BusClient, None))
+    return follows.kill_and_follow(c.Kill([1]), until, timeout_ms)
 
 
 def test_the_image_is_read_once_when_no_events_are_missing(

@@ -352,5 +352,5 @@ def test_a_sentence_leaves_out_facts_rather_than_being_too_long(width: int) -> N
 def test_a_silent_kill_is_one_outage_that_includes_the_wait() -> None:
     cluster = Cluster()
     cluster.journal.killed_silently(1_000, 2)
-    cluster.removes(3_500, 2, t.Cause.SESSION_EXPIRED)
+    cluster.removes(3_500, 2, t.ControllerCause.SESSION_EXPIRED)
     assert cluster.lines == ["broker 2 killed silently: 2 leaders moved in 2.5 s, still down"]

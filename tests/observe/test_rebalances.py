@@ -138,8 +138,8 @@ def test_a_new_group_coordinator_is_named_with_its_cause() -> None:
     group = two_members()
     journal, place = group.journal, group.log.tp.partition
     journal.killed(5000, 1)
-    elected = t.Elected(OFFSETS_TOPIC, place, 1, 2, 1, "isr", t.Cause.PROCESS_ENDED)
-    journal.coordinator(5004, t.BrokerFenced(1, t.Cause.PROCESS_ENDED), elected)
+    elected = t.Elected(OFFSETS_TOPIC, place, 1, 2, 1, "isr", t.ControllerCause.PROCESS_ENDED)
+    journal.coordinator(5004, t.BrokerFenced(1, t.ControllerCause.PROCESS_ENDED), elected)
     [line] = group.last()
     assert line.startswith("broker 2 became the group coordinator: broker 1 was fenced")
     assert line.endswith("SIGKILL by kill-broker")

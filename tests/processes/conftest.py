@@ -24,9 +24,9 @@ def workdir(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
     """The directory of a toy cluster whose `Supervisor` a test runs in its own process."""
     for server in ENTRIES:
         monkeypatch.setitem(ENTRIES, server, "tests.support.processes.toy")
-    workdir = Workdir.claim("toys")
-    workdir.set_up_brokers(1, None)
-    workdir.open_sockets()
+    workdir = Workdir.lock_and_load("toys")
+    workdir.assign_broker_ports(1, None)
+    workdir.create_socket_dir()
     workdir.commit_start()
     yield workdir
     workdir.release()

@@ -88,7 +88,7 @@ def test_a_socket_path_that_is_too_long_is_not_used(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("KCLUSTER_SOCKETS", str(tmp_path / ("x" * 80)))
-    first, *_, last = check_machine.check_sockets()
+    first, *_, last = check_machine.check_socket_directory()
     assert first.verdict == WARNING and "too long" in first.text
     assert last.verdict == OK
 
@@ -99,12 +99,12 @@ def test_a_socket_path_that_is_too_long_is_not_used(
 @pytest.fixture
 def stopped() -> tuple[str, Path, int]:
     """The name, directory and port of a stopped cluster with one broker."""
-    workdir = Workdir.claim("stopped")
-    workdir.set_up_brokers(1, None)
+    workdir = Workdir.lock_and_load("stopped")
+    workdir.assign_broker_ports(1, None)
     with socket.create_server(("127.0.0.1", 0)) as free:
         # The clusters of tests that run at the same time take the usual ports.
         workdir.cluster.brokers[0].port = free.getsockname()[1]
-    workdir.save()
+    workdir.save_cluster_file()
     workdir.data_dir(1).mkdir()
     workdir.release()
     return "stopped", workdir.directory, workdir.cluster.brokers[0].port

@@ -132,8 +132,8 @@ sys.stdin.read()
 
 
 def test_force_kills_processes_that_lock_the_data_and_no_others(home: Path) -> None:
-    workdir = Workdir.claim("toys")
-    workdir.set_up_brokers(1, None)
+    workdir = Workdir.lock_and_load("toys")
+    workdir.assign_broker_ports(1, None)
     workdir.commit_start()
     locks = [workdir.data_dir(id) / "lock" for id in (COORDINATOR, 1)]
     for lock in locks:

@@ -9,16 +9,16 @@ from contextlib import closing
 
 import pytest
 
-from kcluster.processes import programs
+from kcluster.processes import user_programs
 from kcluster.world.process_table import is_alive
 
 
 @pytest.mark.parametrize("trap", ["", "trap '' TERM;"])
 def test_the_children_of_a_program_end_with_it(trap: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(programs, "END_S", 0.05)
+    monkeypatch.setattr(user_programs, "END_S", 0.05)
     words = ["sh", "-c", f'sh -c "{trap} echo started; exec sleep 600"; true']
     with (
-        closing(programs.ProgramRunner()) as runner,
+        closing(user_programs.ProgramRunner()) as runner,
         runner.start(words, os.environ, in_foreground=True, stdout=subprocess.PIPE) as wrapper,
     ):
         assert os.getpgid(wrapper.pid) == os.getpgrp()
@@ -30,7 +30,7 @@ def test_the_children_of_a_program_end_with_it(trap: str, monkeypatch: pytest.Mo
 def test_a_program_that_ends_by_itself_may_leave_a_daemon() -> None:
     words = ["sh", "-c", "sleep 600 > /dev/null & echo $!; exit 3"]
     with (
-        closing(programs.ProgramRunner()) as runner,
+        closing(user_programs.ProgramRunner()) as runner,
         runner.start(words, os.environ, in_foreground=True, stdout=subprocess.PIPE) as program,
     ):
         daemon = int(program.stdout.read())

@@ -25,15 +25,15 @@ def test_the_function_reports_progress_and_returns_when_it_is_stopped() -> None:
 
     def stop(value: object) -> None:
         progress.append(value)
-        worker.stop()
+        worker.request_stop()
 
-    assert (worker.result(stop), progress) == ("HELLO", [["hello"]])
-    worker.stop()
+    assert (worker.wait_for_result(stop), progress) == ("HELLO", [["hello"]])
+    worker.request_stop()
 
 
 def test_an_error_keeps_its_kind_and_its_texts() -> None:
     with pytest.raises(NotFound, match="there is no text") as raised:
-        Worker("echo", f"{__name__}.echo", "").result()
+        Worker("echo", f"{__name__}.echo", "").wait_for_result()
     assert (raised.value.why, raised.value.hint) == ("it is empty", "echo TEXT")
 
 
@@ -41,7 +41,7 @@ def test_a_process_that_is_killed_has_no_result() -> None:
     worker = Worker("echo", echo, "hello")
     worker.process.kill()
     with pytest.raises(WorkerDied, match="the echo exited with code -9"):
-        worker.result()
+        worker.wait_for_result()
 
 
 def hang(*_: object) -> None:

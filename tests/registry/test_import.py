@@ -75,7 +75,7 @@ def test_a_schema_with_a_flaw_is_imported_and_can_be_used(
     decoded = ValueDecoder(registry).decode(b"\0\0\0\0\1" + data)
     assert decoded is not None
     assert decoded.value in ({"a": "x"}, {"a": "x", "m": {}})
-    assert decoded.with_value({"a": "y"}) == b"\0\0\0\0\1" + data.replace(b"x", b"y")
+    assert decoded.encode_replacement({"a": "y"}) == b"\0\0\0\0\1" + data.replace(b"x", b"y")
 
 
 def test_an_invalid_json_schema_vouches_for_no_value_and_no_later_version() -> None:

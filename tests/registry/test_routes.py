@@ -150,7 +150,7 @@ def test_a_refusal_with_422_names_its_reason(
 ) -> None:
     with pytest.raises(RegistryError, match=reason) as raised:
         answer_to(ask, line, body)
-    assert raised.value.status == 422
+    assert raised.value.http_status == 422
 
 
 @pytest.mark.parametrize("body", [b"{", b"\xff", b'{"x":' + b"[" * 100_000], ids=len)

@@ -105,11 +105,11 @@ def test_check_finds_a_mandatory_field_that_was_added_to_a_referenced_file(
     register_directory(registry.client, tmp_path)
     records = len(registry.log)
     write(tmp_path, {"c.avsc": record("Customer", age="int")})
-    results = list(SchemaFiles(registry.client, [tmp_path / "o.avsc"]).check())
+    results = list(SchemaFiles(registry.client, [tmp_path / "o.avsc"]).check_compatibility())
     found = {each.subject: ["age" in why for why in each.incompatibilities] for each in results}
     assert (found, len(registry.log)) == ({"c": [True], "o": [True]}, records)
     registry.client.request("PUT", "/config", {"compatibility": "FORWARD"})
-    results = list(SchemaFiles(registry.client, [tmp_path / "o.avsc"]).check())
+    results = list(SchemaFiles(registry.client, [tmp_path / "o.avsc"]).check_compatibility())
     assert [each.incompatibilities for each in results] == [[], []]
 
 
@@ -150,7 +150,7 @@ def test_serializers_find_imports_under_their_paths(
     assert client.look_up(subject, referring(ORDER, "base/box.proto", "base/box.proto"))
     assert client.versions("base/unit") == client.versions("base/box") == [1]
     assert not any(each.is_new for each in register_directory(client, tmp_path))
-    checked = [each.version for each in SchemaFiles(client, [tmp_path]).check()]
+    checked = [each.version for each in SchemaFiles(client, [tmp_path]).check_compatibility()]
     assert checked == [1, 1, 1 + was_registered]
 
 
@@ -168,7 +168,7 @@ def test_check_compares_a_file_with_the_subject_of_its_import_path(
 ) -> None:
     registry.client.register("base/unit.proto", SchemaEntry(proto("Other"), SchemaType.PROTOBUF))
     write(tmp_path, {"base/unit.proto": UNIT})
-    results = SchemaFiles(registry.client, [tmp_path]).check()
+    results = SchemaFiles(registry.client, [tmp_path]).check_compatibility()
     assert [each.subject for each in results if each.incompatibilities] == ["base/unit.proto"]
 
 
@@ -258,7 +258,7 @@ def test_projects_whose_imports_have_the_same_file_name_do_not_block_each_other(
         common = f"{start} message M {{}}"
         write(tmp_path, {f"{name}/common.proto": common, f"{name}/{name}-value.proto": order})
     list(SchemaFiles(registry.client, [tmp_path]).register())
-    checked = [(each.subject, each.version) for each in files("a").check()]
+    checked = [(each.subject, each.version) for each in files("a").check_compatibility()]
     assert checked == [("a/common.proto", 1), ("a-value", 1)]
     for subject in ("b-value", "b/common.proto", "c-value", "c/common.proto"):
         registry.client.delete(subject, None)

@@ -32,7 +32,7 @@ def test_a_schema_is_fetched_once_and_a_changed_value_keeps_its_id(registry: Reg
         decoded = decoder.decode(b"\0\0\0\0\1\x06tea")
         assert decoded is not None
         assert decoded.value == {"item": "tea"}
-        assert decoded.with_value({"item": "x"}) == b"\0\0\0\0\1\x02x"
+        assert decoded.encode_replacement({"item": "x"}) == b"\0\0\0\0\1\x02x"
     for other in (None, b"", b"\0\0\0\1", b"plain text", (7).to_bytes(8), b"\0\xff\0\0\0"):
         assert decoder.decode(other) is None
     with pytest.raises(Undecodable, match="does not fit schema 1"):
@@ -49,7 +49,10 @@ def test_a_header_has_the_guid_and_the_message_type(registry: Registry) -> None:
         assert decoder.decode(b"\n\1x", headers) is None
         decoded = decoder.decode(b"\n\1x", headers, is_key=True)
         assert decoded is not None
-        assert (decoded.value, decoded.with_value({field: "yz"})) == ({field: "x"}, b"\n\2yz")
+        assert (decoded.value, decoded.encode_replacement({field: "yz"})) == (
+            {field: "x"},
+            b"\n\2yz",
+        )
 
 
 def test_an_unknown_id_is_asked_for_again_only_after_a_while(registry: Registry) -> None:

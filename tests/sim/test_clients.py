@@ -39,7 +39,7 @@ class ToyBroker:
         if not isinstance(event, Request) or self.is_mute:
             return
         header, position = parse_request_header(event.frame)
-        body = decode(APIS[header.api_key].request, event.frame, header.api_version, position)
+        body = decode(APIS[header.api_key].request_class, event.frame, header.api_version, position)
         response = self.answer(body)
         parts = encode_parts(response, header.api_version)
         turn.reply(
@@ -74,7 +74,7 @@ class ToyBroker:
                     responses=[f.FetchableTopicResponse(topic="orders", partitions=[told])]
                 )
 
-    def settle(self, turn): ...
+    def after_writes(self, turn): ...
 
     def on_disk_failure(self, turn, operation, errno): ...
 
@@ -96,11 +96,11 @@ def outcomes(history):
 
 def test_a_producer_records_the_offsets_and_a_consumer_reads_the_records():
     cluster, history, client, producer = setting()
-    client.run_task(producer.task())
+    client.run_task(producer.produce_loop())
     cluster.run_until(lambda: client.running == 0, 2000)
     assert outcomes(history) == [(b"a", OK, 0), (b"b", OK, 1), (b"c", OK, 2)]
     consumer = SimConsumer(client, TP)
-    client.run_task(consumer.task())
+    client.run_task(consumer.consume_loop())
     cluster.run(20)
     assert history.polls[0].records == ((0, b"a"), (1, b"b"), (2, b"c"))
 
@@ -108,7 +108,7 @@ def test_a_producer_records_the_offsets_and_a_consumer_reads_the_records():
 def test_an_idempotent_producer_repeats_refused_batches():
     cluster, history, client, producer = setting(in_flight=1)
     cluster.processes[1].core.errors = [ErrorCode.NOT_ENOUGH_REPLICAS] * 2
-    client.run_task(producer.task())
+    client.run_task(producer.produce_loop())
     cluster.run_until(lambda: client.running == 0, 5000)
     assert outcomes(history) == [(b"a", OK, 0), (b"b", OK, 1), (b"c", OK, 2)]
 
@@ -119,7 +119,7 @@ def test_without_idempotence_a_refusal_is_a_failure_and_a_late_error_is_unknown(
         ErrorCode.NOT_ENOUGH_REPLICAS,
         ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
     ]
-    client.run_task(producer.task())
+    client.run_task(producer.produce_loop())
     cluster.run_until(lambda: client.running == 0, 5000)
     assert outcomes(history) == [(b"a", FAIL, -1), (b"b", UNKNOWN, -1), (b"c", OK, 0)]
 
@@ -127,7 +127,7 @@ def test_without_idempotence_a_refusal_is_a_failure_and_a_late_error_is_unknown(
 def test_a_request_without_a_reply_is_repeated_on_a_new_connection():
     cluster, history, client, producer = setting()
     cluster.processes[1].core.is_mute = True
-    client.run_task(producer.task())
+    client.run_task(producer.produce_loop())
     cluster.run(8000)
     cluster.processes[1].core.is_mute = False
     cluster.run_until(lambda: client.running == 0, 10_000)
@@ -148,7 +148,7 @@ def test_a_late_request_arrives_when_its_client_has_given_it_up():
 
 def test_a_writer_runs_kclusters_own_client():
     cluster, history, client, _ = setting()
-    client.run_task(SimTopicWriter(client, TP, keys=0).task())
+    client.run_task(SimTopicWriter(client, TP, keys=0).produce_loop())
     cluster.run(2_000)
     client.is_stopped = True
     cluster.run_until(lambda: client.running == 0, 10_000)
@@ -161,7 +161,7 @@ def test_a_record_that_a_writer_gives_up_has_an_unknown_outcome():
     writer = SimTopicWriter(client, TP, keys=0)
     writer.settings = replace(writer.settings, delivery_ms=500)
     cluster.processes[1].core.errors = [ErrorCode.NOT_ENOUGH_REPLICAS] * 10_000
-    client.run_task(writer.task())
+    client.run_task(writer.produce_loop())
     cluster.run(2_000)
     client.is_stopped = True
     cluster.run_until(lambda: client.running == 0, 10_000)

@@ -2,7 +2,14 @@
 
 import pytest
 
-from kcluster.core.turn import Append, MessageReceived, ProcessStalled, Sync, SyncCompleted, Timer
+from kcluster.core.turn import (
+    AppendToFile,
+    MessageReceived,
+    ProcessStalled,
+    SyncCompleted,
+    SyncFile,
+    Timer,
+)
 from kcluster.sim.cluster import SimCluster, StepLimit
 from kcluster.wire.bus import servers as bus
 
@@ -28,8 +35,8 @@ class Toy:
                 turn.send(event.source, bus.KafkaResponse(), event.payload)
         if isinstance(event, Tick):
             turn.send(2, bus.Heartbeat(7, 8))
-        if isinstance(event, Sync):
-            turn.disk.append(Append("f", 0, self, [b"abc"], 3))
+        if isinstance(event, SyncFile):
+            turn.disk.append(AppendToFile("f", 0, self, [b"abc"], 3))
             turn.disk.append(event)
 
     def on_written(self, turn, append):
@@ -38,7 +45,7 @@ class Toy:
     def on_write_failed(self, turn, append, errno):
         self.order.append(errno)
 
-    def settle(self, turn):
+    def after_writes(self, turn):
         self.order.append("settle")
 
     def on_disk_failure(self, turn, operation, errno):
@@ -58,7 +65,7 @@ def heartbeats(core):
 
 def test_a_message_arrives_with_the_incarnation_of_its_sender():
     cluster = toys()
-    cluster.processes[1].post(Tick())
+    cluster.processes[1].add_to_inbox(Tick())
     cluster.run(10)
     assert heartbeats(cluster.processes[2].core) == [
         (1, cluster.processes[1].incarnation, bus.Heartbeat(7, 8))
@@ -67,7 +74,7 @@ def test_a_message_arrives_with_the_incarnation_of_its_sender():
 
 def test_a_message_for_an_ended_process_is_dropped_by_its_next_incarnation():
     cluster = toys()
-    cluster.processes[1].post(Tick())
+    cluster.processes[1].add_to_inbox(Tick())
     cluster.kill(2)
     cluster.run(1)
     cluster.start(2)
@@ -89,7 +96,7 @@ def test_a_process_gets_stood_still_first_after_a_pause():
     core = cluster.processes[2].core
     cluster.pause(2)
     count = len(core.events)
-    cluster.processes[1].post(Tick())
+    cluster.processes[1].add_to_inbox(Tick())
     cluster.run(4000)
     assert len(core.events) == count
     cluster.resume(2)
@@ -101,11 +108,11 @@ def test_a_process_gets_stood_still_first_after_a_pause():
 def test_a_cut_has_one_direction():
     cluster = toys()
     cluster.cut_link(1, 2)
-    cluster.processes[1].post(Tick())
+    cluster.processes[1].add_to_inbox(Tick())
     cluster.run(10)
     assert not heartbeats(cluster.processes[2].core)
     cluster.heal_network()
-    cluster.processes[1].post(Tick())
+    cluster.processes[1].add_to_inbox(Tick())
     cluster.run(10)
     assert heartbeats(cluster.processes[2].core)
 
@@ -113,11 +120,11 @@ def test_a_cut_has_one_direction():
 def test_a_sync_ends_later_and_not_in_the_next_incarnation():
     cluster = toys()
     core = cluster.processes[1].core
-    cluster.processes[1].handle_events([Sync("f", 5)])
+    cluster.processes[1].handle_events([SyncFile("f", 5)])
     assert core.order == ["settle"] * (len(core.order) - 2) + ["written", "settle"]
     cluster.run(10)
     assert SyncCompleted("f", 5) in core.events
-    cluster.processes[1].handle_events([Sync("f", 6)])
+    cluster.processes[1].handle_events([SyncFile("f", 6)])
     cluster.kill(1)
     cluster.start(1)
     cluster.run(20)
@@ -127,7 +134,7 @@ def test_a_sync_ends_later_and_not_in_the_next_incarnation():
 def test_a_process_can_be_killed_between_two_operations_of_a_turn():
     cluster = toys()
     cluster.kill_after_operations(1, 2)
-    cluster.processes[1].handle_events([Sync("f", 5)])
+    cluster.processes[1].handle_events([SyncFile("f", 5)])
     assert cluster.processes[1].state == "killed"
     assert cluster.processes[1].disk.read("f", 0, 9) == b"abc"
     assert cluster.processes[1].restart == "crash"
@@ -149,7 +156,7 @@ def test_the_same_seed_gives_the_same_result():
         cluster = toys(seed)
         cluster.network.weather.drop = 0.3
         for _ in range(50):
-            cluster.processes[1].post(Tick())
+            cluster.processes[1].add_to_inbox(Tick())
             cluster.run(3)
         return len(heartbeats(cluster.processes[2].core)), cluster.scheduler.steps
 

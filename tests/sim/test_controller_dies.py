@@ -24,7 +24,7 @@ def test_a_request_is_carried_out_once_wherever_the_controller_dies() -> None:
         "controller dies", make_broker=make_broker, make_controller=make_controller
     )
     cluster.ended_hooks.append(
-        lambda process, reason: cluster.scheduler.at(
+        lambda process, reason: cluster.scheduler.call_at(
             cluster.scheduler.now_us + AWAY_MS * MS, lambda: cluster.start(process.id)
         )
     )

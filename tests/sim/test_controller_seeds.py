@@ -93,7 +93,7 @@ class Member:
             turn.send(COORDINATOR, bus.Heartbeat(self.epoch, self.image.next_offset))
         if not self.is_beating:
             self.is_beating = True
-            turn.after(300, Beat())
+            turn.set_timer(300, Beat())
 
     def wish(self, turn):
         """Propose random ISRs for the partitions that it leads, and sometimes create a topic."""
@@ -130,7 +130,7 @@ class Member:
         if changes:
             turn.send(COORDINATOR, bus.AlterPartition(self.epoch, self.requests, changes))
 
-    def settle(self, turn):
+    def after_writes(self, turn):
         if not self.is_beating:
             self.beat(turn)
 
@@ -157,7 +157,7 @@ def test_decisions_of_the_controller_stay_true_after_a_reply(seed):
     watch = ClusterObserver(cluster)
     cluster.start_all()
     faults = SimFaultInjector(cluster, kinds=KINDS)
-    faults.begin()
+    faults.start_injecting()
     cluster.run(15_000)
     faults.heal()
 

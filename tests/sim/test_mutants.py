@@ -29,7 +29,7 @@ from kcluster.sim.mutants.catalog import (
     STREAMS_MUTANTS,
     TRANSACTION_MUTANTS,
     MutantDetection,
-    MutantSearch,
+    SeedSearchResult,
     cheapest_seeds,
     detect_mutant,
     format_result,
@@ -123,7 +123,7 @@ def test_a_mutant_is_caught(name):
 @pytest.mark.parametrize("name", STORIES)
 def test_a_mutant_breaks_the_story_of_its_bug(name):
     story = (SCRIPTS / f"{STORIES[name]}.txt").read_text()
-    with ALL_MUTANTS[name].applied():
+    with ALL_MUTANTS[name].apply_temporarily():
         try:
             told = Script().run(story)
         except AssertionError:
@@ -136,7 +136,7 @@ def test_a_mutant_is_removed_completely_after_its_use():
     before = [(p.owner, p.attribute, p.owner.__dict__[p.attribute])
               for mutant in ALL_MUTANTS.values() for p in mutant.patches]  # fmt: skip
     for mutant in ALL_MUTANTS.values():
-        with mutant.applied():
+        with mutant.apply_temporarily():
             pass
     assert all(owner.__dict__[name] is was for owner, name, was in before)
 
@@ -152,7 +152,9 @@ def test_is_caught_says_whether_a_seed_catches_a_mutant():
 def test_an_error_in_the_function_of_a_mutant_is_not_its_effect(file, is_caught):
     functions = {}
     exec(compile("def settle(self, turn): self.there_is_none", file, "exec"), functions)
-    mutant = Mutant("m", "", "", (), patch(BrokerCore, "settle", lambda was: functions["settle"]))
+    mutant = Mutant(
+        "m", "", "", (), patch(BrokerCore, "after_writes", lambda was: functions["settle"])
+    )
     if is_caught:
         assert detect_mutant(mutant, 1).by == "AttributeError in a core"
     else:
@@ -163,9 +165,10 @@ def test_an_error_in_the_function_of_a_mutant_is_not_its_effect(file, is_caught)
 def test_a_table_has_the_median_of_the_seeds_and_the_searches_without_success():
     mutant = ALL_MUTANTS["shrinks-at-once"]
     hunts = [
-        MutantSearch(mutant.name, n, n, MutantDetection("INV-4", 100 * n, "")) for n in (9, 2, 4)
+        SeedSearchResult(mutant.name, n, n, MutantDetection("INV-4", 100 * n, ""))
+        for n in (9, 2, 4)
     ]
     assert "| 4 | INV-4 |" in format_result(mutant, hunts, is_markdown=True)
     assert cheapest_seeds(hunts) == {mutant.name: {"seed": 2, "steps": 200}}
-    hunts.append(MutantSearch(mutant.name, 50, 50, None))
+    hunts.append(SeedSearchResult(mutant.name, 50, 50, None))
     assert "1 of 4 never" in format_result(mutant, hunts, is_markdown=False)

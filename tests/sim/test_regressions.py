@@ -9,7 +9,12 @@ from kcluster.check import groups
 from kcluster.check.history import ClientHistory
 from kcluster.client_core.assignors import RANGE
 from kcluster.sim.clients.admin import create_topic
-from kcluster.sim.clients.group_members import GROUP_SETTINGS, GroupLoad, GroupPlan, SimGroupMember
+from kcluster.sim.clients.group_members import (
+    GROUP_SETTINGS,
+    ClassicGroupPlan,
+    GroupWorkload,
+    SimGroupMember,
+)
 from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.state_machines import make_broker, make_controller
@@ -38,7 +43,7 @@ def test_a_broker_deletes_no_records_before_it_knows_the_topics_configs() -> Non
         },
         {"retention.ms": "-1"},
     )
-    client.run_task(SimProducer(client, ORDERS, limit=5).task())
+    client.run_task(SimProducer(client, ORDERS, limit=5).produce_loop())
     cluster.run_until(lambda: not client.running, 10_000, "five records are written")
     cluster.run(500)  # Followers and checkpoints get the new high watermark.
     cluster.kill(COORDINATOR)
@@ -54,8 +59,8 @@ def test_the_members_before_and_after_the_expiry_of_a_group_are_not_two_owners()
     cluster, client = cluster_with(
         GROUP_SETTINGS | {"offsets.retention.check.interval.ms": "100"}, {}
     )
-    history, load = client.history.groups, GroupLoad(cluster, {"orders": 1})
-    plan = GroupPlan("g", 1, RANGE, restless=0)
+    history, load = client.history.groups, GroupWorkload(cluster, {"orders": 1})
+    plan = ClassicGroupPlan("g", 1, RANGE, restless=0)
     first, second = (
         SimGroupMember(
             SimClient(cluster, name, client.history), plan, ["orders"], load.coordinators

@@ -23,9 +23,9 @@ def test_a_cluster_survives_the_faults_of_a_seed(seed):
     try:
         result = Simulation(seed).run()
     except BaseException:
-        print(f"\nreplay: {SimTrial(seed).command('--trace')}")
+        print(f"\nreplay: {SimTrial(seed).replay_command('--trace')}")
         raise
-    assert result.has_passed, f"{result}\nreplay: {SimTrial(seed).command('--trace')}"
+    assert result.has_passed, f"{result}\nreplay: {SimTrial(seed).replay_command('--trace')}"
 
 
 @pytest.mark.extended

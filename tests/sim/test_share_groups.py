@@ -13,7 +13,7 @@ from tests.support.seeds import quick_first
 def test_share_groups_survive_the_faults_of_a_seed(seed):
     trial = SimTrial(seed, share_groups=1)
     outcome = run(trial)
-    assert outcome.failure is None, f"{outcome.failure}\nreplay: {trial.command('--trace')}"
+    assert outcome.failure is None, f"{outcome.failure}\nreplay: {trial.replay_command('--trace')}"
     assert outcome.reached.keys() & {"last permitted delivery", "lock renewed"}
 
 
@@ -31,4 +31,4 @@ def test_the_seed_decides_on_share_groups_unless_their_number_is_given():
     for drawn, seed in seeds.items():
         assert len(Simulation(seed).shares.plans) == drawn
         assert not Simulation(seed, share_groups=0).shares.plans
-    assert SimTrial(1, share_groups=0).command() == "kcluster sim --seed 1 --share-groups 0"
+    assert SimTrial(1, share_groups=0).replay_command() == "kcluster sim --seed 1 --share-groups 0"

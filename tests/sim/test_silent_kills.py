@@ -48,7 +48,7 @@ class SilentKill:
     def assert_back_after_its_session(self) -> None:
         self.cluster.run(1_500)
         fenced = [trace for trace in self.traces if isinstance(trace, t.BrokerFenced)]
-        assert fenced == [t.BrokerFenced(self.dead, t.Cause.SESSION_EXPIRED, SESSION_MS)]
+        assert fenced == [t.BrokerFenced(self.dead, t.ControllerCause.SESSION_EXPIRED, SESSION_MS)]
         assert len(self.core(COORDINATOR).image.partition(ORDERS).isr) == 3
 
     @property

@@ -12,7 +12,7 @@ from tests.support.seeds import quick_first
 def test_a_streams_group_survives_its_migration_and_the_faults_of_a_seed(seed):
     trial = SimTrial(seed, fault_ms=8_000, share_groups=0, streams_groups=1)
     outcome = run(trial)
-    assert outcome.failure is None, f"{outcome.failure}\nreplay: {trial.command('--trace')}"
+    assert outcome.failure is None, f"{outcome.failure}\nreplay: {trial.replay_command('--trace')}"
     assert outcome.reached.keys() >= {"migration to a streams group", "group moved"}
 
 
@@ -22,4 +22,6 @@ def test_the_seed_decides_on_streams_groups_unless_their_number_is_given():
     for drawn, seed in seeds.items():
         assert len(Simulation(seed).streams) == drawn
         assert len(Simulation(seed, streams_groups=2).streams) == 2
-    assert SimTrial(1, streams_groups=0).command() == "kcluster sim --seed 1 --streams-groups 0"
+    assert (
+        SimTrial(1, streams_groups=0).replay_command() == "kcluster sim --seed 1 --streams-groups 0"
+    )

@@ -7,7 +7,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.check.history import ClientHistory
 from kcluster.check.observations import InvariantViolated
-from kcluster.sim.checks.transactional_offsets import check_processed_once
+from kcluster.sim.checks.exactly_once import check_processed_once
 
 PARTITIONS = [TopicPartition("payments", 0), TopicPartition("payments", 1)]
 

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, TopicPartition
-from kcluster.check.elections import ElectionChecker
+from kcluster.check.elections import ControllerChecker
 from kcluster.check.history import OK, ClientHistory
 from kcluster.check.observations import InvariantViolated
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, MessageReceived, Timer
 from kcluster.sim.checks.cluster_observer import ClusterObserver
-from kcluster.sim.checks.turns import TurnChecks, first_registrations, known_dead_incarnations
+from kcluster.sim.checks.turn_checks import TurnChecks, first_registrations, known_dead_incarnations
 from kcluster.sim.clients.admin import create_topic, delete_records
 from kcluster.sim.clients.sim_client import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
@@ -25,7 +25,7 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import metadata as m
-from kcluster.wire.records.walk import empty_batch
+from kcluster.wire.records.batch_rewriting import empty_batch
 
 ORDERS = TopicPartition("orders", 0)
 SESSION_MS = 1500
@@ -49,12 +49,14 @@ def led(**configs: str) -> tuple[SimCluster, ClusterObserver, SimClient, Any]:
     client.run_task(create_topic(client, "orders", 1, 3, configs=configs))
     cluster.run_until(lambda: not client.running, 10_000, "the topic is created")
     leader = cluster.processes[watch._states[ORDERS].leader]
-    cluster.slow_disk(leader.id, (SYNC_US, SYNC_US))
+    cluster.set_fsync_latency(leader.id, (SYNC_US, SYNC_US))
     return cluster, watch, client, leader
 
 
 def sends(client: SimClient) -> None:
-    client.run_task(SimProducer(client, ORDERS, acks=1, is_idempotent=False, limit=1).task())
+    client.run_task(
+        SimProducer(client, ORDERS, acks=1, is_idempotent=False, limit=1).produce_loop()
+    )
 
 
 def test_requests_from_before_a_gap_may_be_answered_at_once() -> None:
@@ -70,7 +72,7 @@ def test_requests_from_before_a_gap_may_be_answered_at_once() -> None:
 
 
 def test_requests_from_during_a_gap_must_wait_for_the_controller() -> None:
-    with ALL_MUTANTS["serves-after-standing-still"].applied():
+    with ALL_MUTANTS["serves-after-standing-still"].apply_temporarily():
         cluster, _, client, leader = led()
         cluster.pause(leader.id)
         client.leaders[ORDERS] = leader.id
@@ -112,7 +114,7 @@ def test_replies_know_the_ended_processes_that_were_reported_before_them() -> No
 
 def test_a_restarted_controller_with_a_lower_committed_offset_changes_nothing() -> None:
     cluster, _, _, _ = led()
-    elections = ElectionChecker()
+    elections = ControllerChecker()
     checks = TurnChecks(cluster, elections)
     core: Any = cluster.processes[COORDINATOR].core
     checks.check_controller(core, [], {}, {}, {})
@@ -126,7 +128,7 @@ def test_a_restarted_controller_with_a_lower_committed_offset_changes_nothing() 
 
 def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None:
     cluster, _, _, leader = led()
-    checks = TurnChecks(cluster, ElectionChecker())
+    checks = TurnChecks(cluster, ControllerChecker())
     other = next(cluster.processes[id] for id in cluster.broker_ids if id != leader.id)
     core: Any = other.core
     partition = m.MetadataResponsePartition(partition_index=0, leader_id=leader.id)
@@ -146,8 +148,8 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
 
 def test_create_topics_need_not_wait_for_a_broker_without_metadata() -> None:
     cluster, _, _, leader = led()
-    checks = TurnChecks(cluster, ElectionChecker())
-    checks._elections.record_live_brokers(
+    checks = TurnChecks(cluster, ControllerChecker())
+    checks._elections.track_topics_and_brokers(
         {"new": None}, frozenset(cluster.broker_ids), cluster.now_ms
     )
     response = ct.CreateTopicsResponse(topics=[ct.CreatableTopicResult(name="new")])
@@ -164,10 +166,12 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
 ) -> None:
     cluster, _, client, leader = led()
     client.run_task(
-        SimProducer(client, ORDERS, values=[b"%d" % n for n in range(6)], records_max=1).task()
+        SimProducer(
+            client, ORDERS, values=[b"%d" % n for n in range(6)], records_max=1
+        ).produce_loop()
     )
     cluster.run_until(lambda: not client.running, 1000, "six records are written")
-    checks = TurnChecks(cluster, ElectionChecker())
+    checks = TurnChecks(cluster, ControllerChecker())
     request = f.FetchRequest(
         topics=[
             f.FetchTopic(topic="orders", partitions=[f.FetchPartition(partition=0, fetch_offset=0)])
@@ -180,7 +184,7 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
         checks.check_response(leader.id, request, nothing, ASKED)
     joined = empty_batch(0, 4, 0, 0)
     monkeypatch.setattr(
-        "kcluster.sim.checks.turns.peek_batches", lambda log, start, max_bytes, end: joined
+        "kcluster.sim.checks.turn_checks.peek_batches", lambda log, start, max_bytes, end: joined
     )
     checks.check_response(leader.id, request, nothing, ASKED)
     part.high_watermark = 5
@@ -203,7 +207,7 @@ def test_a_log_start_is_checked_when_it_moves_in_the_turn_in_which_the_log_goes_
     is_asked: bool,
 ) -> None:
     cluster, watch, client, leader = led()
-    client.run_task(SimProducer(client, ORDERS, limit=3).task())
+    client.run_task(SimProducer(client, ORDERS, limit=3).produce_loop())
     cluster.run_until(lambda: not client.running, 1000, "three records are committed")
     if is_asked:
         watch.deletions.allow_delete_records(ORDERS, -1)
@@ -222,16 +226,16 @@ def test_a_log_start_is_checked_when_it_moves_in_the_turn_in_which_the_log_goes_
 def test_records_are_committed_in_the_turn_in_which_their_leader_fails() -> None:
     cluster, watch, client, leader = led()
     replica = leader.core.replicas[ORDERS]
-    settle = leader.core.settle
+    settle = leader.core.after_writes
 
     def settle_and_fail(turn: Any) -> None:
         settle(turn)
         if replica.log.high_watermark and not replica.offline:
             leader.core.roles.take_offline(replica, turn, "errno 5")
 
-    leader.core.settle = settle_and_fail
-    client.run_task(SimProducer(client, ORDERS, limit=1).task())
+    leader.core.after_writes = settle_and_fail
+    client.run_task(SimProducer(client, ORDERS, limit=1).produce_loop())
     cluster.run_until(lambda: not client.running, 10_000, "the record is answered")
     cluster.run(1_000)
     assert replica.offline
-    assert watch.ledger.partition(bytes(replica.topic_id), ORDERS).committed_end == 1
+    assert watch.ledger.get_or_add_partition(bytes(replica.topic_id), ORDERS).committed_end == 1

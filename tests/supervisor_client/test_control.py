@@ -65,5 +65,5 @@ def test_the_coordinator_of_an_older_release_is_not_taken_for_a_broker(tmp_path:
         thread = threading.Thread(target=respond)
         thread.start()
         with ControlClient(endpoint) as client:
-            assert [state.id for state in client.states()] == [1, 2]
+            assert [state.id for state in client.process_states()] == [1, 2]
         thread.join()

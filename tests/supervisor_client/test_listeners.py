@@ -8,7 +8,7 @@ import pytest
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.supervisor_client.listeners import (
-    OtherListener,
+    ExtraListener,
     parse_advertise,
     parse_listen,
     split_hosts,
@@ -63,13 +63,13 @@ def test_the_error_for_a_wrong_advertised_host_names_the_right_command(
     [
         (
             "0.0.0.0:29092=host.docker.internal",
-            OtherListener("0.0.0.0", 29092, "host.docker.internal"),
+            ExtraListener("0.0.0.0", 29092, "host.docker.internal"),
         ),
-        ("[::]:29092=[fd00::5]:9092", OtherListener("::", 29092, "fd00::5", 9092)),
-        ("127.0.0.1:29092", OtherListener("127.0.0.1", 29092)),
+        ("[::]:29092=[fd00::5]:9092", ExtraListener("::", 29092, "fd00::5", 9092)),
+        ("127.0.0.1:29092", ExtraListener("127.0.0.1", 29092)),
     ],
 )
-def test_another_listener_is_parsed_and_shown_as_typed(typed: str, parsed: OtherListener) -> None:
+def test_another_listener_is_parsed_and_shown_as_typed(typed: str, parsed: ExtraListener) -> None:
     assert parse_listen(typed) == parsed
     assert parse_listen(typed).text == typed
 

@@ -11,15 +11,15 @@ from kcluster.supervisor_client.listeners import split_hosts
 from kcluster.supervisor_client.option_names import (
     check_start_configs,
     option_name,
-    option_spelling_for,
-    start_command,
+    start_hint,
+    use_option_spelling,
 )
 
 
 def for_each_reader(words: Callable[[], str]) -> list[str]:
     found = [words()]
     for reader in ("run", "python"):
-        with option_spelling_for(reader):
+        with use_option_spelling(reader):
             found.append(words())
     return found
 
@@ -31,7 +31,7 @@ def refusal(check: Callable[[], object]) -> UsageError:
 
 
 def test_a_command_has_the_options_of_its_reader() -> None:
-    assert for_each_reader(lambda: start_command(name="dev-2", directory=None, timeout=60)) == [
+    assert for_each_reader(lambda: start_hint(name="dev-2", directory=None, timeout=60)) == [
         "kcluster up -c dev-2 --timeout 60s",
         "kcluster run --name dev-2 --timeout 60s -- COMMAND",
         'Cluster(name="dev-2", timeout=60)',
@@ -44,7 +44,7 @@ def test_a_reader_who_lacks_an_option_is_told_that_of_up() -> None:
         "kcluster up --listen",
         "listen",
     ]
-    assert for_each_reader(lambda: start_command(directory="/my data")) == [
+    assert for_each_reader(lambda: start_hint(directory="/my data")) == [
         *["kcluster up --dir '/my data'"] * 2,
         'Cluster(directory="/my data")',
     ]
@@ -61,6 +61,6 @@ def test_a_refused_config_names_the_options_that_take_its_place() -> None:
 
 
 def test_a_value_that_looks_like_an_option_is_shown_as_it_was_given() -> None:
-    with option_spelling_for("python"):
+    with use_option_spelling("python"):
         error = refusal(lambda: split_hosts("--port"))
     assert error.what == "host --port: '--port' is not an address"

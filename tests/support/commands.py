@@ -72,10 +72,13 @@ def server_address() -> Path:
 if __name__ == "__main__":
     gc.disable()  # `main.run` enables it, as in a new process.
     from kcluster.cli import main
-    from kcluster.cli.framework import loader
+    from kcluster.cli.framework import command_loader
 
     interpreter.python_command = forked_supervisors.python_command_with(Path(sys.argv[1]))
-    roots = {name: loader.load_commands(name) for name in loader.cached_commands().commands}
+    roots = {
+        name: command_loader.load_commands(name)
+        for name in command_loader.cached_commands().commands
+    }
     fork_server.preload(
         "kcluster.cli.framework", "kcluster.cli.reports", "kcluster.client",
         "kcluster.client.transport", "kcluster.client_core", "kcluster.cluster",

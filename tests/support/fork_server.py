@@ -75,8 +75,8 @@ def preload(*packages: str) -> None:
         for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
             importlib.import_module(module.name)
     for api in APIS.values():
-        precompile_codec(api.request, api.versions.high)
-        precompile_codec(api.response, api.versions.high)
+        precompile_codec(api.request_class, api.versions.high)
+        precompile_codec(api.response_class, api.versions.high)
 
 
 def serve(program: Callable[[list[str]], int]) -> None:

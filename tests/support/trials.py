@@ -15,7 +15,7 @@ from kcluster.cli import main
 from kcluster.tools.trials import dependencies, engine
 from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.plan import Line, TrialPlan
-from kcluster.tools.trials.recovery import TrialResult
+from kcluster.tools.trials.recovery import RawTrialResult
 from kcluster.tools.trials.reference_runs import ReferenceRun
 from kcluster.tools.trials.report import Step
 from kcluster.tools.trials.results import ResultRecord
@@ -43,16 +43,16 @@ class Scripted:
         self.references: list[list[ResultRecord] | Exception] = [results()] * 3
         self.acks, self.isolation_level = -1, "read_committed"
         self.has_group = True
-        self.dependencies: dict[str, dependencies.DependencyAccess] = {}
+        self.dependencies: dict[str, dependencies.DependencyFaultMethod] = {}
         self.tries: dict[str, Iterator[dict[str, Any] | Exception]] = {}
-        """By the title of a trial, for each try: the fields of `TrialResult`, or an error to
+        """By the title of a trial, for each try: the fields of `RawTrialResult`, or an error to
         raise."""
         self.started: list[str] = []
         """The names of all runs with the whole input."""
 
     def leaves(self, trial: str, found: list[ResultRecord], **fields: Any) -> None:
         """The next run of the trial leaves these results, and these other fields of
-        `TrialResult`."""
+        `RawTrialResult`."""
         self.tries[trial] = iter([{"results": {"out": found}, **fields}])
 
     def raises(self, trial: str, error: Exception, times: int = 2) -> None:
@@ -81,7 +81,7 @@ class Scripted:
             dependencies=self.dependencies, has_group=self.has_group,
         )  # fmt: skip
 
-    def run_trial(self, experiment: Any, portions: object, tried: TrialResult, **_: object):
+    def run_trial(self, experiment: Any, portions: object, tried: RawTrialResult, **_: object):
         trial = tried.trial
         self.started.append(trial.name)
         # Unless the results are equal, the run with a single record has no script of its own.

@@ -97,26 +97,26 @@ def test_leaving_the_screen_keeps_or_stops_the_cluster(keys: Sequence[str], resu
 def test_ctrl_c_asks_and_a_second_one_leaves_whatever_was_open(dialog: Dialog | None) -> None:
     app = Top(examples.view_after_a_kill())
     app.dialog = dialog
-    app.press("ctrl+c", "\x03")
+    app.handle_key("ctrl+c", "\x03")
     assert app.return_value is None
-    app.press("ctrl+c", "\x03")
+    app.handle_key("ctrl+c", "\x03")
     assert app.return_value == LEAVE_RUNNING
 
 
 def test_a_second_ctrl_c_ends_the_load_and_does_not_wait_for_its_result() -> None:
     app = Top(examples.view_after_a_kill())
-    app.press("ctrl+c", "\x03")
+    app.handle_key("ctrl+c", "\x03")
     app.view.load = LoadState("starting")
     feed = app._load_feed = Mock()
-    app.press("ctrl+c", "\x03")
-    feed.finish.assert_called_once()
+    app.handle_key("ctrl+c", "\x03")
+    feed.stop_and_verify.assert_called_once()
     assert (app.return_value, app.load_left) == (LEAVE_RUNNING, feed)
 
 
 @pytest.mark.parametrize("name", BAR)
 def test_the_letter_of_the_page_that_is_shown_does_nothing(name: str) -> None:
     app = Top(examples.view_after_a_kill(), first_page=name)
-    app.press(name[0], name[0])
+    app.handle_key(name[0], name[0])
     assert [page.name for page in app.pages] == [name]
 
 
@@ -254,10 +254,13 @@ def test_the_screen_works_before_the_first_update() -> None:
 @pytest.mark.extended
 def test_escape_goes_back_one_step_and_a_letter_goes_to_its_page() -> None:
     assert [page.name for page in after(["e", "enter"]).pages] == ["Events", "Partition"]
-    assert after(["e", "enter", "escape"]).page.name == "Events"
-    assert after(["e", "enter", "G"]).page.name == "Groups"
-    assert after(["e", "enter", "E"]).page.name == "Events"
-    assert after(["e", *"/orders-3", "enter", "escape", "escape", "escape"]).page.name == "Overview"
+    assert after(["e", "enter", "escape"]).current_page.name == "Events"
+    assert after(["e", "enter", "G"]).current_page.name == "Groups"
+    assert after(["e", "enter", "E"]).current_page.name == "Events"
+    assert (
+        after(["e", *"/orders-3", "enter", "escape", "escape", "escape"]).current_page.name
+        == "Overview"
+    )
 
 
 def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -279,13 +282,13 @@ def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
             await click("2  ● up")
             assert app.view.selected == 2
             await click("orders-3")
-            assert app.page.name == "Overview", "the first click only chooses"
+            assert app.current_page.name == "Overview", "the first click only chooses"
             await click("orders-3")
-            assert app.page.name == "Partition"
+            assert app.current_page.name == "Partition"
             await click("3 ✗ KILLED")
             assert app.view.selected == 3
             await click("Events")
-            assert app.page.name == "Events"
+            assert app.current_page.name == "Events"
             await pilot.press("2", "k")
             await click("SIGTERM")
             assert app.dialog is None

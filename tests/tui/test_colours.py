@@ -9,7 +9,7 @@ import pty
 
 import pytest
 
-from kcluster.tui.terminal.background import BackgroundQuery
+from kcluster.tui.terminal.background_colour import BackgroundColourQuery
 from kcluster.tui.widgets.colours import DARK, EITHER, LIGHT, Palette, palette_for
 
 DARK_TERMINALS = {
@@ -115,7 +115,7 @@ def test_the_terminal_is_asked_for_its_background(
     monkeypatch.delenv("COLORFGBG", raising=False)
     ours, its = pty.openpty()
     try:
-        with BackgroundQuery(its) as background:
+        with BackgroundColourQuery(its) as background:
             os.write(ours, answer)
             assert palette_for(background.read_colour()) is palette
     finally:

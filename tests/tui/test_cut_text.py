@@ -8,7 +8,7 @@ import pytest
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui import keys
 from kcluster.tui.app import Top
-from kcluster.tui.overview import panels
+from kcluster.tui.overview import status_lines
 from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.page import Page
 from kcluster.tui.pages import BAR
@@ -68,7 +68,7 @@ def test_a_title_that_is_too_long_keeps_the_number_of_its_partition() -> None:
 
 def test_the_list_of_topics_has_room_for_long_names_and_retentions() -> None:
     page = Topics(Top(view_of(LONG)))
-    page.update()
+    page.on_cluster_update()
     row = plain_text(page.draw(160, 10)[2])
     assert LONG in row
     assert "compact 7d" in row
@@ -77,14 +77,14 @@ def test_the_list_of_topics_has_room_for_long_names_and_retentions() -> None:
 @pytest.mark.parametrize("width", [60, 80])
 def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
     top = Top(View("dev"))
-    words = words_of(Help(top, top.page, BAR), width)
+    words = words_of(Help(top, top.current_page, BAR), width)
     terms = [text for _, text, only in TERMS if only != "external"]
     for text in [*(key.text for key in top.view.available_keys(keys.KEYS)), *terms]:
         assert text in words
 
 
 def test_the_figures_of_the_coordinator_give_way_to_problems() -> None:
-    line = plain_text(panels.coordinator_line(view_of("orders"), 160))
+    line = plain_text(status_lines.coordinator_line(view_of("orders"), 160))
     assert "; ".join(PROBLEMS) in line
     assert "pid 41020" in line
 
@@ -92,6 +92,6 @@ def test_the_figures_of_the_coordinator_give_way_to_problems() -> None:
 def test_problems_that_do_not_fit_fill_their_line_and_are_counted() -> None:
     view = view_of("orders", PROBLEMS * 3)
     for width in range(60, 201):
-        line = plain_text(panels.coordinator_line(view, width)).rstrip()
-        assert width - len(line) < panels.PART_MIN + 2
+        line = plain_text(status_lines.coordinator_line(view, width)).rstrip()
+        assert width - len(line) < status_lines.PART_MIN + 2
         assert line.endswith(f"(+{8 - line.count(';')} more)")

@@ -14,7 +14,7 @@ import pytest
 
 from kcluster.basics import command_hints
 from kcluster.basics.model import COORDINATOR
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -25,9 +25,9 @@ from kcluster.observe.snapshot import (
     SupervisorStatus,
 )
 from kcluster.observe.watch import ClusterUpdate
-from kcluster.tui.actions import Action
+from kcluster.tui.actions import ClusterAction
+from kcluster.tui.admin_actions import command_line
 from kcluster.tui.app import LEAVE_RUNNING, Top
-from kcluster.tui.client_actions import command_line
 from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.pages.topics import Topics
 from kcluster.tui.topics import actions
@@ -81,7 +81,7 @@ def snapshot(ids: Sequence[int], second: int, *, is_refused: bool) -> ClusterSna
 
 
 def top(ids: Sequence[int] = (0, 153, 1001), *, is_refused: bool = False) -> Top:
-    view = View("prod", is_read_only=True, external=Target(ADDRESS))
+    view = View("prod", is_read_only=True, external=ConnectionTarget(ADDRESS))
     for second in range(9):
         view.update(ClusterUpdate(snapshot(ids, second, is_refused=is_refused), []))
     view.recent_events.append(
@@ -93,7 +93,7 @@ def top(ids: Sequence[int] = (0, 153, 1001), *, is_refused: bool = False) -> Top
 
 def shown(app: Top, size: tuple[int, int], *keys: str) -> str:
     for key in keys:
-        app.press(key, key)
+        app.handle_key(key, key)
     lines = [plain_text(line) for line in app._frame.draw(app.pages, app.dialog, *size)]
     assert {width_of(line) for line in lines} == {size[0]}
     return "".join(f"{line.rstrip()}\n" for line in lines)
@@ -101,7 +101,7 @@ def shown(app: Top, size: tuple[int, int], *keys: str) -> str:
 
 @pytest.fixture(autouse=True)
 def _no_feeds(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setattr("kcluster.tui.app.PageFeed", Mock())
+    monkeypatch.setattr("kcluster.tui.app.PageFetchThread", Mock())
     yield
     command_hints.remember_command_line([])
 
@@ -132,8 +132,8 @@ def test_no_page_names_what_only_a_local_cluster_has(
 def test_the_keys_for_processes_do_nothing_even_when_changes_are_allowed() -> None:
     app = top()
     app.view.is_read_only = False
-    assert [key for key in "kprscgulxCFL0" if app.press(key, key)] == []
-    assert [app.press(key, key) for key in "TxGax"] == [True, False, True, False, False]
+    assert [key for key in "kprscgulxCFL0" if app.handle_key(key, key)] == []
+    assert [app.handle_key(key, key) for key in "TxGax"] == [True, False, True, False, False]
     assert "delete the topic clicks?" in shown(app, (80, 24), "T", "d")
 
 
@@ -145,7 +145,7 @@ def test_q_leaves_without_a_question() -> None:
     app = top()
     app.view.is_read_only = False
     app.exit = Mock()  # type: ignore[method-assign]
-    app.press("q", "q")
+    app.handle_key("q", "q")
     app.exit.assert_called_once_with(LEAVE_RUNNING)
 
 
@@ -158,9 +158,9 @@ def test_n_goes_through_all_brokers_and_no_coordinator() -> None:
 def test_pages_name_the_partitions_on_the_screen_from_the_cursor_on() -> None:
     app = top()
     shown(app, (60, 16))
-    assert 0 < len(app.page.watched_partitions()) <= app.page.room + 1
+    assert 0 < len(app.current_page.watched_partitions()) <= app.current_page.room + 1
     shown(app, (80, 24), "T", "down")
-    assert list(app.page.watched_partitions()) == [
+    assert list(app.current_page.watched_partitions()) == [
         (t, n) for t in ("orders", "clicks") for n in range(3)
     ]
 
@@ -197,13 +197,13 @@ def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr("kcluster.tui.app.start_action", lambda _, ended: ended("", ""))
     monkeypatch.setattr(app, "call_in_event_loop", lambda show: show())
     app.perform_action(
-        Action("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock())
+        ClusterAction("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock())
     )
     assert "prod: topic a deleted" in shown(app, (80, 24))
 
 
 def test_a_topic_named_coordinator_is_not_taken_for_the_cluster() -> None:
-    view = View("prod", external=Target(ADDRESS))
+    view = View("prod", external=ConnectionTarget(ADDRESS))
     about_cluster = event(1, 0, "broker", "Changed", "changed", process=COORDINATOR)
     about_topic = msgspec.structs.replace(about_cluster, topic="coordinator")
     assert " cluster " in plain_text(event_line(view, about_cluster, 100))

@@ -32,7 +32,7 @@ def test_sizes(number: int | None, shown: str) -> None:
 )  # fmt: skip
 def test_rates(number: float, shown: str, short: str) -> None:
     assert figures.byte_rate(number) == shown
-    assert figures.short_rate(number) == short
+    assert figures.short_byte_rate(number) == short
 
 
 def test_times() -> None:

@@ -45,8 +45,8 @@ def shown(size: tuple[int, int], keys: Sequence[str], watch: GroupWatch | None =
         app = Top(examples.view_after_a_kill())
         async with app.run_test(size=size) as pilot:
             await pilot.press("G")
-            assert isinstance(app.page, Groups)
-            app.page.watch = watch or group_examples.some()
+            assert isinstance(app.current_page, Groups)
+            app.current_page.watch = watch or group_examples.some()
             await pilot.press(*keys)
             app.draw()
             await pilot.pause()
@@ -238,8 +238,8 @@ def after(keys: Sequence[str], watch: GroupWatch | None = None) -> Top:
         app = Top(examples.view_after_a_kill())
         async with app.run_test(size=(120, 40)) as pilot:
             await pilot.press("G")
-            assert isinstance(app.page, Groups)
-            app.page.watch = watch or group_examples.some()
+            assert isinstance(app.current_page, Groups)
+            app.current_page.watch = watch or group_examples.some()
             await pilot.press(*keys)
             await pilot.pause()
         return app

@@ -26,7 +26,7 @@ def test_the_journal_is_read_again_only_for_a_new_event_of_the_group(
 ) -> None:
     monkeypatch.setattr(page_sources, "READING_SHARE", 0)
     group, journal = two_members(), Journal(tmp_path, 1)
-    events, reader = group.journal.events, rebalances.group_journal("g")
+    events, reader = group.journal.events, rebalances.cached_group_history("g")
     journal.append(events)
     first, written = reader.get(tmp_path, events), len(events)
     group.play(Leave("b"))

@@ -11,7 +11,7 @@ from kcluster.client_core import group_operations
 from kcluster.client_core.results import GroupListing
 from kcluster.tui.groups import watch as group_watch
 from kcluster.tui.groups.lag_history import LagHistory
-from kcluster.tui.groups.watch import FetchedGroups, GroupFeed
+from kcluster.tui.groups.watch import FetchedGroups, GroupFetcher
 from kcluster.tui.view import View
 from tests.support.tui import group_examples
 
@@ -50,7 +50,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
         group_operations, "committed_offsets_by_group", lambda some: dict.fromkeys(some, 0)
     )
     monkeypatch.setattr(group_operations, "describe_listed_groups", list)
-    feed, whole, some, listings = GroupFeed(View("dev")), 0, 0, 0
+    feed, whole, some, listings = GroupFetcher(View("dev")), 0, 0, 0
     while clock.now_s < seconds:
         found = feed.fetch([each.group for each in listed[:10]])
         whole += len(found.committed) == 50

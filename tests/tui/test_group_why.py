@@ -9,7 +9,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.results import GroupMember, Subtopology, Tasks
 from kcluster.observe.held_back import HeldBack
 from kcluster.tui.groups.watch import GroupWatch
-from kcluster.tui.groups.why import explain_idle, explain_lag
+from kcluster.tui.groups.why import explain_idle_members, explain_lag
 from tests.support.tui.group_examples import Reading, group, member, partitions, watched
 
 ORDERS = partitions("orders", 4)
@@ -100,11 +100,12 @@ def test_idle_members_are_explained_by_the_number_of_partitions() -> None:
     three = ORDERS[:3]
     five = [member(place, three[place : place + 1]) for place in range(5)]
     watch = watched(Reading(group("team", five)))
-    assert explain_idle(watch.groups["team"]) == "3 partitions, so 2 of 5 members have none"
-    assert explain_idle(watched(Reading(TEAM)).groups["team"]) == ""
+    assert explain_idle_members(watch.groups["team"]) == "3 partitions, so 2 of 5 members have none"
+    assert explain_idle_members(watched(Reading(TEAM)).groups["team"]) == ""
     uneven = group("team", [FIRST, member(3, [])])
     assert (
-        explain_idle(watched(Reading(uneven)).groups["team"]) == "1 of 2 members has no partition"
+        explain_idle_members(watched(Reading(uneven)).groups["team"])
+        == "1 of 2 members has no partition"
     )
 
 
@@ -140,7 +141,7 @@ def test_a_streams_group_that_is_not_ready_says_so() -> None:
     waiting = replace(waiting, topology=[Subtopology("0", ["clicks"], [], [])])
     watch = watched(Reading(replace(waiting, missing_topics=["clicks"]), lag=5, own=ORDERS))
     assert reason(watch) == "it is not ready: source topics are missing: clicks"
-    assert not explain_idle(watch.groups["team"])
+    assert not explain_idle_members(watch.groups["team"])
 
 
 def test_in_a_streams_group_tasks_count_and_a_standby_is_not_idle() -> None:
@@ -150,7 +151,7 @@ def test_in_a_streams_group_tasks_count_and_a_standby_is_not_idle() -> None:
     joins = group("team", members, type="streams")
     watch = watched(Reading(joins, read=30, lag=5_000), written={"orders": 50})
     assert reason(watch).endswith("more members cannot help: each task has one")
-    assert explain_idle(watch.groups["team"]) == "1 of 4 members has no task"
+    assert explain_idle_members(watch.groups["team"]) == "1 of 4 members has no task"
 
 
 def test_a_group_of_an_unknown_type_is_not_said_to_lack_members() -> None:

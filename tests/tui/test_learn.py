@@ -16,10 +16,10 @@ from kcluster.tools.learn import progress
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput
 from kcluster.tools.learn.course import LessonCourse
 from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_lessons
-from kcluster.tools.learn.lesson import CheckedLesson
+from kcluster.tools.learn.lesson import ValidatedLesson
 from kcluster.tools.learn.progress import CourseProgress
 from kcluster.tui.app import Top
-from kcluster.tui.lesson_text import end_lines, guess_lines, step_lines
+from kcluster.tui.lesson_text import end_lines, quiz_question_lines, step_lines
 from kcluster.tui.pages import import_page, learn
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text
@@ -39,11 +39,11 @@ class FakeCommands:
 
     def __init__(self, cluster: str) -> None:
         self.ran: list[str] = []
-        self.is_ready, self.is_busy = True, False
-        self.running: list[str] = []
+        self.is_setup_done, self.is_busy = True, False
+        self.running_commands: list[str] = []
         self.printed: list[CommandOutput | CommandExited] = []
 
-    def prepare(self, commands: Sequence[str], after: object = None) -> None:
+    def start_setup(self, commands: Sequence[str], previous_runner: object = None) -> None:
         self.ran += commands
 
     def run(self, commands: Sequence[str]) -> bool:
@@ -151,7 +151,7 @@ def test_other_pages_show_the_task_and_what_was_noticed() -> None:
         await pilot.press("enter")
         assert "Let broker 2 go on" in text_of(app)
         await pilot.press("escape", "escape")
-        assert app.page.name == "Overview"
+        assert app.current_page.name == "Overview"
         assert "L Let broker 2 go on" in text_of(app), "escape does not end a lesson"
         await pilot.press("L", "d", "y", "O")
         assert "Let broker 2 go on" not in text_of(app)
@@ -186,7 +186,7 @@ def test_a_finished_lesson_is_done_also_on_another_day() -> None:
 def press(app: Top, *keys: str) -> str:
     """The TUI after these keys. It is much faster than a pilot, because no event loop runs."""
     for key in keys:
-        app.press(key, key if len(key) == 1 else "")
+        app.handle_key(key, key if len(key) == 1 else "")
     return "\n".join(map(plain_text, app._frame.draw(app.pages, app.dialog, *SMALL)))
 
 
@@ -294,18 +294,18 @@ def test_enter_does_not_skip_a_step_that_is_not_done() -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_each_part_of_a_lesson_fits_on_a_small_terminal(read: CheckedLesson) -> None:
+def test_each_part_of_a_lesson_fits_on_a_small_terminal(read: ValidatedLesson) -> None:
     """With the longest text of a step above the next task."""
     width = SMALL[0] - 2
     made = LessonCourse(LESSONS, CourseProgress())
     made.begin_lesson(read.name)
     assert made.open is not None
-    parts = [guess_lines(made, 0, width, UNICODE)]
+    parts = [quiz_question_lines(made, 0, width, UNICODE)]
     for place, step in enumerate(read.lesson.steps, 1):
         made.open.place = place
         commands = [f".venv/bin/kcluster {each}" for each in step.commands]
         parts.append(step_lines(made, commands, width, UNICODE, is_ready=False))
         made.open.noticed[place] = step.then
-    made.open.place = made.open.last_position
+    made.open.place = made.open.ending_position
     parts += [end_lines(made, part, width) for part in range(3)]
     assert max(map(len, parts)) <= ROOM

@@ -15,7 +15,7 @@ from kcluster.tui.widgets.lines import (
     plain_text,
     right,
     shorten,
-    split_at_column,
+    slice_at_column,
     width_of,
 )
 from kcluster.tui.widgets.symbols import UNICODE, to_ascii
@@ -50,7 +50,7 @@ def test_text_is_exactly_as_wide_as_asked(text: str, width: int) -> None:
 @given(st.text(max_size=20), st.integers(0, 30))
 def test_two_parts_of_a_line_are_as_wide_as_the_whole(text: str, at: int) -> None:
     line = ((clean(text), ""), ("abc", "dim"))
-    parts = split_at_column(line, at), split_at_column(line, at, is_rest=True)
+    parts = slice_at_column(line, at), slice_at_column(line, at, is_rest=True)
     whole = width_of(plain_text(line))
     assert width_of(plain_text(parts[0])) == min(at, whole)
     assert sum(width_of(plain_text(part)) for part in parts) == whole

@@ -13,7 +13,7 @@ from kcluster.tools.chaos.load.status_files import (
     PublishedVerdict,
 )
 from kcluster.tui.app import LEAVE_RUNNING, Top
-from kcluster.tui.overview.load_figures import LoadState, OtherLoads
+from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
 from tests.support.tui import examples
 from tests.support.tui.picturing import picture, text_of
 
@@ -70,7 +70,7 @@ def test_the_load_of_this_screen_comes_first() -> None:
 
 
 def test_a_load_that_was_killed_is_no_longer_shown() -> None:
-    others = OtherLoads()
+    others = OtherTerminalLoads()
     others.update([published("one", 7, 1, 1.0), published("two", 8, 1, 1.0)])
     assert others.count == 2
     others.update([published("two", 8, 1, 1.0, LOST)])
@@ -87,7 +87,7 @@ class Feed:
     pid = 7
     is_finished = False
 
-    def finish(self) -> None:
+    def stop_and_verify(self) -> None:
         self.is_finished = True
 
     def kill(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.core import traces as t
-from kcluster.tui.pages.log import format_log_line
+from kcluster.tui.pages.process_log import format_log_line
 
 AT = "1798429436466 "
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kcluster.observe.causes import PartitionChange, PartitionHistory
+from kcluster.observe.partition_history import PartitionChange, PartitionHistory
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
 from kcluster.tui.partitions.log_history import LogHistory, LogTruncation

@@ -8,6 +8,7 @@ import pytest
 
 from kcluster.core import traces as t
 from kcluster.observe.snapshot import PartitionStatus
+from kcluster.tui.partitions.log_diagram import draw_log_diagram, lagging_tail_size
 from kcluster.tui.partitions.log_history import (
     NOTHING,
     CompactedRange,
@@ -15,7 +16,6 @@ from kcluster.tui.partitions.log_history import (
     LogTruncation,
     log_history,
 )
-from kcluster.tui.partitions.picture import partition_picture, pending_record_count
 from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII, UNICODE, Symbols
 from tests.support.observe.fake_journal import FakeJournal
@@ -69,7 +69,7 @@ SITUATIONS: dict[str, tuple[PartitionStatus, LogHistory]] = {
 def test_the_pictures_of_typical_situations(name: str, width: int, symbols: Symbols) -> None:
     text = ""
     for situation, (partition, history) in SITUATIONS.items():
-        lines = partition_picture(partition, width, 24, symbols, history, states={3: "killed"})
+        lines = draw_log_diagram(partition, width, 24, symbols, history, states={3: "killed"})
         assert max(width_of(plain_text(line)) for line in lines) <= width
         text += (
             f"== {situation}\n" + "".join(plain_text(line).rstrip() + "\n" for line in lines) + "\n"
@@ -81,17 +81,17 @@ def test_the_pictures_of_typical_situations(name: str, width: int, symbols: Symb
 def test_no_picture_is_larger_than_its_place() -> None:
     for partition, history in SITUATIONS.values():
         for width, height in itertools.product((56, 61, 78, 100, 198, 300), (4, 7, 12, 40)):
-            lines = partition_picture(partition, width, height, UNICODE, history)
+            lines = draw_log_diagram(partition, width, height, UNICODE, history)
             assert 0 < len(lines) <= height
             assert max(width_of(plain_text(line)) for line in lines) <= width
 
 
 def test_the_scale_stays_when_the_caller_asks_for_more_records() -> None:
     calm, busy = logs.partition((5_000, 5_000, 5_000)), logs.partition((5_000, 4_800, 5_000))
-    records = pending_record_count(busy, 78, UNICODE)
+    records = lagging_tail_size(busy, 78, UNICODE)
     assert records == 200
     first, second = (
-        plain_text(partition_picture(each, 78, 24, UNICODE, newest=records)[5])
+        plain_text(draw_log_diagram(each, 78, 24, UNICODE, newest=records)[5])
         for each in (calm, busy)
     )
     assert first == second
@@ -101,7 +101,7 @@ def test_the_scale_stays_when_the_caller_asks_for_more_records() -> None:
 def test_a_follower_in_the_isr_is_drawn_with_all_committed_records() -> None:
     """Its state is older than that of the leader."""
     partition = logs.partition((900, 850, 900), high_watermark=890)
-    lines = [plain_text(line) for line in partition_picture(partition, 78, 24, UNICODE)]
+    lines = [plain_text(line) for line in draw_log_diagram(partition, 78, 24, UNICODE)]
     assert lines[7].split()[-2:] == ["890", "10"]
 
 

@@ -3,9 +3,9 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kcluster.observe.causes import PartitionChange, PartitionHistory
 from kcluster.observe.leaderships import Leadership
-from kcluster.tui.partitions.why import CHANGES_MAX, change_rows, leader_text
+from kcluster.observe.partition_history import PartitionChange, PartitionHistory
+from kcluster.tui.partitions.why import CHANGES_MAX, history_lines, leader_text
 from kcluster.tui.widgets.lines import plain_text, width_of
 from tests.support.tui import logs
 from tests.support.tui.examples import NOON_MS
@@ -55,7 +55,7 @@ def test_a_cause_of_another_leader_is_not_shown() -> None:
 
 
 def test_changes_are_listed_with_the_newest_first_and_fit_the_width() -> None:
-    rows = [plain_text(row) for row in change_rows(history(CREATED, ELECTED, is_whole=False), 60)]
+    rows = [plain_text(row) for row in history_lines(history(CREATED, ELECTED, is_whole=False), 60)]
     assert rows == [
         " 12:04:31.207  leader 3 → 1, epoch 0 → 1: broker 3 was",
         "               fenced 2.3 ms after its process ended:",
@@ -69,6 +69,6 @@ def test_changes_are_listed_with_the_newest_first_and_fit_the_width() -> None:
 
 def test_a_long_history_names_the_command_that_prints_all_of_it() -> None:
     changes = [msgspec.structs.replace(CREATED, seq=seq) for seq in range(CHANGES_MAX + 3)]
-    rows = change_rows(history(*changes), 100)
+    rows = history_lines(history(*changes), 100)
     assert len(rows) == CHANGES_MAX + 1
     assert plain_text(rows[-1]) == " 3 earlier changes: kcluster why orders-0"

@@ -29,7 +29,7 @@ def search(topic: Topic, matches: RecordMatches, without: int = -1) -> list[int]
     logs = log_extents(
         msgspec.structs.replace(examples.snapshot(), partitions=topic.statuses("t")), "t"
     )
-    matches.update({index: log for index, log in logs.items() if index != without})
+    matches.apply_log_extents({index: log for index, log in logs.items() if index != without})
     for _ in range(200):
         if (read := matches.next_read(follows=True)) is None:
             return [row.record.timestamp for row in matches.rows]
@@ -62,7 +62,7 @@ def test_scrolling_shows_each_match_once_and_the_newest_first(share: float, orde
     seen += [row.record.value for row in matches.rows]
     assert len(seen) == len(hits) and set(seen) == set(hits)
     assert order != "rising" or seen == hits[::-1]
-    assert matches.offset_counts() == (sum(log.end for log in topic.logs),) * 2
+    assert matches.search_progress() == (sum(log.end for log in topic.logs),) * 2
 
 
 def test_a_search_with_enough_matches_reads_no_further() -> None:
@@ -70,7 +70,7 @@ def test_a_search_with_enough_matches_reads_no_further() -> None:
     for number in range(500):
         topic.write(0, Record(b"hit", timestamp=number))
     assert search(topic, matches) == list(range(499, 479, -1))
-    assert (matches.offset_counts(), topic.asked) == ((20, 500), 4)
+    assert (matches.search_progress(), topic.asked) == ((20, 500), 4)
 
 
 def test_a_search_crosses_the_gaps_of_compaction_and_ends_at_the_log_start() -> None:
@@ -88,7 +88,7 @@ def test_a_partition_whose_leader_fails_is_searched_later() -> None:
         topic.write(number % 2, Record(b"hit", timestamp=number))
     batches, topic.logs[1].batches = topic.logs[1].batches, []
     assert search(topic, matches) == search(topic, matches, without=1) == [2, 0]
-    assert (list(matches.unfinished_scans()), matches.offset_counts()) == ([1], (2, 4))
+    assert (list(matches.unfinished_scans()), matches.search_progress()) == ([1], (2, 4))
     topic.logs[1].batches = batches
     assert search(topic, matches) == [3, 2, 1, 0]
 

@@ -26,7 +26,7 @@ class Reader:
         self.topic = topic
         self.window = RecordWindow()
         self.cursor: tuple[int, int] | None = None
-        self.window.follow(self.logs)
+        self.window.follow_newest(self.logs)
         self.catch_up()
 
     @property

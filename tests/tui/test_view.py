@@ -16,7 +16,7 @@ from kcluster.tui import actions
 from kcluster.tui.keys import KEYS, footer_text
 from kcluster.tui.overview.event_panel import collapse_events
 from kcluster.tui.overview.load_figures import LoadState
-from kcluster.tui.overview.partition_rows import PartitionRows, worst_lag
+from kcluster.tui.overview.partition_rows import PartitionRows, max_replica_lag
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
 from kcluster.wire.bus import control as c
@@ -101,12 +101,12 @@ def test_partitions_without_a_leader_come_before_all_others() -> None:
 
 def test_a_small_lag_of_a_replica_in_sync_does_not_count() -> None:
     found: PartitionStatus = examples.partition("clicks", 0, is_third_down=True)
-    assert worst_lag(found) == 31
+    assert max_replica_lag(found) == 31
     behind = [
         msgspec.structs.replace(replica, role="in-sync", lag=99) if replica.broker != 1 else replica
         for replica in found.replicas
     ]
-    assert worst_lag(msgspec.structs.replace(found, replicas=behind)) == 0
+    assert max_replica_lag(msgspec.structs.replace(found, replicas=behind)) == 0
 
 
 def test_the_filter_matches_names_that_contain_all_its_words() -> None:
@@ -203,7 +203,7 @@ def test_the_last_lines_are_kept_when_there_is_no_room() -> None:
 
 def test_each_action_has_its_equivalent_command() -> None:
     view = updated()
-    view.select(2)
+    view.select_process(2)
     for sent, line in (
         (c.Kill([2]), "kcluster kill-broker 2"),
         (c.Kill([2], 15), "kcluster kill-broker 2 --signal TERM"),
@@ -212,10 +212,10 @@ def test_each_action_has_its_equivalent_command() -> None:
     ):
         assert actions.process_action(view, sent).command == line
     assert actions.isolate_action(view, 2).command == "kcluster fault link 2-all"
-    assert actions.pause_or_resume(view).command == "kcluster pause-broker 2"
-    assert actions.restart_or_start(view).command == "kcluster restart-broker 2"
-    view.select(3)
-    assert actions.restart_or_start(view).command == "kcluster start-broker 3"
+    assert actions.pause_or_resume_action(view).command == "kcluster pause-broker 2"
+    assert actions.restart_or_start_action(view).command == "kcluster restart-broker 2"
+    view.select_process(3)
+    assert actions.restart_or_start_action(view).command == "kcluster start-broker 3"
     view.name = "test"
     assert actions.process_action(view, c.Stop([3])).command == "kcluster stop-broker 3 -c test"
 
@@ -230,14 +230,14 @@ def test_every_command_that_is_shown_exists() -> None:
         actions.elect_leaders_action(view),
         actions.heal_action(view),
     ]
-    shown = [action.command for action in made] + [actions.load_command(view)]
+    shown = [action.command for action in made] + [actions.load_test_command_line(view)]
     assert {line.split()[1] for line in shown} <= set(COMMANDS)
 
 
 def test_a_broker_that_does_not_exist_cannot_be_selected() -> None:
     view = updated()
-    assert view.select(0)
-    assert not view.select(4)
+    assert view.select_process(0)
+    assert not view.select_process(4)
     assert view.selected == COORDINATOR
 
 
@@ -280,9 +280,9 @@ def test_a_load_that_is_ending_does_not_count_as_running_again() -> None:
     state = LoadState("ending")
     state.update(load_figures(1.0, 500))
     assert state.phase == "ending"
-    assert state.is_on
+    assert state.is_running
     state.fail("error: no broker")
-    assert not state.is_on
+    assert not state.is_running
 
 
 def test_the_figures_have_the_fields_that_the_load_writes() -> None:

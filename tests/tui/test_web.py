@@ -197,15 +197,15 @@ def test_only_a_read_only_screen_listens_beyond_loopback(
 ) -> None:
     monkeypatch.setattr(socket, "create_server", lambda address, family: "listening")
     with pytest.raises(UsageError, match="needs --read-only"):
-        top_web.open_listener(host, 0, is_read_only=False)
-    assert top_web.open_listener(host, 0, is_read_only=True) == "listening"
+        top_web.open_listening_socket(host, 0, is_read_only=False)
+    assert top_web.open_listening_socket(host, 0, is_read_only=True) == "listening"
 
 
 def test_a_port_in_use_is_named() -> None:
-    with top_web.open_listener("localhost", 0, is_read_only=False) as first:
+    with top_web.open_listening_socket("localhost", 0, is_read_only=False) as first:
         port = first.getsockname()[1]
         with pytest.raises(UsageError, match=f"cannot listen on port {port} of 127.0.0.1"):
-            top_web.open_listener("127.0.0.1", port, is_read_only=False)
+            top_web.open_listening_socket("127.0.0.1", port, is_read_only=False)
 
 
 def test_without_the_extra_the_error_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:

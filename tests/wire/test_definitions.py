@@ -189,7 +189,7 @@ def test_the_consumer_protocol_agrees_with_kafkas_definition(cls: type[Message])
 @needs_jar
 def test_unstable_versions_of_kafka_are_not_supported() -> None:
     for api in APIS.values():
-        facts = definition(api.request.__name__)
+        facts = definition(api.request_class.__name__)
         stable = version_range(facts["validVersions"]).high
         if facts.get("latestVersionUnstable"):
             stable -= 1

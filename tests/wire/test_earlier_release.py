@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import pytest
 
-from kcluster.core.log.compaction.job import CompactionResult, Job
+from kcluster.core.log.compaction.job import CompactionJob, CompactionResult
 from kcluster.core.metadata.records import Record
 from kcluster.core.traces import AnyTrace
 from kcluster.observe.files.verify import VerifyReport
@@ -37,7 +37,7 @@ KINDS: Final[dict[str, Any]] = {
     "asked": control.NumberedRequest,
     "answered": control.NumberedResponse,
     "cluster.json": ClusterFile,
-    "compaction job": Job,
+    "compaction job": CompactionJob,
     "compaction outcome": CompactionResult,
     "status": ClusterSnapshot,
     "verify": VerifyReport,

@@ -30,9 +30,9 @@ def test_a_refusal_has_the_error_in_each_version(api: Api) -> None:
     if api.name in NOTHING_NAMED:
         pytest.skip(NOTHING_NAMED[api.name])
     for version in range(api.versions.low, api.versions.high + 1):
-        request = decode(api.request, encode(example(api.request), version), version)
+        request = decode(api.request_class, encode(example(api.request_class), version), version)
         response = error_response(api.key, request, ERROR)
-        read = decode(api.response, encode(response, version), version)
+        read = decode(api.response_class, encode(response, version), version)
         assert ERROR in errors(read), version
 
 
@@ -42,13 +42,13 @@ def test_any_request_can_be_refused(api: Api) -> None:
     for version in range(api.versions.low, api.versions.high + 1):
         random = Random(version)
         for _ in range(10):
-            request = sample(api.request, version, random)
+            request = sample(api.request_class, version, random)
             encode(error_response(api.key, request, ERROR, version=version), version)
 
 
 def test_a_refusal_names_what_the_request_names() -> None:
     [api] = [api for api in APIS.values() if api.name == "OffsetCommit"]
-    request = example(api.request)
+    request = example(api.request_class)
     request.topics[0].partitions[0].partition_index = 5
     response: Any = error_response(api.key, request, ERROR)
     [topic] = response.topics
@@ -82,7 +82,7 @@ def numbers(value: Any, number: int) -> set[str]:
 def test_a_refusal_has_no_results(name: str, expected: set[str]) -> None:
     """As in Kafka. A client that ignores the error must not begin to read at offset 0."""
     [api] = [api for api in APIS.values() if api.name == name]
-    assert numbers(error_response(api.key, example(api.request), ERROR), -1) == expected
+    assert numbers(error_response(api.key, example(api.request_class), ERROR), -1) == expected
 
 
 def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
@@ -90,7 +90,7 @@ def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
         return topic.name == "orders"
 
     [api] = [api for api in APIS.values() if api.name == "Produce"]
-    request = example(api.request)
+    request = example(api.request_class)
     request.topic_data = [example(type(request.topic_data[0])) for _ in range(2)]
     request.topic_data[0].name = "orders"
     meant, others = split_request(request, is_meant)
@@ -106,7 +106,7 @@ def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
 
 def test_a_refused_share_fetch_does_not_confirm_its_acknowledgements() -> None:
     [api] = [api for api in APIS.values() if api.name == "ShareFetch"]
-    response: Any = error_response(api.key, example(api.request), ERROR)
+    response: Any = error_response(api.key, example(api.request_class), ERROR)
     assert response.responses[0].partitions[0].acknowledge_error_code == ERROR
 
 

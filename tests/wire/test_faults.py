@@ -25,7 +25,7 @@ from kcluster.wire.bus.faults import ClientFault, DiskFault, Fault, LinkFault, p
 )
 def test_a_link_is_read_as_people_write_it(text: str, fault: LinkFault, target: str) -> None:
     assert parse_link(text) == fault
-    assert fault.target == target
+    assert fault.target_text == target
     assert parse_link(target) == fault
 
 
@@ -92,8 +92,8 @@ def test_a_fault_affects_only_its_link_and_its_senders_know_of_it(
     ],
 )
 def test_the_effect_of_a_fault_is_told(fault: Fault, effect: str) -> None:
-    fault.check()
-    assert fault.effect == effect
+    fault.validate()
+    assert fault.effect_text == effect
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_the_effect_of_a_fault_is_told(fault: Fault, effect: str) -> None:
 )
 def test_effects_that_make_no_sense_are_refused(fault: Fault) -> None:
     with pytest.raises(UsageError):
-        fault.check()
+        fault.validate()
 
 
 @pytest.mark.parametrize(

@@ -63,7 +63,7 @@ def test_the_golden_frames_are_read() -> None:
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_kio_reads_our_request_headers(api) -> None:
     for version in range(api.versions.low, api.versions.high + 1):
-        [frame] = request_frame(api.request(), version, 42, "me")
+        [frame] = request_frame(api.request_class(), version, 42, "me")
         theirs = KioHeader2 if api.is_flexible(version) else KioHeader1
         value, end = entity_reader(theirs)(frame[4:], 0)
         assert (value.request_api_key, value.request_api_version) == (api.key, version)
@@ -79,13 +79,13 @@ def test_kio_reads_our_request_headers(api) -> None:
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_response_headers_are_decoded_as_they_were_encoded(api) -> None:
     for version in range(api.versions.low, api.versions.high + 1):
-        body = encode_parts(api.response(), version)
+        body = encode_parts(api.response_class(), version)
         frame = b"".join(response_frame(api.key, version, 77, body))
         assert struct.unpack_from(">i", frame)[0] == len(frame) - 4
         correlation_id, position = parse_response_header(frame[4:], api.key, version)
         assert correlation_id == 77
         assert position == (5 if api.is_flexible(version) and api.key != 18 else 4)
-        assert decode(api.response, frame[4:], version, position) == api.response()
+        assert decode(api.response_class, frame[4:], version, position) == api.response_class()
 
 
 def test_the_response_to_api_versions_keeps_the_oldest_header() -> None:

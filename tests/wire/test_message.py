@@ -20,7 +20,7 @@ from kcluster.wire.codec.message import (
     encode,
     encode_parts,
     precompile_codec,
-    size_of,
+    records_size,
 )
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_topics import CreatableTopicResult, CreateTopicsResponse
@@ -52,7 +52,7 @@ def test_each_version_of_a_message_is_decoded_as_it_was_encoded(cls: type[Messag
             assert end == len(data), f"version {version}"
             parts = encode_parts(message, version)
             assert b"".join(parts) == data, f"version {version}"
-            assert sum(map(size_of, parts)) == len(data), f"version {version}"
+            assert sum(map(records_size, parts)) == len(data), f"version {version}"
 
 
 @pytest.mark.extended
@@ -137,7 +137,7 @@ def test_a_span_of_a_file_stays_a_separate_part() -> None:
         assert [part for part in parts if part is span] == [span, span]
         assert any(part is head for part in parts)
         whole = b"".join(bytes(p.size) if isinstance(p, FakeSpan) else p for p in parts)
-        assert sum(map(size_of, parts)) == len(whole)
+        assert sum(map(records_size, parts)) == len(whole)
         decoded, end = decode_with_end(FetchResponse, whole, version)
         assert end == len(whole)
         records = [partition.records for partition in decoded.responses[0].partitions]

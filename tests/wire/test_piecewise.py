@@ -16,15 +16,15 @@ from kcluster.wire.records.batches import (
     HEADER_BYTES,
     Record,
     build_batch,
-    read_parts,
+    read_record_chunks,
     read_records,
 )
 from kcluster.wire.records.compression import Compression, TooLargeError, compress, decompress
 from kcluster.wire.records.streaming_compression import (
     WHOLE_BYTES,
     compress_parts,
-    decompress_in_parts,
     decompress_pieces,
+    decompress_record_chunks,
 )
 
 CODECS = [codec for codec in Compression if codec != Compression.NONE]
@@ -136,7 +136,7 @@ def test_parts_have_whole_records_in_order(codec: Compression) -> None:
     sizes = [0, 1, 200, 3_000_000, 70_000, 5, 900_000, *range(300, 9000, 7)]
     some = [Record(bytes(size), b"%d" % size, timestamp=7) for size in (*sizes, *sizes)]
     batch = build_batch(some, base_offset=5, compression=codec)
-    parts = list(read_parts(batch))
+    parts = list(read_record_chunks(batch))
     assert len(parts) > 2
     found = [record for part in parts for record in part]
     assert [(r.offset, r.key, len(r.value or b"")) for r in found] == [
@@ -150,8 +150,8 @@ def test_parts_have_whole_records_in_order(codec: Compression) -> None:
 def test_a_wrong_record_count_of_a_large_batch_is_refused(codec: Compression) -> None:
     batch = build_batch([Record(bytes(WHOLE_BYTES // 2))] * 3, compression=codec)
     packed = batch[HEADER_BYTES:]
-    assert sum(count for _, count in decompress_in_parts(packed, codec, 3)) == 3
+    assert sum(count for _, count in decompress_record_chunks(packed, codec, 3)) == 3
     with pytest.raises(RemoteProtocolError, match="cut short"):
-        list(decompress_in_parts(packed, codec, 4))
+        list(decompress_record_chunks(packed, codec, 4))
     with pytest.raises(RemoteProtocolError, match="after the last"):
-        list(decompress_in_parts(packed, codec, 2))
+        list(decompress_record_chunks(packed, codec, 2))

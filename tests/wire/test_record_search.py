@@ -14,7 +14,7 @@ from kcluster.wire.records.search import FEW_BACKSLASHES, RecordSearch
 
 
 def found(search: RecordSearch, batch: bytearray) -> list[Record]:
-    return [record for part, _ in search.read_sized_parts(batch) for record in part]
+    return [record for part, _ in search.read_matching_chunks(batch) for record in part]
 
 
 # These bytes are also lengths and offsets in a batch. The long contents have longer lengths.
@@ -111,8 +111,8 @@ def test_escapes_of_json_are_found(text: str, value: bytes, ignores_case: bool) 
     batch = build_batch([Record(each) for each in values])
     search = RecordSearch([text.swapcase() if ignores_case else text], ignores_case=ignores_case)
     assert [each.offset for each in found(search, batch)] == [0, 2, 4]
-    assert search.position_in(value) == 1
-    assert search.position_in(rb"\b" * FEW_BACKSLASHES + value) == 2 * FEW_BACKSLASHES + 1
+    assert search.match_position(value) == 1
+    assert search.match_position(rb"\b" * FEW_BACKSLASHES + value) == 2 * FEW_BACKSLASHES + 1
 
 
 # A zero byte can also be an attribute, a delta, an empty content or the number of headers.

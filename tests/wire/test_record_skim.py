@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.records import skim as record_skim
+from kcluster.wire.records import record_summaries as record_skim
 from kcluster.wire.records.batches import (
     HEADER,
     HEADER_BYTES,
@@ -19,7 +19,7 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.skim import record_timestamps, skim_records
+from kcluster.wire.records.record_summaries import record_timestamps, skim_records
 from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
 every_codec = pytest.mark.parametrize("codec", list(Compression)[1:], ids=lambda c: c.name.lower())

@@ -9,24 +9,24 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.errors import RemoteProtocolError
+from kcluster.wire.records.batch_rewriting import (
+    RecordLocation,
+    RecordWalker,
+    empty_batch,
+    is_empty_batch_before,
+    rebuild_batch,
+    trim_empty_batch,
+)
 from kcluster.wire.records.batches import (
     HEADER,
     Record,
     build_batch,
-    check_crc,
+    has_valid_crc,
     iter_batches,
     read_header,
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.walk import (
-    RecordLocation,
-    RecordWalker,
-    empty_batch,
-    has_empty_batch_before,
-    rebuild_batch,
-    trim_empty_batch,
-)
 from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
 
@@ -80,7 +80,7 @@ def test_kept_records_do_not_change(
     which = sorted(data.draw(st.sets(st.sampled_from(range(len(walked))), min_size=1)))
     horizon = data.draw(st.none() | st.integers(0, 2**62))
     made = rebuild_batch(header, [(body, [walked[index] for index in which])], horizon)
-    assert check_crc(made, 0, len(made))
+    assert has_valid_crc(made, 0, len(made))
     assert read_records(made) == [read_records(batch)[index] for index in which]
     was, now = read_header(batch), read_header(made)
     assert (now.base_offset, now.last_offset, now.leader_epoch) == (70, was.last_offset, 3)
@@ -110,7 +110,7 @@ def test_an_empty_batch_equals_that_of_kafkas_log_cleaner() -> None:
         "0000000000000fa0" "0002" "00000011"  # producer
         "00000000"  # records
     )  # fmt: skip
-    assert check_crc(batch, 0, len(batch))
+    assert has_valid_crc(batch, 0, len(batch))
     assert read_records(batch) == []
     header = read_header(batch)
     assert (header.last_offset, header.last_sequence) == (9, 21)
@@ -119,15 +119,15 @@ def test_an_empty_batch_equals_that_of_kafkas_log_cleaner() -> None:
 def test_an_empty_batch_may_start_later() -> None:
     follows = bytes(build_batch([Record(b"1", b"a")], base_offset=10, leader_epoch=3))
     data = empty_batch(5, 9, 3, 77) + follows
-    assert has_empty_batch_before(data, 6)
-    assert not has_empty_batch_before(data, 5)
-    assert not has_empty_batch_before(follows, 11)
+    assert is_empty_batch_before(data, 6)
+    assert not is_empty_batch_before(data, 5)
+    assert not is_empty_batch_before(follows, 11)
     for offset in range(6, 10):
         cut = trim_empty_batch(memoryview(data), offset)
         [(_, first), (position, _)] = iter_batches(cut)
         assert (first.base_offset, first.last_offset, first.record_count) == (offset, 9, 0)
         assert (first.leader_epoch, first.max_timestamp) == (3, 77)
-        assert check_crc(cut, 0, first.size)
+        assert has_valid_crc(cut, 0, first.size)
         assert cut[position:] == follows
 
 

@@ -22,15 +22,15 @@ from kcluster.wire.records.batches import (
     BatchBuilder,
     Record,
     build_batch,
-    check_crc,
     crc_of,
+    has_valid_crc,
     iter_batches,
     patch_header,
     read_header,
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.skim import skim_records
+from kcluster.wire.records.record_summaries import skim_records
 
 every_codec = pytest.mark.parametrize(
     "codec", list(Compression), ids=lambda codec: codec.name.lower()
@@ -72,7 +72,7 @@ def test_records_are_decoded_as_they_were_encoded(
     assert list(skim_records(HEADER.unpack_from(batch), batch)) == [
         (index, record.timestamp, record.key is not None) for index, record in enumerate(records)
     ]
-    assert check_crc(batch, 0, len(batch))
+    assert has_valid_crc(batch, 0, len(batch))
     header = read_header(batch)
     assert header.size == len(batch)
     assert header.record_count == len(records)
@@ -106,7 +106,7 @@ def test_batches_of_aiokafka_are_read(codec: Compression) -> None:
     for index in range(500):
         builder.append(index, 1000 + index, b"k%d" % index, b"v" * (index % 200), [("h", b"x")])
     batch = bytes(builder.build())
-    assert check_crc(batch, 0, len(batch))
+    assert has_valid_crc(batch, 0, len(batch))
     assert listed(read_records(batch)) == [
         Record(b"v" * (index % 200), b"k%d" % index, [("h", b"x")], 1000 + index, index)
         for index in range(500)
@@ -132,7 +132,7 @@ def test_batches_of_kafkas_java_client_are_read(codec: Compression) -> None:
     assert listed(read_records(batch)) == expected
     latest = max(timestamp for _, timestamp, _ in skim_records(HEADER.unpack_from(batch), batch))
     assert latest == 1_700_000_003_900
-    assert check_crc(batch, 0, len(batch))
+    assert has_valid_crc(batch, 0, len(batch))
     header = read_header(batch)
     assert (header.producer_id, header.producer_epoch, header.base_sequence) == (4000, 2, 7)
     assert (header.base_offset, header.last_offset, header.leader_epoch) == (1000, 1039, 5)
@@ -154,14 +154,14 @@ def test_patching_offset_and_epoch_leaves_the_crc_right() -> None:
     after = read_header(batch)
     assert (after.base_offset, after.leader_epoch) == (123, 4)
     assert after.crc == before.crc
-    assert check_crc(batch, 0, len(batch))
+    assert has_valid_crc(batch, 0, len(batch))
 
 
 def test_patching_the_log_append_time_marks_the_batch_and_renews_the_crc() -> None:
     batch = build_batch([Record(b"a", timestamp=5), Record(b"b", timestamp=6)])
     frame = bytearray(100) + batch + bytearray(100)
     patch_header(memoryview(frame), 100, 50, 1, log_append_time=999)
-    assert check_crc(frame, 100, len(batch))
+    assert has_valid_crc(frame, 100, len(batch))
     header = read_header(frame, 100)
     assert header.is_log_append_time
     assert header.max_timestamp == 999
@@ -201,7 +201,7 @@ def test_the_crc_detects_every_flipped_byte_that_it_covers() -> None:
     for index in range(21, len(batch)):
         bad = bytearray(batch)
         bad[index] ^= 0x40
-        assert not check_crc(bad, 0, len(bad))
+        assert not has_valid_crc(bad, 0, len(bad))
 
 
 @settings(max_examples=200)

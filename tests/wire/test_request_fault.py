@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.wire.bus.request_fault import RequestFault
-from kcluster.wire.name_lookup import api_key, error_code
+from kcluster.wire.code_lookup import api_key, error_code
 
 
 @pytest.mark.parametrize("text", ["Produce", "produce", " PRODUCE ", "0"])
@@ -52,14 +52,14 @@ def test_a_misspelt_name_is_refused_with_similar_ones() -> None:
 )
 def test_a_fault_without_sense_is_refused_with_the_reason(fault: dict[str, Any], why: str) -> None:
     with pytest.raises(UsageError) as refused:
-        RequestFault(**fault).check()
+        RequestFault(**fault).validate()
     assert why in refused.value.why
 
 
 def test_a_fault_says_what_it_does() -> None:
     fault = RequestFault(api=0, topic="orders", error=6, after=True, first=2, times=3, share=0.5)
-    assert fault.target == "Produce of topic orders"
-    assert fault.effect == (
+    assert fault.target_text == "Produce of topic orders"
+    assert fault.effect_text == (
         "responds with NOT_LEADER_OR_FOLLOWER, after the request took effect,"
         " for 50% of the requests, from request 2 on, 3 times"
     )

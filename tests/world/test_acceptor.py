@@ -13,7 +13,7 @@ from kcluster.core.turn import Listener, Request, RequestOrigin
 from kcluster.world import platform
 from kcluster.world.descriptors import CLIENTS_MIN, FILES_MAX, OWN, divide_descriptors
 from kcluster.world.tcp import acceptor
-from kcluster.world.tcp.acceptor import Bind
+from kcluster.world.tcp.acceptor import ListenAddress
 from tests.support.world.descriptors import no_descriptor_left
 from tests.support.world.frames import echo, frame
 
@@ -40,7 +40,7 @@ def test_connections_are_accepted_again_after_the_reserved_descriptor_was_gone(
     harness.core.on_event = echo
     client = harness.connect()
     with no_descriptor_left(), monkeypatch.context() as patch:
-        patch.setattr(acceptor, "_spare_descriptor", lambda: -1)
+        patch.setattr(acceptor, "_open_reserve_descriptor", lambda: -1)
         harness.run_until(lambda: server.acceptor._pause is not None)
     assert harness.is_closed(client), "by then the reserve had refused it"
     client = harness.connect()
@@ -69,7 +69,11 @@ def test_a_connection_knows_the_address_and_listener_that_its_client_used(
     harness: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     named = Listener("myhost", 10_000)
-    binds = [Bind("127.0.0.1", 0), Bind("127.0.0.2", 0, named), Bind("::1", 0)]
+    binds = [
+        ListenAddress("127.0.0.1", 0),
+        ListenAddress("127.0.0.2", 0, named),
+        ListenAddress("::1", 0),
+    ]
     server = harness.serve(binds=binds)
     seen: dict[int, RequestOrigin] = {}
 
@@ -93,10 +97,10 @@ def test_an_address_that_this_machine_lacks_is_skipped_unless_it_is_the_only_one
     harness: Any,
 ) -> None:
     """192.0.2.77 is an address for documentation (RFC 5737), which no machine has."""
-    absent = Bind("192.0.2.77", 0)
+    absent = ListenAddress("192.0.2.77", 0)
     with pytest.raises(OSError, match="assign requested address"):
         harness.serve(binds=[absent])
-    server = harness.serve(binds=[absent, Bind("127.0.0.1", 0), absent])
+    server = harness.serve(binds=[absent, ListenAddress("127.0.0.1", 0), absent])
     assert server.absent == ["192.0.2.77"] * 2
     harness.core.on_event = echo
     client = harness.connect()

@@ -17,7 +17,7 @@ import pytest
 import zmq
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
-from kcluster.core.turn import MessageReceived, Send
+from kcluster.core.turn import MessageReceived, OutgoingMessage
 from kcluster.wire.bus.faults import ClientFault, LinkFault
 from kcluster.wire.bus.monitoring import DescribeReplicas, Replicas
 from kcluster.wire.bus.servers import (
@@ -111,7 +111,7 @@ def test_a_message_arrives_with_its_source_and_its_payload(line: Line) -> None:
     one, _ = line.open(1, 7), line.open(2)
     line.announce()
     parts = [b"small", memoryview(bytearray(b"v" * 20_000)), b"", bytes(300_000)]
-    one.send([Send(2, Push([]), parts), Send(2, heartbeat(5))])
+    one.send([OutgoingMessage(2, Push([]), parts), OutgoingMessage(2, heartbeat(5))])
     line.run_until(lambda: len(line.received[2]) == 2)
     first, second = line.received[2]
     assert (first.source, first.source_epoch, first.message) == (1, 7, Push([]))
@@ -122,7 +122,7 @@ def test_a_message_arrives_with_its_source_and_its_payload(line: Line) -> None:
 
 def test_a_process_sends_messages_to_itself(line: Line) -> None:
     one = line.open(1, 7)
-    one.send([Send(1, heartbeat(5), [b"payload"])])
+    one.send([OutgoingMessage(1, heartbeat(5), [b"payload"])])
     [event] = line.received[1]
     assert (event.source, event.source_epoch, event.message) == (1, 7, heartbeat(5))
     assert list(event.payload) == [b"payload"]
@@ -132,8 +132,8 @@ def test_all_messages_arrive_in_order(line: Line) -> None:
     one, two = line.open(1), line.open(2)
     line.announce()
     for n in range(2000):
-        one.send([Send(2, heartbeat(n))])
-        two.send([Send(1, heartbeat(n))])
+        one.send([OutgoingMessage(2, heartbeat(n))])
+        two.send([OutgoingMessage(1, heartbeat(n))])
     line.run_until(lambda: len(line.received[1]) + len(line.received[2]) == 4000)
     for id in (1, 2):
         epochs = [event.message.broker_epoch for event in line.received[id]]  # type: ignore[union-attr]
@@ -145,10 +145,10 @@ def test_messages_for_an_ended_process_never_reach_its_next_incarnation(line: Li
     line.states[2] = ProcessState(2, 1, f"ipc://{line.directory}/2.1", 0, "running")
     line.announce()
     for n in range(10):
-        one.send([Send(2, heartbeat(n))])
+        one.send([OutgoingMessage(2, heartbeat(n))])
     line.open(2, incarnation=2)
     line.announce()
-    one.send([Send(2, heartbeat(99))])
+    one.send([OutgoingMessage(2, heartbeat(99))])
     line.run_until(lambda: bool(line.received[2]))
     assert [event.message for event in line.received[2]] == [heartbeat(99)]
 
@@ -217,10 +217,10 @@ def test_a_message_is_accepted_only_from_the_process_that_may_send_it(line: Line
     coordinator = line.open(COORDINATOR)
     line.announce()
     said = [Stop(False), Freeze(), Died(1, 1), Announce([]), MetadataDelta(0, 9)]
-    two.send([Send(1, message) for message in [*said, Ack([])]])
+    two.send([OutgoingMessage(1, message) for message in [*said, Ack([])]])
     line.run_until(lambda: bool(line.received[1]))
     assert one.counts.misdirected == len(said)
-    coordinator.send([Send(1, message) for message in said])
+    coordinator.send([OutgoingMessage(1, message) for message in said])
     line.run_until(lambda: len(line.received[1]) == 2)
     line.run_until(lambda: one.counts.misdirected == 2 * len(said) - 1)
     assert [event.message for event in line.received[1]] == [Ack([]), MetadataDelta(0, 9)]
@@ -262,10 +262,10 @@ def test_faults_affect_their_link_and_the_supervisor_is_always_heard(line: Line)
     line.open(3)
     line.announce()
     one.set_faults([LinkFault([1], [], drop=True), LinkFault([1], [2], drop=True)], [])
-    one.send([Send(id, heartbeat(id)) for id in (2, 3, SUPERVISOR)])
+    one.send([OutgoingMessage(id, heartbeat(id)) for id in (2, 3, SUPERVISOR)])
     line.run_until(lambda: bool(line.received[SUPERVISOR]))
     one.set_faults([LinkFault([1], [2], delay_ms=20)], [])
-    one.send([Send(2, heartbeat(4), [b"late"]), Send(3, heartbeat(5))])
+    one.send([OutgoingMessage(2, heartbeat(4), [b"late"]), OutgoingMessage(3, heartbeat(5))])
     line.run_until(lambda: bool(line.received[3]))
     assert line.received[2] == []
     line.run_until(lambda: bool(line.received[2]))
@@ -279,11 +279,11 @@ def test_what_a_fault_delays_is_lost_when_its_receiver_has_ended(line: Line) -> 
     line.open(2)
     line.announce()
     one.set_faults([LinkFault([1], [2], delay_ms=10_000)], [])
-    one.send([Send(2, heartbeat(1))])
+    one.send([OutgoingMessage(2, heartbeat(1))])
     line.open(2, incarnation=2)
     line.announce()
     one.set_faults([], [])
-    one.send([Send(2, heartbeat(2))])
+    one.send([OutgoingMessage(2, heartbeat(2))])
     line.run_until(lambda: bool(line.received[2]))
     assert [event.message for event in line.received[2]] == [heartbeat(2)]
 
@@ -307,9 +307,9 @@ def test_faults_of_clients_affect_kafka_requests_and_no_questions_about_the_stat
     [question, request] = line.received[1]
     assert (question.message, request.message) == (DescribeReplicas(1), KafkaRequest(2))
     one.set_faults([], [ClientFault([], close=True)])
-    one.send([Send(request.source, KafkaResponse(), [b"lost"])])
+    one.send([OutgoingMessage(request.source, KafkaResponse(), [b"lost"])])
     one.set_faults([], [ClientFault([], "answers", delay_ms=20)])
-    one.send([Send(request.source, KafkaResponse(), [b"late"])])
+    one.send([OutgoingMessage(request.source, KafkaResponse(), [b"late"])])
     assert line.reply_to(dealer)[1] == b"late"
 
 
@@ -322,7 +322,7 @@ def test_a_control_connection_gets_replies_by_its_negative_id(line: Line) -> Non
     line.run_until(lambda: len(line.received[1]) == 2)
     ids = [event.source for event in line.received[1]]
     assert ids == [-3, -4], "a control connection is nobody's source but its own"
-    one.send([Send(id, Replicas(n, 1, 1, []), [b"p"]) for n, id in enumerate(ids)])
+    one.send([OutgoingMessage(id, Replicas(n, 1, 1, []), [b"p"]) for n, id in enumerate(ids)])
     for n, dealer in enumerate((first, second)):
         head, payload = line.reply_to(dealer)
         assert decode(head).message == Replicas(n, 1, 1, [])
@@ -337,11 +337,11 @@ def test_replies_to_closed_control_connections_are_counted(line: Line) -> None:
     dealer.close(linger=0)
 
     def is_gone() -> bool:
-        one.send([Send(bus_module.FIRST_CONTROL_ID, Ack([]))])
+        one.send([OutgoingMessage(bus_module.FIRST_CONTROL_ID, Ack([]))])
         return one.counts.unreachable > 0
 
     line.run_until(is_gone)
-    one.send([Send(-77, Ack([])), Send(5, Ack([]))])
+    one.send([OutgoingMessage(-77, Ack([])), OutgoingMessage(5, Ack([]))])
     assert one.counts.unreachable == 3
 
 
@@ -364,9 +364,9 @@ def test_an_announcement_of_the_supervisor_connects_peers(line: Line) -> None:
     line.open(2, supervisor=line.states[SUPERVISOR])
     processes = [line.states[1], line.states[2]]
     supervisor.update_peers(processes)
-    supervisor.send([Send(id, Announce(processes)) for id in (1, 2)])
+    supervisor.send([OutgoingMessage(id, Announce(processes)) for id in (1, 2)])
     line.run_until(lambda: len(line.received[1]) == len(line.received[2]) == 1)
-    first.send([Send(2, Ack([])), Send(SUPERVISOR, Ack([]))])
+    first.send([OutgoingMessage(2, Ack([])), OutgoingMessage(SUPERVISOR, Ack([]))])
     line.run_until(lambda: len(line.received[2]) == 2 and len(line.received[SUPERVISOR]) == 1)
 
 
@@ -375,7 +375,7 @@ def test_nothing_is_sent_to_a_process_that_has_ended(line: Line) -> None:
     line.announce()
     line.states[2] = ProcessState(2, 1, line.states[2].endpoint, 0, "killed")
     line.announce()
-    one.send([Send(2, Ack([]))])
+    one.send([OutgoingMessage(2, Ack([]))])
     assert one.counts.unreachable == 1
 
 
@@ -387,7 +387,7 @@ def test_messages_to_a_full_queue_are_dropped_and_counted(
     line.states[2] = ProcessState(2, 1, f"ipc://{line.directory}/nobody", 0, "running")
     line.announce()
     for n in range(50):
-        one.send([Send(2, heartbeat(n), [b"p"])])
+        one.send([OutgoingMessage(2, heartbeat(n), [b"p"])])
     assert one.counts.overflowed == 40
 
 
@@ -404,7 +404,7 @@ def test_many_messages_do_not_block_the_loop(line: Line) -> None:
 
     done = threading.Event()
     for n in range(3000):
-        one.send([Send(2, heartbeat(n))])
+        one.send([OutgoingMessage(2, heartbeat(n))])
     done.set()
     line.loop.call_soon(breathe)
     line.run_until(lambda: len(line.received[2]) == 3000)
@@ -415,7 +415,7 @@ STOPPED_READER = """
 import asyncio, os, signal, sys
 from kcluster.world.bus import Bus
 from kcluster.wire.bus.servers import ProcessState, Ack
-from kcluster.core.turn import Send
+from kcluster.core.turn import OutgoingMessage
 mine, theirs = sys.argv[1:]
 loop = asyncio.new_event_loop()
 bus = Bus(2, 1, mine, loop)
@@ -424,9 +424,9 @@ def receive(event):
     if event.payload:
         bytes_seen = bytes(event.payload[0][:1]) * len(event.payload[0])
         assert bytes(event.payload[0]) == bytes_seen, "bytes changed after they were sent"
-        bus.send([Send(1, Ack([]), [bytes_seen[:1]])])
+        bus.send([OutgoingMessage(1, Ack([]), [bytes_seen[:1]])])
     else:
-        bus.send([Send(1, Ack([]))])
+        bus.send([OutgoingMessage(1, Ack([]))])
 bus.start(receive)
 loop.run_forever()
 """
@@ -440,7 +440,7 @@ def test_an_arena_is_not_used_again_before_a_stopped_receiver_has_got_its_bytes(
     try:
         line.states[2] = ProcessState(2, 1, endpoint, reader.pid, "running")
         line.announce()
-        one.send([Send(2, Ack([]))])
+        one.send([OutgoingMessage(2, Ack([]))])
         line.run_until(lambda: len(line.received[1]) == 1)
         reader.send_signal(signal.SIGSTOP)
         os.waitpid(reader.pid, os.WUNTRACED)
@@ -448,7 +448,7 @@ def test_an_arena_is_not_used_again_before_a_stopped_receiver_has_got_its_bytes(
         for n in range(8):
             arena = bytearray([n]) * (1 << 20)
             arenas.append(arena)
-            one.send([Send(2, Push([]), [memoryview(arena)])])
+            one.send([OutgoingMessage(2, Push([]), [memoryview(arena)])])
         gc.collect()
         assert not has_no_views(arenas[-1]), "queued to the stopped reader, it is still ZeroMQ's"
         with pytest.raises(BufferError):
@@ -469,7 +469,7 @@ def test_a_payload_frame_sent_to_two_peers_is_freed_after_the_second(line: Line)
     line.announce()
     arena = bytearray(b"x" * (1 << 20))
     view = memoryview(arena)
-    one.send([Send(2, Push([]), [view]), Send(3, Push([]), [view])])
+    one.send([OutgoingMessage(2, Push([]), [view]), OutgoingMessage(3, Push([]), [view])])
     view.release()
     line.run_until(lambda: bool(line.received[2]) and bool(line.received[3]))
     for id in (2, 3):
@@ -497,6 +497,6 @@ def test_queued_messages_are_sent_before_a_bus_is_closed(line: Line) -> None:
     one, _ = line.open(1), line.open(2)
     line.announce()
     for n in range(100):
-        one.send([Send(2, heartbeat(n))])
+        one.send([OutgoingMessage(2, heartbeat(n))])
     one.close(linger_ms=PATIENCE_S * 1000)
     line.run_until(lambda: len(line.received[2]) == 100)

@@ -16,7 +16,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.turn import ConnectionFailed
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers, issue_for_client
 from kcluster.world.epoll_loop import ServerLoop
-from kcluster.world.tcp import handshakes, kafka_server
+from kcluster.world.tcp import kafka_server, tls_handshakes
 from tests.support.world.frames import echo, frame
 from tests.support.world.harness import Harness
 from tests.support.world.tls_harness import TlsHarness
@@ -54,7 +54,7 @@ def client_hello(harness: TlsHarness) -> bytes:
 
 
 def limit(monkeypatch: pytest.MonkeyPatch, **limits: int) -> None:
-    monkeypatch.setattr(handshakes, "LIMITS", msgspec.structs.replace(LIMITS, **limits))
+    monkeypatch.setattr(tls_handshakes, "LIMITS", msgspec.structs.replace(LIMITS, **limits))
 
 
 def test_a_handshake_may_arrive_byte_by_byte(harness: TlsHarness) -> None:

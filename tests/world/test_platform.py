@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.world import platform
-from kcluster.world.process_table import PidWatch
+from kcluster.world.process_table import ProcessExitWatcher
 
 ORPHAN = """
 import os, sys
@@ -27,7 +27,7 @@ if os.fork() == 0:
         while os.getppid() not in (me,):
             pass
         ok = platform.die_with_parent(me)
-        platform.new_session()
+        platform.detach_from_terminal()
         print(os.getpid(), ok, os.getsid(0) == os.getpid(), flush=True)
         os.read(read, 1)
         os.read(read, 1)
@@ -50,7 +50,7 @@ def test_an_orphan_becomes_a_child_and_dies_with_its_parent(
     assert parent.stdout is not None and parent.stdin is not None
     pid, dies, leads = parent.stdout.readline().split()
     assert (dies, leads) == ("True", "True")
-    PidWatch(loop, int(pid), lambda pid, status: loop.stop())
+    ProcessExitWatcher(loop, int(pid), lambda pid, status: loop.stop())
     os.kill(int(pid), signal.SIGSTOP)
     parent.kill()
     parent.wait()
@@ -133,7 +133,7 @@ def test_the_table_of_file_descriptors_is_enlarged_once() -> None:
     code = (
         "from kcluster.world import platform; from pathlib import Path; import os\n"
         "before = os.listdir('/proc/self/fd')\n"
-        "platform.raise_file_limit(); platform.widen_file_table(600)\n"
+        "platform.raise_file_limit(); platform.preallocate_fd_table(600)\n"
         "assert os.listdir('/proc/self/fd') == before\n"
         "print(Path('/proc/self/status').read_text().partition('FDSize:')[2].split()[0])"
     )

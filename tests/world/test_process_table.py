@@ -15,7 +15,7 @@ from types import SimpleNamespace
 import pytest
 
 from kcluster.world import process_table
-from kcluster.world.process_table import PidWatch
+from kcluster.world.process_table import ProcessExitWatcher
 
 both = pytest.mark.parametrize("portable", [False, True])
 
@@ -48,7 +48,7 @@ class Kqueue:
 
 @pytest.fixture(params=["pidfd", "kqueue", "polling"])
 def portable(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> bool:
-    """For each of the ways in which `PidWatch` can learn of the end of a process."""
+    """For each of the ways in which `ProcessExitWatcher` can learn of the end of a process."""
     if request.param == "kqueue" and not hasattr(select, "kqueue"):
         if not hasattr(os, "pidfd_open"):
             pytest.skip("kqueue is imitated with functions of Linux")
@@ -75,7 +75,7 @@ def test_the_end_of_a_child_is_reported_with_its_status(
         told.append((pid, status))
         loop.stop()
 
-    PidWatch(loop, child.pid, on_exit, portable=portable)
+    ProcessExitWatcher(loop, child.pid, on_exit, portable=portable)
     loop.call_soon(child.kill)
     loop.call_later(20, loop.stop)
     loop.run_forever()
@@ -98,7 +98,7 @@ def test_an_event_that_precedes_the_exit_status_is_kept_until_that_is_there(
         told.append(status)
         loop.stop()
 
-    PidWatch(loop, child.pid, on_exit, portable=True)
+    ProcessExitWatcher(loop, child.pid, on_exit, portable=True)
     loop.call_later(0.01, child.kill)
     loop.call_later(20, loop.stop)
     loop.run_forever()
@@ -125,7 +125,7 @@ def test_the_end_of_a_process_that_is_no_child_is_reported(
         told.append(status)
         loop.stop()
 
-    PidWatch(loop, pid, on_exit, portable=portable)
+    ProcessExitWatcher(loop, pid, on_exit, portable=portable)
     loop.call_soon(os.kill, pid, signal.SIGKILL)
     loop.call_later(20, loop.stop)
     loop.run_forever()
@@ -143,7 +143,7 @@ def test_a_process_that_has_ended_before_is_reported_from_the_loop(
         told.append(status)
         loop.stop()
 
-    PidWatch(loop, child.pid, on_exit, portable=portable)
+    ProcessExitWatcher(loop, child.pid, on_exit, portable=portable)
     assert told == []
     loop.call_later(20, loop.stop)
     loop.run_forever()
@@ -153,7 +153,7 @@ def test_a_process_that_has_ended_before_is_reported_from_the_loop(
 def test_a_closed_watch_reports_nothing(loop: asyncio.AbstractEventLoop) -> None:
     child = subprocess.Popen([sys.executable, "-c", ""])
     told: list[int] = []
-    watch = PidWatch(loop, child.pid, lambda pid, status: told.append(pid))
+    watch = ProcessExitWatcher(loop, child.pid, lambda pid, status: told.append(pid))
     watch.close()
     watch.close()
     assert child.wait() == 0
@@ -189,15 +189,15 @@ def test_a_process_is_killed_only_if_it_has_the_file_open(tmp_path: Path, portab
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
         assert child.stdout is not None
         child.stdout.readline()
-        assert not process_table.is_stopped(child.pid, portable=portable)
+        assert not process_table.is_suspended(child.pid, portable=portable)
         child.send_signal(signal.SIGSTOP)
-        process_table.await_stopped(child.pid)
-        assert process_table.is_stopped(child.pid, portable=portable)
+        process_table.await_suspended(child.pid)
+        assert process_table.is_suspended(child.pid, portable=portable)
         assert not process_table.kill_if_holding_file(child.pid, other, portable=portable)
         assert process_table.kill_if_holding_file(child.pid, held, portable=portable)
         assert child.wait() == -signal.SIGKILL
     assert not process_table.kill_if_holding_file(child.pid, held, portable=portable)
-    assert not process_table.is_stopped(child.pid, portable=portable)
+    assert not process_table.is_suspended(child.pid, portable=portable)
 
 
 def test_a_process_that_is_no_child_is_awaited_until_it_is_stopped() -> None:
@@ -211,5 +211,5 @@ def test_a_process_that_is_no_child_is_awaited_until_it_is_stopped() -> None:
         assert parent.stdout is not None
         pid = int(parent.stdout.readline())
         os.kill(pid, signal.SIGSTOP)
-        process_table.await_stopped(pid)
-        assert process_table.is_stopped(pid)
+        process_table.await_suspended(pid)
+        assert process_table.is_suspended(pid)

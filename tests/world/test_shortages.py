@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Volume
+from kcluster.core.turn import VolumeInfo
 from kcluster.wire.bus.monitoring import ResourceShortage
 from kcluster.world import shortages
 from kcluster.world.platform import file_limit
@@ -16,10 +16,10 @@ from tests.support.world.descriptors import no_descriptor_left
 from tests.support.world.frames import PRODUCE, echo, frame
 
 GIB = 1 << 30
-ROOMY = Volume("/data", 100 * GIB, 50 * GIB)
+ROOMY = VolumeInfo("/data", 100 * GIB, 50 * GIB)
 
 
-def names(harness: Any, volume: Volume = ROOMY) -> list[str]:
+def names(harness: Any, volume: VolumeInfo = ROOMY) -> list[str]:
     return [each.resource for each in find_shortages(harness.world.server, volume)]
 
 
@@ -28,14 +28,14 @@ def test_there_is_no_shortage_at_first_nor_when_the_size_of_the_disk_is_unknown(
 ) -> None:
     harness.serve()
     assert names(harness) == []
-    assert names(harness, Volume("/data", -1, -1)) == []
+    assert names(harness, VolumeInfo("/data", -1, -1)) == []
 
 
 def test_a_disk_with_little_free_space_counts_as_full(harness: Any) -> None:
     server = harness.serve()
-    nearly = Volume("/data", GIB, DISK_BYTES - 1)
+    nearly = VolumeInfo("/data", GIB, DISK_BYTES - 1)
     assert find_shortages(server, nearly) == [ResourceShortage("disk", GIB - DISK_BYTES + 1, GIB)]
-    assert names(harness, Volume("/data", GIB, DISK_BYTES)) == []
+    assert names(harness, VolumeInfo("/data", GIB, DISK_BYTES)) == []
 
 
 @pytest.mark.parametrize("resource", ["connections", "descriptors"])

@@ -43,7 +43,7 @@ def test_bytes_are_received_into_two_buffers_and_their_end_is_0(
     with pytest.raises(BlockingIOError):
         stream.receive(memoryview(first))
     client.send(b"onetwo")
-    assert stream.receive_both(memoryview(first), memoryview(second)) == 6
+    assert stream.receive_scatter(memoryview(first), memoryview(second)) == 6
     assert (first, second[:3]) == (b"one", b"two")
     client.close()
     assert stream.receive(memoryview(first)) == 0

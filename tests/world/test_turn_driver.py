@@ -35,7 +35,7 @@ class Core:
         if isinstance(event, Exception):
             raise event
 
-    def settle(self, turn: Turn) -> None:
+    def after_writes(self, turn: Turn) -> None:
         self.turns += 1
 
     def on_disk_failure(self, turn: Turn, operation: Any, errno: int) -> None:

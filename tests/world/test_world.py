@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.core.traces import Warned
-from kcluster.core.turn import FileSpan, Request, Sync, SyncCompleted, Turn
+from kcluster.core.turn import FileSpan, Request, SyncCompleted, SyncFile, Turn
 from kcluster.world.trace_log import TraceLog
 
 PATH = "t-0/0.log"
@@ -24,10 +24,10 @@ class Store:
     def handle(self, event: Any, turn: Turn) -> None:
         if isinstance(event, Request):
             size = len(event.frame)
-            turn.append(PATH, self.end, self, event.frame)
+            turn.append_to_file(PATH, self.end, self, event.frame)
             self.waiting.append((event.connection, self.end, size))
             self.end += size
-            turn.disk.append(Sync(PATH, self.end))
+            turn.disk.append(SyncFile(PATH, self.end))
         elif isinstance(event, SyncCompleted):
             assert event.token <= self.written_to, "durable before it was written"
             while self.waiting and self.waiting[0][1] < event.token:
@@ -35,7 +35,7 @@ class Store:
                 turn.reply(connection, [struct.pack(">i", size), FileSpan(PATH, position, size)])
             turn.trace(Warned(f"durable to {event.token}"))
 
-    def settle(self, turn: Turn) -> None:
+    def after_writes(self, turn: Turn) -> None:
         return
 
     def on_written(self, turn: Turn, append: Any) -> None:

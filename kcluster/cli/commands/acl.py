@@ -12,12 +12,12 @@ import typer
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import printable
 from kcluster.cli.commands import acl_rules
-from kcluster.cli.commands.acl_rules import AclOptions, enum_word
+from kcluster.cli.commands.acl_rules import AclOptions, option_spelling
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import (
+    cluster_hint_options,
     explain_errors,
     open_admin,
-    target_options,
     to_usage_error,
 )
 from kcluster.cli.framework.options import (
@@ -70,34 +70,38 @@ class PatternFilter(enum.StrEnum):
     ANY = "any"
 
 
-def _list_option(usage: str, help: str) -> Any:
+def _repeatable_option(usage: str, help: str) -> Any:
     """Declare a shared option that can be given several times."""
     return shared_option(usage, f"{help} Can be repeated.")
 
 
 Names = list[str] | None
-Principals = Annotated[Names, _list_option("--principal User:NAME", "Only ACLs of this user.")]
-Topics = Annotated[Names, _list_option("--topic NAME", "Name of a topic; '*' for all.")]
-Groups = Annotated[Names, _list_option("--group NAME", "Name of a consumer group.")]
-TransactionalIds = Annotated[Names, _list_option("--transactional-id ID", "A transactional id.")]
+Principals = Annotated[
+    Names, _repeatable_option("--principal User:NAME", "Only ACLs of this user.")
+]
+Topics = Annotated[Names, _repeatable_option("--topic NAME", "Name of a topic; '*' for all.")]
+Groups = Annotated[Names, _repeatable_option("--group NAME", "Name of a consumer group.")]
+TransactionalIds = Annotated[
+    Names, _repeatable_option("--transactional-id ID", "A transactional id.")
+]
 KafkaCluster = Annotated[
     bool, shared_option("--kafka-cluster", "The cluster itself (--cluster of kafka-acls).")
 ]
 Allowed = Annotated[
-    Names, _list_option("--allow-principal User:NAME", "User to allow; User:* for all.")
+    Names, _repeatable_option("--allow-principal User:NAME", "User to allow; User:* for all.")
 ]
 Denied = Annotated[
-    Names, _list_option("--deny-principal User:NAME", "User to deny; User:* for all.")
+    Names, _repeatable_option("--deny-principal User:NAME", "User to deny; User:* for all.")
 ]
 AllowedHosts = Annotated[
-    Names, _list_option("--allow-host ADDRESS", "Allow it only from this address.")
+    Names, _repeatable_option("--allow-host ADDRESS", "Allow it only from this address.")
 ]
 DeniedHosts = Annotated[
-    Names, _list_option("--deny-host ADDRESS", "Deny it only from this address.")
+    Names, _repeatable_option("--deny-host ADDRESS", "Deny it only from this address.")
 ]
 Operations = Annotated[
     Names,
-    _list_option("--operation NAME", "read, write, create, describe, ...; all without it."),
+    _repeatable_option("--operation NAME", "read, write, create, describe, ...; all without it."),
 ]
 Patterns = Annotated[
     PatternFilter,
@@ -173,7 +177,7 @@ def add(
         rules = acl_rules.producer_acls(chosen, is_idempotent=idempotent) if producer else []
         rules += acl_rules.consumer_acls(chosen) if consumer else []
     with open_admin(cluster, bootstrap) as admin:
-        _create_acls(admin, list(dict.fromkeys(rules)), target_options(cluster, bootstrap))
+        _create_acls(admin, list(dict.fromkeys(rules)), cluster_hint_options(cluster, bootstrap))
     for warning in acl_rules.host_warnings(rules):
         output.note(f"warning: {warning}")
 
@@ -215,7 +219,7 @@ def ls(
     acls: set[Acl] = set()
     with open_admin(cluster, bootstrap) as admin:
         for matching in acl_rules.acl_filters(chosen):
-            acls.update(_describe_acls(admin, matching, target_options(cluster, bootstrap)))
+            acls.update(_describe_acls(admin, matching, cluster_hint_options(cluster, bootstrap)))
     rows = [_acl_fields(acl) for acl in sorted(acls) if not users or acl.principal in users]
     columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
     table = Table(columns, rows, if_empty=f"no ACLs; create one with {acl_rules.ADD}")
@@ -224,13 +228,13 @@ def ls(
 
 def _acl_fields(acl: Acl) -> dict[str, str]:
     return {
-        "resource_type": enum_word(acl.resource),
+        "resource_type": option_spelling(acl.resource),
         "name": acl.name,
-        "pattern_type": enum_word(acl.pattern),
+        "pattern_type": option_spelling(acl.pattern),
         "principal": acl.principal,
         "host": acl.host,
-        "permission": enum_word(acl.permission),
-        "operation": enum_word(acl.operation),
+        "permission": option_spelling(acl.permission),
+        "operation": option_spelling(acl.operation),
     }
 
 
@@ -272,7 +276,7 @@ def rm(
     if not (chosen.resources or chosen.allowed or chosen.denied):
         what = "no ACLs are selected for removal"
         raise InvalidInput(what, "a resource or a user is required", "kcluster acl rm --help")
-    hint = f"kcluster acl ls{target_options(cluster, bootstrap)}"
+    hint = f"kcluster acl ls{cluster_hint_options(cluster, bootstrap)}"
     with open_admin(cluster, bootstrap) as admin, explain_errors("the ACLs were not removed", hint):
         removed = admin.delete_acls(acl_rules.acl_filters(chosen))
     for acl in removed:
@@ -305,7 +309,7 @@ def why(
     client = AclSubject(user, acl_rules.normalize_address(host, "--host") if ":" in host else host)
     wanted = acl_rules.parse_operation(operation)
     kind, name = acl_rules.parse_resource(resource)
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     acls = Acls()
     with open_admin(cluster, bootstrap) as admin:
         for acl in _describe_acls(admin, AclFilter(kind), at):
@@ -314,8 +318,8 @@ def why(
     verdict = authorizer.authorize(acls, client, wanted, kind, name)
     reason = _explain_decision(verdict, client)
     may = "may" if verdict.is_allowed else "may not"
-    subject = "the cluster" if kind == Resource.CLUSTER else f"{enum_word(kind)} {name}"
-    text = f"{client.user} {may} {enum_word(wanted)} {subject}: {reason}"
+    subject = "the cluster" if kind == Resource.CLUSTER else f"{option_spelling(kind)} {name}"
+    text = f"{client.user} {may} {option_spelling(wanted)} {subject}: {reason}"
     view = partial(output.print_buffered_line, text)
     deciding = None if verdict.acl is None else _acl_fields(verdict.acl)
     display(output_format, view, allowed=verdict.is_allowed, acl=deciding, reason=reason)
@@ -350,13 +354,13 @@ def _format_acl(acl: Acl) -> str:
     """Return the ACL as a sentence, such as `User:alice may read topic orders`."""
     who = "everybody" if acl.principal == EVERYBODY else acl.principal
     may = "may" if acl.permission == Permission.ALLOW else "may not"
-    what = "do anything with" if acl.operation == Operation.ALL else enum_word(acl.operation)
-    about = f"{enum_word(acl.resource)} {acl.name}"
+    what = "do anything with" if acl.operation == Operation.ALL else option_spelling(acl.operation)
+    about = f"{option_spelling(acl.resource)} {acl.name}"
     if acl.resource == Resource.CLUSTER:
         about = "the cluster"
     elif acl.is_about_all:
-        about = f"any {enum_word(acl.resource)}"
+        about = f"any {option_spelling(acl.resource)}"
     elif acl.pattern == Pattern.PREFIXED:
-        about = f"any {enum_word(acl.resource)} with the prefix {acl.name}"
+        about = f"any {option_spelling(acl.resource)} with the prefix {acl.name}"
     origin = "" if acl.host == EVERYTHING else f" from {acl.host}"
     return printable(f"{who} {may} {what} {about}{origin}")

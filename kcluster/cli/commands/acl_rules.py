@@ -26,7 +26,7 @@ from kcluster.wire.acl import (
     Permission,
     Resource,
 )
-from kcluster.wire.name_lookup import parse_enum_member
+from kcluster.wire.code_lookup import parse_enum_member
 
 ADD: Final = "kcluster acl add --allow-principal User:alice --operation read --topic orders"
 CONSUMER: Final = (
@@ -92,8 +92,9 @@ def acls_to_add(options: AclOptions) -> list[Acl]:
     for kind, _, _ in options.resources:
         for operation in operations:
             if operation not in (*OPERATIONS[kind], Operation.ALL):
-                possible = ", ".join(enum_word(allowed) for allowed in OPERATIONS[kind])
-                what = f"there is no permission to {enum_word(operation)} a {enum_word(kind)}"
+                possible = ", ".join(option_spelling(allowed) for allowed in OPERATIONS[kind])
+                verb = option_spelling(operation)
+                what = f"there is no permission to {verb} a {option_spelling(kind)}"
                 raise _input_error(what, f"possible operations: {possible}")
     return _combine_into_acls(options, options.resources, operations)
 
@@ -231,7 +232,7 @@ def parse_resource(text: str) -> tuple[Resource, str]:
     return resource, name
 
 
-def enum_word(code: IntEnum) -> str:
+def option_spelling(code: IntEnum) -> str:
     """Return an enum member as options spell it: `describe-configs` for DESCRIBE_CONFIGS."""
     return code.name.lower().replace("_", "-")
 

@@ -12,7 +12,7 @@ from kcluster.basics.quantities import parse_size
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.printer import Table, display, display_object
+from kcluster.cli.framework.printer import Table, display, print_json_or_text
 from kcluster.cli.framework.traits import traits
 from kcluster.client.security.local_user import local_security
 from kcluster.client.transport.connect import parse_bootstrap
@@ -98,7 +98,7 @@ def produce(
         output.note(f"{name}  {result.mb_per_s:9.1f} MB/s  {result.records_per_s:12,.0f} records/s")
 
     outcomes = run_benchmark(targets, plan, print_round)
-    display_object(output_format, partial(_print_outcomes, outcomes), as_json(plan, outcomes))
+    print_json_or_text(output_format, partial(_print_outcomes, outcomes), as_json(plan, outcomes))
 
 
 def _print_outcomes(outcomes: list[ClusterResult]) -> None:

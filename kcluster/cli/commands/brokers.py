@@ -14,11 +14,11 @@ from kcluster.cli.framework.options import (
     optional_ms,
     parse_duration_ms,
     parse_partition,
-    process_ids,
+    parse_process_ids,
 )
 from kcluster.cli.framework.parameters import argument, option, shared_option
 from kcluster.cli.framework.traits import traits
-from kcluster.cli.reports.recovery import show_recoveries
+from kcluster.cli.reports.recovery import show_log_recovery
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
@@ -39,16 +39,18 @@ def selected_ids(
     control: ControlClient, ids: list[str] | None, *, coordinator: bool = False
 ) -> list[int]:
     """Return the ids of the processes that the command line names."""
-    return process_ids(ids, all_broker_ids(control)) + ([COORDINATOR] if coordinator else [])
+    return parse_process_ids(ids, all_broker_ids(control)) + ([COORDINATOR] if coordinator else [])
 
 
-def check_ids(ids: list[str] | None, command: str, *, has_other_selector: bool = False) -> None:
+def require_broker_ids(
+    ids: list[str] | None, command: str, *, has_other_selector: bool = False
+) -> None:
     """Raise UsageError when no id is given, or when one is not valid.
 
     `has_other_selector` says that another option selects a broker, so that no id is needed.
     `command` is the name of the command.
     """
-    process_ids(ids, ())
+    parse_process_ids(ids, ())
     if not ids and not has_other_selector:
         why = "no id was given"
         raise InvalidInput(f"{command} needs the id of a broker", why, f"kcluster {command} 2")
@@ -60,7 +62,7 @@ def all_broker_ids(control: ControlClient) -> list[int]:
 
 def _run_process_command(control: ControlClient, command: ProcessCommand) -> None:
     """Send the command, and print the state of its processes afterwards."""
-    with show_recoveries(control):
+    with show_log_recovery(control):
         control.run_command(command)
     output.success(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
 
@@ -82,7 +84,7 @@ def start_broker(
     kcluster start-broker 2
     kcluster start-broker --all
     """
-    check_ids(ids, "start-broker", has_other_selector=coordinator or all)
+    require_broker_ids(ids, "start-broker", has_other_selector=coordinator or all)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
         chosen += [id for id in all_broker_ids(control) if all and id not in chosen]
@@ -101,7 +103,7 @@ def stop_broker(
     \b
     kcluster stop-broker 2
     """
-    check_ids(ids, "stop-broker")
+    require_broker_ids(ids, "stop-broker")
     with connect(cluster) as control:
         chosen = selected_ids(control, ids)
         _run_process_command(control, c.Stop(chosen, parse_duration_ms(timeout)))
@@ -120,7 +122,7 @@ def restart_broker(
     \b
     kcluster restart-broker 2
     """
-    check_ids(ids, "restart-broker", has_other_selector=coordinator)
+    require_broker_ids(ids, "restart-broker", has_other_selector=coordinator)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
         _run_process_command(control, c.Restart(chosen, parse_duration_ms(timeout)))
@@ -145,7 +147,9 @@ def pause_broker(
     kcluster pause-broker 2 --for 5s
     kcluster pause-broker --followers-of orders-0 --for 2s
     """
-    check_ids(ids, "pause-broker", has_other_selector=coordinator or followers_of is not None)
+    require_broker_ids(
+        ids, "pause-broker", has_other_selector=coordinator or followers_of is not None
+    )
     for_ms = optional_ms(for_time)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
@@ -160,7 +164,9 @@ def _followers_of(cluster: str, text: str) -> list[int]:
 
     tp = parse_partition(text, "kcluster pause-broker --followers-of orders-0")
     with ProcessConnections.for_cluster(cluster) as connections:
-        return roles.followers_of(tp, connections.image(), connections.ids_in_state("running"))
+        return roles.followers_of(
+            tp, connections.metadata_image(), connections.ids_in_state("running")
+        )
 
 
 @app.command(name="resume-broker")
@@ -173,7 +179,7 @@ def resume_broker(
     \b
     kcluster resume-broker 2
     """
-    check_ids(ids, "resume-broker", has_other_selector=coordinator)
+    require_broker_ids(ids, "resume-broker", has_other_selector=coordinator)
     with connect(cluster) as control:
         _run_process_command(control, c.Resume(selected_ids(control, ids, coordinator=coordinator)))
 
@@ -195,7 +201,7 @@ def add_broker(
     kcluster add-broker
     """
     with connect(cluster) as control:
-        with show_recoveries(control):
+        with show_log_recovery(control):
             done = control.run_command(c.AddBroker(parse_duration_ms(timeout), rack))
         info = next(i for i in control.describe().processes if i.state.id == done.ids[0])
         address = format_address(info.host, info.port)

@@ -36,7 +36,7 @@ def expired(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert expired
     """
-    _install_certificate("expired", cluster)
+    _replace_broker_certificate("expired", cluster)
 
 
 @app.command()
@@ -46,7 +46,7 @@ def wrong_host(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert wrong-host
     """
-    _install_certificate("wrong-host", cluster)
+    _replace_broker_certificate("wrong-host", cluster)
 
 
 @app.command()
@@ -56,7 +56,7 @@ def other_ca(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert other-ca
     """
-    _install_certificate("other-ca", cluster)
+    _replace_broker_certificate("other-ca", cluster)
 
 
 @app.command()
@@ -66,10 +66,10 @@ def good(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert good
     """
-    _install_certificate("good", cluster)
+    _replace_broker_certificate("good", cluster)
 
 
-def _install_certificate(kind: str, cluster: str) -> None:
+def _replace_broker_certificate(kind: str, cluster: str) -> None:
     from kcluster.processes.datadir import certificates
     from kcluster.supervisor_client.find import running_cluster
 

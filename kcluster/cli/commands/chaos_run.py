@@ -7,10 +7,10 @@ import sys
 import typer
 
 from kcluster.basics.clock import format_time_of_day
-from kcluster.cli.commands.run import check_program
-from kcluster.cli.framework import defaults, output
+from kcluster.cli.commands.run import require_executable
+from kcluster.cli.framework import option_defaults, output
 from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, parse_duration_ms
-from kcluster.cli.framework.parameters import TYPED, argument, option, source_of
+from kcluster.cli.framework.parameters import TYPED, argument, option, value_source
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.start_options import Brokers, LikeKafka
@@ -88,7 +88,7 @@ def run(
     from kcluster.tools.chaos.scenarios import run as engine
 
     if program:
-        check_program(program, "kcluster chaos run kill-leader -- COMMAND")
+        require_executable(program, "kcluster chaos run kill-leader -- COMMAND")
     cluster = _cluster_to_break(context, cluster)
     seed = random_seed() if seed is None else seed
     options = ScenarioOptions(
@@ -101,7 +101,7 @@ def run(
         shares_stdout=output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE),
         duration_ms=parse_duration_ms(duration) if duration else None,
         min_faults=min_faults,
-        acks=acks.number,
+        acks=acks.wire_value,
         command=rebuild_command_line(context, seed=seed),
     )
 
@@ -113,7 +113,7 @@ def run(
             case engine.StepRan(at_ms, elapsed_ms, command, problem):
                 when = f"{format_time_of_day(at_ms)} {elapsed_ms / 1000:7,.3f} s"
                 output.note(f"{when}  {command}" + (problem and f"   ({problem})"))
-            case engine.VerifyProgress(partition, checked, total) if sys.stderr.isatty():
+            case engine.LogVerifyProgress(partition, checked, total) if sys.stderr.isatty():
                 output.show_progress(f"verify {partition} {checked / max(total, 1):.0%}")
             case str():
                 output.note(progress)
@@ -132,10 +132,10 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
     The top-level key `cluster` of a config file names the user's everyday cluster, so it is
     ignored. KCLUSTER_CLUSTER may name that cluster too, so a user at a terminal is asked first.
     Raises UsageError if the user declines."""
-    if cluster is None or (source := source_of(context, "cluster")) == TYPED:
+    if cluster is None or (source := value_source(context, "cluster")) == TYPED:
         return cluster
     if source == "DEFAULT_MAP":
-        in_files = defaults.read_values(defaults.existing_config_files())
+        in_files = option_defaults.read_values(option_defaults.existing_config_files())
         if ("chaos", "run", "cluster") not in in_files:
             return None
     origin = "a config file" if source == "DEFAULT_MAP" else "KCLUSTER_CLUSTER"

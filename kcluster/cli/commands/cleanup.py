@@ -11,7 +11,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    cluster_option,
+    format_cluster_option,
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
@@ -60,7 +60,7 @@ def cleanup(
                 what = f"there is no topic {name}"
                 with admin_access.explain_errors(what, "kcluster topic ls", admin, name):
                     topics += [topic.name for topic in admin.topics([name])]
-    with wait_reasons.show_reasons(), connect(cluster) as control, BusClient() as servers:
+    with wait_reasons.print_client_warnings(), connect(cluster) as control, BusClient() as servers:
         done = clean_up_logs(control, servers, topics, timeout_ms)
     partitions = [
         {
@@ -79,4 +79,6 @@ def cleanup(
     if done.unfinished:
         what = f"not everything that is due was deleted and compacted in {timeout}"
         why = f"broker {', '.join(map(str, done.unfinished))} is not done"
-        raise TimedOut(what, why, f"kcluster topic cleanup --timeout 2m{cluster_option(cluster)}")
+        raise TimedOut(
+            what, why, f"kcluster topic cleanup --timeout 2m{format_cluster_option(cluster)}"
+        )

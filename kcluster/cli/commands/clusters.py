@@ -76,7 +76,7 @@ def down(
             except UsageError as refused:
                 # Go on with the other clusters; the last error is raised at the end.
                 if problem is not None:
-                    output.error(problem)
+                    output.print_error(problem)
                 problem = refused
             else:
                 output.success(f"cluster {name} is down")
@@ -115,7 +115,9 @@ def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
     log = directory / "logs" / f"{process_name(SUPERVISOR)}.log"
 
     def is_released() -> bool:
-        return lock_holder_pid(directory) is None and not (pid and process_table.has_open(pid, log))
+        return lock_holder_pid(directory) is None and not (
+            pid and process_table.has_file_open(pid, log)
+        )
 
     clock.wait_until(is_released, 5)
 
@@ -142,7 +144,7 @@ def purge(
     if lock_holder_pid(directory) is not None:
         stop_cluster(cluster, is_forced=True)
     if directory.exists():  # an ephemeral cluster deletes its directory when it stops
-        Workdir.claim(cluster, directory).purge()
+        Workdir.lock_and_load(cluster, directory).purge()
     output.success(f"cluster {cluster} is deleted")
 
 
@@ -209,7 +211,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
             if cluster_file is not None:
                 pid = lock_holder_pid(directory)
                 state = "stopped" if pid is None else "running"
-                if pid and process_table.is_stopped(pid):
+                if pid and process_table.is_suspended(pid):
                     from kcluster.supervisor_client.control import no_response_error
 
                     state = "hangs"
@@ -238,7 +240,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     table = Table(columns, cells, numbers=["BROKERS"], if_empty=no_clusters)
     display(output_format, table, clusters=local, saved=saved)
     for problem in problems:
-        output.error(problem)
+        output.print_error(problem)
     if missing:
         names = ", ".join(missing)
         output.note(f"the data of {names} is not there; if it is lost: kcluster forget --missing")

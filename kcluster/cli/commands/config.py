@@ -10,7 +10,13 @@ import typer
 
 from kcluster.basics.command_hints import PROJECT_TABLES, without_password
 from kcluster.basics.limits import DEFAULT_BROKERS
-from kcluster.cli.framework import connection_options, defaults, loader, output, parameters
+from kcluster.cli.framework import (
+    command_loader,
+    connection_options,
+    option_defaults,
+    output,
+    parameters,
+)
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -75,7 +81,7 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster config show
     """
-    has_project = defaults.PROJECT_FILE.is_file() and _check_project_file()
+    has_project = option_defaults.PROJECT_FILE.is_file() and _check_project_file()
     values = sorted(map(_without_password, _configured_values()))
     rows = [{"key": key, "value": value, "from": source} for key, value, source in values]
     cells = [[key, _format_value(value), source] for key, value, source in values]
@@ -89,7 +95,7 @@ def _check_project_file() -> bool:
     The number of brokers is a guess unless the cluster exists or the file has that number."""
     from kcluster.cluster.spec import ClusterSpec
 
-    options = defaults.values_in_file(defaults.PROJECT_FILE, "up")
+    options = option_defaults.values_in_file(option_defaults.PROJECT_FILE, "up")
     brokers = options.get("brokers", "")
     description = ClusterSpec(
         name=options.get("cluster", DEFAULT_CLUSTER), reader="up", warn=output.note,
@@ -97,7 +103,7 @@ def _check_project_file() -> bool:
     )  # fmt: skip
     assert description.content is not None
     if described := str(project := description.content.projects[-1]):
-        output.note(f"{defaults.PROJECT_FILE} describes {described}")
+        output.note(f"{option_defaults.PROJECT_FILE} describes {described}")
     most = max((table.replicas or 0 for table in project.topics.values()), default=0)
     if most > DEFAULT_BROKERS and description.is_new and not description.brokers:
         output.warning(f"a topic has {most} replicas, so the cluster needs --brokers {most}")
@@ -122,7 +128,10 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
     kcluster config path
     """
     rows = []
-    for owner, file in (("project", defaults.PROJECT_FILE), ("user", defaults.user_config_file())):
+    for owner, file in (
+        ("project", option_defaults.PROJECT_FILE),
+        ("user", option_defaults.user_config_file()),
+    ):
         state = "read" if file.is_file() else "not there"
         rows.append({"of": owner, "file": str(file.absolute()), "state": state})
     display(output_format, Table(["OF", "FILE", "STATE"], rows, is_whole=True), files=rows)
@@ -167,12 +176,12 @@ def export(
 
 
 def _configured_values() -> Iterator[ConfigValue]:
-    root = loader.load_commands()
-    values = defaults.read_values(defaults.existing_config_files())
-    defaults.assign_env_variables(root)
+    root = command_loader.load_commands()
+    values = option_defaults.read_values(option_defaults.existing_config_files())
+    option_defaults.bind_options_to_env(root)
     for name in root.commands:
-        defaults.default_map(root, name, values)
-    from_environment = dict(_environment_options(root))
+        option_defaults.default_map(root, name, values)
+    from_environment = dict(_options_set_in_env(root))
     for keys, (value, file) in values.items():
         key = ".".join(keys)
         if key not in from_environment and keys[0] not in PROJECT_TABLES:
@@ -181,13 +190,13 @@ def _configured_values() -> Iterator[ConfigValue]:
         yield ConfigValue(key, os.environ[variable], variable)
 
 
-def _environment_options(root: Any) -> Iterator[tuple[str, str]]:
+def _options_set_in_env(root: Any) -> Iterator[tuple[str, str]]:
     """Yield the options that environment variables set, as pairs (key in a config file, variable).
     An option with several names has a pair for each."""
     for path, command in parameters.commands_in(root):
-        for key, option in defaults.options_by_key(command).items():
+        for key, option in option_defaults.options_by_key(command).items():
             if os.environ.get(option.envvar or ""):
-                is_for_all = option.envvar == f"{defaults.ENVIRONMENT}_CLUSTER"
+                is_for_all = option.envvar == f"{option_defaults.ENVIRONMENT}_CLUSTER"
                 yield key if is_for_all else ".".join((*path.split(), key)), option.envvar
 
 

@@ -15,7 +15,7 @@ import typer
 
 from kcluster.basics.command_hints import command_with_name, is_saved_cluster, shell_quote
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.admin_access import target_options
+from kcluster.cli.framework.admin_access import cluster_hint_options
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -24,7 +24,7 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import catch_interrupts, until_terminated
+from kcluster.cli.framework.signal_handlers import catch_interrupts, interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.cli.records import transport_and_errors
 from kcluster.cli.records.consume_session import (
@@ -35,7 +35,7 @@ from kcluster.cli.records.consume_session import (
     Isolation,
 )
 from kcluster.cli.reports.search_progress import GrepSearch
-from kcluster.client import positions
+from kcluster.client import position_parser
 from kcluster.client.consumer import Consumer
 from kcluster.client.runners.driver import Transport
 from kcluster.client_core.consumer_types import ConsumerRecord
@@ -44,7 +44,7 @@ from kcluster.observe.files.record_json import escape_for_terminal, format_json_
 from kcluster.observe.files.record_template import Template, format_record, parse_template
 
 if TYPE_CHECKING:
-    from kcluster.registry.schema_records import RecordFormatter
+    from kcluster.registry.record_serde import RecordFormatter
 
 app = typer.Typer()
 
@@ -72,7 +72,7 @@ class ConsumeFormat(enum.StrEnum):
     JSONL = "jsonl"
 
 
-class AckOption(enum.StrEnum):
+class ShareAckType(enum.StrEnum):
     ACCEPT = "accept"
     RELEASE = "release"
     REJECT = "reject"
@@ -92,7 +92,7 @@ def consume(
         "--share GROUP",
         "Join this share group, and read the topics as a queue: each record goes to one member.",
     ),
-    ack: AckOption | None = option(
+    ack: ShareAckType | None = option(
         "--ack",
         "With --share, what to do with each printed record. accept, the default: it is done."
         " release: it is delivered again. reject: it is given up.",
@@ -169,11 +169,11 @@ def consume(
     kcluster consume orders --from -100 -e --mask masks.toml -o jsonl > orders.jsonl
     kcluster consume orders -f '%p %o %k %s\\n'
     """
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     command = f"kcluster consume {' '.join(topics)}{at}"
     fields = None if template is None else parse_template(template)
     is_uncommitted = isolation_level is Isolation.READ_UNCOMMITTED
-    _check_mask(mask, strict, (group, share, text, is_uncommitted or None))
+    _check_mask_options(mask, strict, (group, share, text, is_uncommitted or None))
     default_level = Isolation.READ_UNCOMMITTED if mask is None else Isolation.READ_COMMITTED
     if share is not None:
         from kcluster.cli.records import consume_share
@@ -187,7 +187,7 @@ def consume(
         why = "only a share group counts deliveries and takes acknowledgements"
         raise InvalidInput(what, why, f"{command} --share GROUP")
     default_start = "end" if text is None else "start"
-    position = positions.parse_position(default_start if start is None else start)
+    position = position_parser.parse_position(default_start if start is None else start)
     if template is not None and output_format is ConsumeFormat.JSONL:
         what = "-f and -o jsonl exclude each other"
         raise InvalidInput(what, "-f prints text, not JSON", "kcluster consume TOPIC -o jsonl")
@@ -196,15 +196,15 @@ def consume(
         hint = f"kcluster consume {' '.join(topics)} -g {shell_quote(group)}"
         raise InvalidInput("-g and -p exclude each other", why, hint)
 
-    _check_grep(text, group, command, ignores_case=ignores_case)
+    _check_grep_options(text, group, command, ignores_case=ignores_case)
     client, decoder, grep = None, None, None
     needs_schemas = decode and (fields is None or text is not None)
     if needs_schemas or mask is not None:
         client = connection_options.find_registry(cluster, bootstrap, registry)
     if needs_schemas and client is not None:
-        from kcluster.registry import schema_records
+        from kcluster.registry import record_serde
 
-        decoder = schema_records.RecordFormatter(client, output.note, is_patient=mask is not None)
+        decoder = record_serde.RecordFormatter(client, output.note, is_patient=mask is not None)
     if text is not None:
         search_decoder = decoder.search_decoder() if decoder else None
         grep = GrepSearch(text, search_decoder, ignores_case=ignores_case)
@@ -220,21 +220,23 @@ def consume(
         source = CopyEndpoint(name, brokers, client, at.strip())
         masking = consume_masked.open_masker(source, topics, position, mask, strict=strict)
 
-    def print_records(taken: Sequence[ConsumerRecord]) -> None:
-        output.write_bytes(b"".join(map(line, change(taken))))
+    def print_records(records: Sequence[ConsumerRecord]) -> None:
+        output.write_bytes(b"".join(map(line, change(records))))
 
     reading = ConsumeSession(
         topics, position, at, print_records, count, rate, exits_at_end=exit_at_end,
         isolation=isolation_level or default_level, grep=grep,
     )  # fmt: skip
     connection = transport_and_errors.open_transport(cluster, bootstrap)
-    with until_terminated(), connection as transport, masking as change:
+    with interrupt_on_termination(), connection as transport, masking as change:
         try:
             if share is not None:
-                consume_share.prepare_group(
+                consume_share.check_topics_and_set_start(
                     reading, share, cluster, bootstrap, has_start=bool(start)
                 )
-                consume_share.read_share_group(transport, reading, share, ack or AckOption.ACCEPT)
+                consume_share.read_share_group(
+                    transport, reading, share, ack or ShareAckType.ACCEPT
+                )
             elif group is None:
                 _read_without_group(transport, reading, partition)
             else:
@@ -269,7 +271,7 @@ def _record_formatter(
         )
     line: Callable[[ConsumerRecord], bytes] = format_json_line if is_json else _value_line
     if decoder is not None:
-        line = decoder.json_line if is_json else decoder.text
+        line = decoder.json_line if is_json else decoder.value_line
     return (lambda consumed: escape_for_terminal(line(consumed))) if is_terminal else line
 
 
@@ -277,7 +279,7 @@ def _value_line(consumed: ConsumerRecord) -> bytes:
     return (consumed.record.value or b"") + b"\n"
 
 
-def _check_mask(mask: Path | None, strict: bool | None, values: Sequence[object]) -> None:
+def _check_mask_options(mask: Path | None, strict: bool | None, values: Sequence[object]) -> None:
     """Raise UsageError for options that conflict with --mask or need it. `values` has the values of
     the options in `_NOT_WITH_MASK`, or None."""
     if strict and mask is None:
@@ -287,7 +289,9 @@ def _check_mask(mask: Path | None, strict: bool | None, values: Sequence[object]
             raise InvalidInput(f"--mask and {name} exclude each other", why)
 
 
-def _check_grep(text: str | None, group: str | None, command: str, *, ignores_case: bool) -> None:
+def _check_grep_options(
+    text: str | None, group: str | None, command: str, *, ignores_case: bool
+) -> None:
     """Raise UsageError if --grep is empty, is combined with -g, or is missing for --ignore-case.
     The hints begin with `command`."""
     if text == "" or (text is None and ignores_case):
@@ -303,14 +307,14 @@ def _read_without_group(
     transport: Transport, reading: ConsumeSession, partitions: list[int] | None
 ) -> None:
     consumer = Consumer(transport, isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC)
-    reading.check_topics(consumer.topics)
-    with nullcontext() if reading.grep is None else reading.grep.search_with(consumer):
+    reading.report_missing_topics(consumer.topics)
+    with nullcontext() if reading.grep is None else reading.grep.run_on_consumer(consumer):
         for topic in reading.topics:
             consumer.assign(topic, partitions, reading.position)
         while not reading.should_exit(consumer):
-            reading.poll(consumer, ALONE_POLL_MS)
+            reading.poll_and_print(consumer, ALONE_POLL_MS)
     if reading.grep is not None and not reading.has_reached_limit:
-        reading.grep.check_complete()
+        reading.grep.raise_if_undecodable()
 
 
 def _read_in_group(transport: Transport, reading: ConsumeSession, group: str) -> None:
@@ -326,17 +330,17 @@ def _read_in_group(transport: Transport, reading: ConsumeSession, group: str) ->
     """Whether the command has printed that this member has no partition."""
     no_partition = "no partition is left for this member; it waits until another one leaves"
     with closing(consumer):
-        reading.check_topics(consumer.topics)
+        reading.report_missing_topics(consumer.topics)
         with catch_interrupts() as interrupted:
             while not interrupted.is_set() and not reading.should_exit(consumer):
-                consumer.done(reading.poll(consumer, MEMBER_POLL_MS))
+                consumer.done(reading.poll_and_print(consumer, MEMBER_POLL_MS))
                 for event in consumer.take_events():
                     if names := ", ".join(map(str, event.partitions)):
                         is_idle, verb = False, "assigned"
                         if not isinstance(event, PartitionsAssigned):
                             verb = "lost" if event.is_lost else "revoked"
                         output.note(f"group {group}: {verb} {names}")
-                    elif not is_idle and reading.has_topics(consumer):
+                    elif not is_idle and reading.any_topic_exists(consumer):
                         is_idle = True
                         output.note(f"group {group}: {no_partition}")
     reading.exit_if_interrupted(interrupted)

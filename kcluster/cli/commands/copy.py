@@ -41,7 +41,7 @@ EXAMPLE = "kcluster copy --from HOST:PORT orders --last 10000"
 
 
 @app.command()
-@traits(cluster_params=())  # Only `resolve_copy_side` knows the target, and checks it.
+@traits(cluster_params=())  # Only `resolve_copy_endpoint` knows the target, and checks it.
 def copy(
     topics: list[str] | None = argument(
         "[TOPIC]...", "Topics to copy; without any, all except internal ones.", None
@@ -127,15 +127,15 @@ def copy(
         follow=follow,
     )
 
-    with wait_reasons.show_reasons(), _copy_option_hints():
-        source_side = _resolve_side("--from", source, from_config, from_registry, cluster)
-        target_side = _resolve_side("--to", target, to_config, to_registry, cluster)
+    with wait_reasons.print_client_warnings(), _reword_security_hints():
+        source_side = _resolve_endpoint("--from", source, from_config, from_registry, cluster)
+        target_side = _resolve_endpoint("--to", target, to_config, to_registry, cluster)
         if to_registry and source_side.registry is None and not no_schemas:
             why = "the source has no schema registry that kcluster knows"
             raise InvalidInput("--to-registry needs --from-registry", why)
         from_name, to_name = source_side.name, target_side.name
         show = partial(copy_report.show_plan, source=from_name, target=to_name, request=request)
-        on_plan = copy_report.note_warnings if output_format is Format.JSON else show
+        on_plan = copy_report.print_plan_warnings if output_format is Format.JSON else show
         meter = copy_report.CopyProgressPrinter(on_plan, follow)
         report = copy_topics(source_side, target_side, request, dry_run=dry_run, watcher=meter)
     plan, result = report.plan, report.result
@@ -154,7 +154,7 @@ def copy(
 
 
 @contextmanager
-def _copy_option_hints() -> Iterator[None]:
+def _reword_security_hints() -> Iterator[None]:
     """In errors, replace hints about the usual connection options with those of `copy`."""
     try:
         yield
@@ -166,7 +166,7 @@ def _copy_option_hints() -> Iterator[None]:
         raise
 
 
-def _resolve_side(
+def _resolve_endpoint(
     flag: str, name: str | None, file: str | None, url: str | None, cluster: str
 ) -> CopyEndpoint:
     """Return the source or the target of a copy. `flag` is --from or --to; `file` and `url` are the
@@ -177,7 +177,7 @@ def _resolve_side(
         raise InvalidInput(f"{flag} is empty", "it needs a name or HOST:PORT")
     if name is None and file is None:
         name = cluster
-    brokers, registry = connection_options.resolve_copy_side(name, file, url, flag)
+    brokers, registry = connection_options.resolve_copy_endpoint(name, file, url, flag)
     name = name or str(brokers.where)
     words = ["-b" if ":" in name else "-c", name, *(["--client-config", file] if file else [])]
     return CopyEndpoint(name.split(",")[0], brokers, registry, shlex.join(words))

@@ -19,7 +19,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    cluster_option,
+    format_cluster_option,
 )
 from kcluster.cli.framework.parameters import option
 from kcluster.cli.framework.printer import display
@@ -111,15 +111,15 @@ def env(
 
 def _print_exports(variables: Mapping[str, str], cluster: str, *, is_fish: bool) -> None:
     """Print the shell commands that set these variables, and unset those of another cluster."""
-    from kcluster.supervisor_client.client_settings import variables_of_other_cluster
+    from kcluster.supervisor_client.client_settings import stale_env_variables
 
-    for name in variables_of_other_cluster(os.environ):
+    for name in stale_env_variables(os.environ):
         if name not in variables:
             output.print_document(f"set -e {name}" if is_fish else f"unset {name}")
     for name, value in variables.items():
         output.print_document(_export_line(name, value, is_fish=is_fish))
     if sys.stdout.isatty():
-        command = f"kcluster env{cluster_option(cluster)}"
+        command = f"kcluster env{format_cluster_option(cluster)}"
         way = f"{command} --shell fish | source" if is_fish else f'eval "$({command})"'
         output.note(f"to set them in this shell: {way}")
 

@@ -14,9 +14,14 @@ import typer
 
 from kcluster.basics.clock import format_time_of_day
 from kcluster.cli.framework import output
-from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, process_ids, wall_time_ago
+from kcluster.cli.framework.options import (
+    DEFAULT_CLUSTER,
+    ClusterName,
+    parse_process_ids,
+    parse_since_ms,
+)
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import until_terminated
+from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, NotRunning
 from kcluster.observe.local_time import format_local_time
@@ -65,7 +70,7 @@ class EventFilter(NamedTuple):
 
 @app.command()
 @traits(only_reads=True)
-@until_terminated()
+@interrupt_on_termination()
 def events(
     what: str | None = argument(
         "[TOPIC[-PARTITION]]", "Only events of this topic or partition.", default=None
@@ -103,13 +108,13 @@ def events(
         if what or follow or types or broker or since or output_format is not EventFormat.TABLE:
             why = "the report is a text about the whole cluster"
             raise InvalidInput("--report takes no other options", why, "kcluster events --report")
-        _print_failure_report(cluster)
+        _print_failed_test_report(cluster)
         return
     directory, cluster_file = recorded_cluster(cluster)
     if follow and lock_holder_pid(directory) is None:
         why = "there are no new events to wait for"
         raise NotRunning(f"cluster {cluster} is not running", why, f"kcluster events -c {cluster}")
-    processes = process_ids(broker, [node.id for node in cluster_file.brokers])
+    processes = parse_process_ids(broker, [node.id for node in cluster_file.brokers])
     wanted = _parse_filter(what, types, processes, since)
     last = -1
     newest: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
@@ -128,14 +133,14 @@ def events(
             output.print_line(_format_event(event))
 
 
-def _print_failure_report(name: str) -> None:
+def _print_failed_test_report(name: str) -> None:
     """Print the report for a failed test. The log files of an ephemeral cluster are copied, because
     they are deleted when it stops."""
     import tempfile
 
     from kcluster.cluster import Cluster
+    from kcluster.cluster.failure_report import report_lines
     from kcluster.cluster.project.origin import ClusterOrigin
-    from kcluster.cluster.report import report_lines
     from kcluster.supervisor_client.find import running_cluster
 
     is_ephemeral = running_cluster(name).is_ephemeral
@@ -155,7 +160,7 @@ def _parse_filter(
     topic, dash, number = (topic_or_partition or "").rpartition("-")
     is_partition = bool(dash and topic) and number.isdigit()
     topic, partition = (topic, int(number)) if is_partition else (topic_or_partition or "", -1)
-    return EventFilter(chosen, topic, partition, frozenset(brokers), wall_time_ago(since))
+    return EventFilter(chosen, topic, partition, frozenset(brokers), parse_since_ms(since))
 
 
 def _read_journal(directory: Path) -> Iterator[ClusterEvent]:

@@ -10,17 +10,17 @@ import typer
 
 from kcluster.basics.model import duration_text, pluralize
 from kcluster.basics.quantities import parse_percentage, parse_size
-from kcluster.cli.commands.brokers import All, Ids, check_ids
+from kcluster.cli.commands.brokers import All, Ids, require_broker_ids
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
     OutputFormat,
-    broker_ids,
     optional_seconds,
+    parse_broker_ids,
     parse_duration_ms,
-    process_ids,
+    parse_process_ids,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
@@ -142,7 +142,7 @@ def link(
         raise InvalidInput(what, why, "kcluster fault link 1-2")
     begun = _fault_injector(cluster).link(
         between, one_way=one_way, drop=drop, delay=_seconds_or_zero(delay), reorder=reorder,
-        rate=_parse_rate(rate), repeat=repeat, share=_parse_share(share),
+        rate=_parse_bytes_per_s(rate), repeat=repeat, share=_parse_fraction(share),
         duration=optional_seconds(for_time),
     )  # fmt: skip
     _print_fault(begun, for_time, output_format)
@@ -174,10 +174,10 @@ def clients(
     kcluster fault clients --all --close --share 1%
     kcluster fault clients 2 --only answers    # requests take effect, but responses are lost
     """
-    check_ids(ids, "fault clients", has_other_selector=all)
+    require_broker_ids(ids, "fault clients", has_other_selector=all)
     begun = _fault_injector(cluster).clients(
-        *broker_ids([] if all else ids), drop=drop, delay=_seconds_or_zero(delay),
-        rate=_parse_rate(rate), close=close, only=only, share=_parse_share(share),
+        *parse_broker_ids([] if all else ids), drop=drop, delay=_seconds_or_zero(delay),
+        rate=_parse_bytes_per_s(rate), close=close, only=only, share=_parse_fraction(share),
         duration=optional_seconds(for_time),
     )  # fmt: skip
     _print_fault(begun, for_time, output_format)
@@ -228,7 +228,7 @@ def request(
     begun = _fault_injector(cluster).request(
         api or None, error=error, delay=_seconds_or_zero(delay), no_answer=no_answer, close=close,
         after=after, topic=topic, partition=partition, client_id=client_id, first=first,
-        times=times or 0, share=_parse_share(share), brokers=broker_ids(ids),
+        times=times or 0, share=_parse_fraction(share), brokers=parse_broker_ids(ids),
         duration=optional_seconds(for_time),
     )  # fmt: skip
     _print_fault(begun, for_time, output_format)
@@ -265,8 +265,10 @@ def disk(
     kcluster fault disk coordinator --full
     kcluster fault disk --all --error EIO --topic orders
     """
-    check_ids(ids, "fault disk", has_other_selector=all)
-    chosen = [] if all else process_ids(ids, [0])  # The supervisor knows whether 0 is a broker.
+    require_broker_ids(ids, "fault disk", has_other_selector=all)
+    chosen = (
+        [] if all else parse_process_ids(ids, [0])
+    )  # The supervisor knows whether 0 is a broker.
     begun = _fault_injector(cluster).disk(
         *chosen, full=full, slow=_seconds_or_zero(slow), error=error, topic=topic,
         duration=optional_seconds(for_time),
@@ -282,11 +284,11 @@ def _seconds_or_zero(time: str | None) -> float:
     return optional_seconds(time) or 0
 
 
-def _parse_rate(rate: str | None) -> int:
+def _parse_bytes_per_s(rate: str | None) -> int:
     return 0 if rate is None else parse_size(rate, "--rate", "--rate 100k")
 
 
-def _parse_share(share: str | None) -> float:
+def _parse_fraction(share: str | None) -> float:
     return 1.0 if share is None else parse_percentage(share, "--share", "--share 10%")
 
 

@@ -13,13 +13,13 @@ from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.admin_access import (
+    cluster_hint_options,
     explain_errors,
     format_partitions,
-    note_deleted_records,
+    note_deleted_unread,
     open_admin,
-    open_coordinator_admin,
+    open_group_or_txn_admin,
     partitions_json,
-    target_options,
 )
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -39,7 +39,7 @@ from kcluster.cli.reports import streams_group
 from kcluster.cli.reports.settings import alter_configs, corrected_options, print_configs
 from kcluster.client.admin import Admin
 from kcluster.client.offset_reset import compute_reset_offsets, require_inactive_group
-from kcluster.client.positions import parse_position
+from kcluster.client.position_parser import parse_position
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, STREAMS, Group
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
@@ -84,7 +84,7 @@ def ls(
     \b
     kcluster group ls
     """
-    with open_coordinator_admin(cluster, bootstrap) as admin:
+    with open_group_or_txn_admin(cluster, bootstrap) as admin:
         groups = admin.describe_groups(with_offsets=False)
     rows = [
         {
@@ -131,17 +131,17 @@ def describe(
     \b
     kcluster group describe billing
     """
-    with open_coordinator_admin(cluster, bootstrap) as admin:
-        descriptions = _describe_groups(admin, names, target_options(cluster, bootstrap))
+    with open_group_or_txn_admin(cluster, bootstrap) as admin:
+        descriptions = _describe_groups(admin, names, cluster_hint_options(cluster, bootstrap))
     fields = [asdict(group) for group in descriptions]
     details = {}
     for group, group_fields in zip(descriptions, fields, strict=True):
-        if group.type == SHARE and connection_options.is_local(bootstrap):
+        if group.type == SHARE and connection_options.is_local_target(bootstrap):
             from kcluster.cli.reports import share_group
 
             by_group = share_group.request_in_flight_records(cluster, group.group)
             states = by_group.get(group.group, {})
-            letters = share_group.dead_letters(cluster, group.group, states)
+            letters = share_group.read_dead_letter_events(cluster, group.group, states)
             details[group.group] = states, letters
             group_fields.update(in_flight=list(states.values()), dead_letters=letters)
         elif group.type == SHARE:
@@ -173,11 +173,11 @@ def _print_groups(groups: list[Group], details: dict[str, ShareDetails], *, is_w
             output.table(columns[:count], [row[:count] for row in rows], numbers=columns[1:5])
         if group.type == STREAMS:
             streams_group.print_details(group)
-        note_deleted_records(
+        note_deleted_unread(
             {TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted}
         )
         if not group.are_members_known:
-            output.note(_unknown_members_text(group))
+            output.note(_unreadable_members_text(group))
         elif group.why_not_ready:
             output.note(f"group {group.group} is not ready: {group.why_not_ready}")
         elif group.is_active and not any(p.member for p in group.partitions):
@@ -185,7 +185,7 @@ def _print_groups(groups: list[Group], details: dict[str, ShareDetails], *, is_w
             output.note(f"{problem}; its state is {group.state}")
 
 
-def _unknown_members_text(group: Group) -> str:
+def _unreadable_members_text(group: Group) -> str:
     return f"kcluster cannot read the members of group {group.group}, whose type is {group.type}"
 
 
@@ -222,13 +222,13 @@ def members(
     \b
     kcluster group members billing
     """
-    at = target_options(cluster, bootstrap)
-    with open_coordinator_admin(cluster, bootstrap) as admin:
+    at = cluster_hint_options(cluster, bootstrap)
+    with open_group_or_txn_admin(cluster, bootstrap) as admin:
         [group] = _describe_groups(admin, [name], at, with_offsets=False)
     if not group.are_members_known:
         why = "no request that it knows describes them"
         hint = command_with_name("group describe", name, at)
-        raise UsageError(_unknown_members_text(group), why, hint)
+        raise UsageError(_unreadable_members_text(group), why, hint)
     rows = []
     for member in group.members:
         partitions, target = partitions_json(member.partitions), partitions_json(member.target)
@@ -279,11 +279,11 @@ def evict(
     kcluster group evict billing worker-1
     kcluster group evict billing --all
     """
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     hint = command_with_name("group members", name, at)
     if all == bool(ids):
         raise InvalidInput("group evict needs either members or --all", "", hint)
-    with open_coordinator_admin(cluster, bootstrap) as admin:
+    with open_group_or_txn_admin(cluster, bootstrap) as admin:
         _describe_groups(admin, [name], at, with_offsets=False)
         try:
             evicted = admin.remove_members(name, ids or None)
@@ -317,7 +317,9 @@ def config(
 
     def hint_for_error(error: ApiError) -> str:
         options = corrected_options("group", changes, removed or [], error) or " -o wide"
-        return command_with_name("group config", name, options + target_options(cluster, bootstrap))
+        return command_with_name(
+            "group config", name, options + cluster_hint_options(cluster, bootstrap)
+        )
 
     with open_admin(cluster, bootstrap) as admin:
         if changes or removed:
@@ -374,8 +376,8 @@ def reset(
         hint = command_with_name("group reset", name, " --to earliest --dry-run")
         raise InvalidInput("group reset needs either --to or --shift", why, hint)
     target = parse_position(to, "--to start") if to is not None else shift or 0
-    at = target_options(cluster, bootstrap)
-    with open_coordinator_admin(cluster, bootstrap) as admin:
+    at = cluster_hint_options(cluster, bootstrap)
+    with open_group_or_txn_admin(cluster, bootstrap) as admin:
         committed = {}
         groups = admin.describe_groups([name]) if topic else _describe_groups(admin, [name], at)
         for group in groups:
@@ -452,7 +454,7 @@ def delete(
     \b
     kcluster group delete billing
     """
-    with open_coordinator_admin(cluster, bootstrap) as admin:
+    with open_group_or_txn_admin(cluster, bootstrap) as admin:
         names = list(dict.fromkeys(names))
         errors = admin.do(try_delete_groups(names))
         deleted = [name for name in names if name not in errors]
@@ -460,12 +462,14 @@ def delete(
             output.success(f"group {name} deleted")
         for name, error in errors.items():
             if error.code is ErrorCode.NON_EMPTY_GROUP:
-                hint = command_with_name("group members", name, target_options(cluster, bootstrap))
+                hint = command_with_name(
+                    "group members", name, cluster_hint_options(cluster, bootstrap)
+                )
                 why = "it has members; stop them first"
                 raise UsageError(f"group {name} was not deleted", why, hint)
             if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise error
             if not if_exists:
-                raise _group_not_found(name, target_options(cluster, bootstrap))
+                raise _group_not_found(name, cluster_hint_options(cluster, bootstrap))
             output.note(f"there is no group {name}")
     display(output_format, None, deleted=deleted)

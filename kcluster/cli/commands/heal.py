@@ -18,7 +18,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument
 from kcluster.cli.framework.printer import display
-from kcluster.cli.reports.recovery import show_recoveries
+from kcluster.cli.reports.recovery import show_log_recovery
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import process_names
@@ -46,9 +46,9 @@ def heal(
     kcluster heal 2
     """
     command = c.Heal(_parse_fault_numbers(numbers or []), parse_duration_ms(timeout))
-    with connect(cluster) as control, show_recoveries(control):
+    with connect(cluster) as control, show_log_recovery(control):
         done = control.run_command(command)
-        down = [info.id for info in control.states() if info.state in ("killed", "stopped")]
+        down = [info.id for info in control.process_states() if info.state in ("killed", "stopped")]
     view = partial(_print_healed, done, still_down=[] if command.numbers else down)
     display(output_format, view, healed=done.faults)
 

@@ -20,9 +20,9 @@ from kcluster.basics.model import (
     duration_text,
     format_duration,
     pluralize,
-    process_output_id,
+    process_id_for_json,
 )
-from kcluster.cli.commands.brokers import Coordinator, Ids, check_ids, selected_ids
+from kcluster.cli.commands.brokers import Coordinator, Ids, require_broker_ids, selected_ids
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -32,7 +32,7 @@ from kcluster.cli.framework.options import (
     optional_ms,
     parse_duration_ms,
     parse_partition,
-    process_ids,
+    parse_process_ids,
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import display
@@ -41,7 +41,7 @@ from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.verdict import (
     as_json,
     exit_code,
-    print_report,
+    print_text_report,
     rebuild_command_line,
     store_report,
 )
@@ -59,7 +59,7 @@ from kcluster.cluster.operations.kill import (
 from kcluster.cluster.operations.leader_ahead import LeaderAheadResult
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
-from kcluster.observe.timeline import FailoverStep, Timeline
+from kcluster.observe.failover_timeline import FailoverStep, Timeline
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.supervisor_client.process_commands import process_names
 
@@ -154,7 +154,7 @@ def kill_broker(
         hint = f"{LEADER_EXAMPLE} --pause-followers"
         raise InvalidInput("--pause-followers and --check cannot be used together", why, hint)
     plan = KillPlan(
-        ids=process_ids(ids, ()) + [COORDINATOR] * coordinator,
+        ids=parse_process_ids(ids, ()) + [COORDINATOR] * coordinator,
         seed=seed if random_one else None,
         leader_of=None if leader_of is None else parse_partition(leader_of, LEADER_EXAMPLE),
         pauses_followers=pause_followers,
@@ -168,7 +168,7 @@ def kill_broker(
         interval_ms=parse_duration_ms(interval),
     )
     has_other_selector = coordinator or random_one or leader_of is not None
-    check_ids(ids, "kill-broker", has_other_selector=has_other_selector)
+    require_broker_ids(ids, "kill-broker", has_other_selector=has_other_selector)
     recorded = running_cluster(cluster)
     unnoticed_ms, has_summary = plan.detection_delay_ms(recorded), check or times > 1
     if check and unnoticed_ms and plan.until == "none":
@@ -224,7 +224,7 @@ def _make_step_printer(
 
     def print_step(step: Timeline | LeaderAheadResult) -> None:
         if isinstance(step, LeaderAheadResult):
-            lines = step.sentences[len(printed) :]
+            lines = step.report_lines[len(printed) :]
             printed.extend(lines)
         elif has_summary:
             lines = [_format_kill(next(numbers), plan, step)]
@@ -244,7 +244,7 @@ def _exit_code(result: KillResult, report: LoadReport | None) -> int:
     if result.error is not None:
         if not has_failed_check:
             raise result.error
-        output.error(result.error)
+        output.print_error(result.error)
     return EXIT_INTERRUPTED if result.is_interrupted and not has_failed_check else check_code
 
 
@@ -256,7 +256,7 @@ def _print_summary(plan: KillPlan, result: KillResult, report: LoadReport | None
         times = f"p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
         output.print_line(f"  {name.replace('_', ' '):<12} {times}")
     if report is not None:
-        print_report(report)
+        print_text_report(report)
 
 
 def _result_json(
@@ -270,7 +270,7 @@ def _result_json(
         **head,
         "kills": [
             {
-                "ids": [process_output_id(id, first_id) for id in timeline.victims],
+                "ids": [process_id_for_json(id, first_id) for id in timeline.victims],
                 **{f"{step}_ms": time_to_stage_ms(timeline, step) for step in STEPS},
                 "timeline": failover_steps(timeline, first_id),
             }

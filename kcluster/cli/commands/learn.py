@@ -13,7 +13,7 @@ from kcluster.basics.model import COORDINATOR, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.signal_handlers import until_terminated
+from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import connect
 
@@ -59,22 +59,22 @@ def learn(
     if text:
         from kcluster.cli.reports.lesson import run_lessons
 
-        name = _ensure_course_cluster(cluster)
-        with until_terminated(has_children=True):
+        name = _ensure_lesson_cluster(cluster)
+        with interrupt_on_termination(has_children=True):
             run_lessons(name, course)
         output.note(f"cluster {name} is still running; to stop it: kcluster down")
         return
     problem = why_no_tui()
     if problem:
         raise UsageError("the TUI needs a terminal", problem, "kcluster learn --text")
-    name = _ensure_course_cluster(cluster)
+    name = _ensure_lesson_cluster(cluster)
     from kcluster.tui.pages.learn import Learn
 
     Learn.directory = lessons
     run_tui(name, is_ascii=ascii, first_page="Learn")
 
 
-def _ensure_course_cluster(cluster: str) -> str:
+def _ensure_lesson_cluster(cluster: str) -> str:
     """Return `cluster` if it has enough brokers. Otherwise return the name of the course's own
     cluster, and start that if it is not running."""
     brokers = _count_brokers(cluster)
@@ -100,6 +100,6 @@ def _count_brokers(cluster: str) -> int:
     """Return the number of brokers in the cluster, or 0 if it is not running."""
     try:
         with connect(cluster) as control:
-            return sum(state.id != COORDINATOR for state in control.states())
+            return sum(state.id != COORDINATOR for state in control.process_states())
     except UsageError:
         return 0

@@ -125,7 +125,7 @@ def load(
         topic=topic,
         partitions=partitions,
         replication_factor=replication_factor,
-        acks=acks.number,
+        acks=acks.wire_value,
         rate=rate or None,
         duration_s=duration_ms / 1000 if duration_ms else None,
         size=size,
@@ -151,7 +151,7 @@ def load(
     brokers = connection_options.broker_target(cluster, bootstrap)
     task = LoadTask(plan, rebuild_command_line(context), cluster, bootstrap, brokers)
     printer = _ProgressPrinter(as_json=progress and is_json, has_transactions=transactions)
-    with wait_reasons.show_reasons():
+    with wait_reasons.print_client_warnings():
         report = run_load(task, printer.print, catch_interrupts)
     print_verdict(report, output_format)
     return exit_code(report)
@@ -183,7 +183,7 @@ class _ProgressPrinter:
         self._ticks += 1
         self._recent += figures.recent
         if self._as_json and not self._ticks % JSON_TICKS:
-            output.json(figures)
+            output.print_json(figures)
         if self._is_live or not self._ticks % PLAIN_TICKS:
             line = self._format_progress(figures, self._recent, self._printed_s)
             output.show_progress(line)

@@ -12,7 +12,7 @@ from kcluster.basics.model import CONTROLLER_NAMES
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import until_terminated
+from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import NotFound
 from kcluster.processes.datadir.workdir import process_name
@@ -27,7 +27,7 @@ TAIL_BYTES = 4 << 20
 
 @app.command()
 @traits(only_reads=True)
-@until_terminated()
+@interrupt_on_termination()
 def logs(
     who: list[str] | None = argument(
         "[ID|coordinator|controller|supervisor|registry]...",

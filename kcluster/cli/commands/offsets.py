@@ -21,7 +21,7 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
-from kcluster.client import positions, trimming
+from kcluster.client import position_parser, trimming
 from kcluster.client.admin import Admin
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
@@ -57,11 +57,11 @@ def offsets(
     kcluster topic offsets orders --at @-5m
     """
     time = None if at is None else _parse_position(at, "--at @-5m", OffsetSpecType.TIME)
-    hint_options = admin_access.target_options(cluster, bootstrap)
+    hint_options = admin_access.cluster_hint_options(cluster, bootstrap)
     with admin_access.open_admin(cluster, bootstrap) as admin:
         partitions = admin_access.find_partitions(admin, [name], hint_options)
         topic = partitions[0].topic
-        with _report_offset_errors(topic):
+        with _convert_offset_errors(topic):
             earliest = admin.offsets(partitions, EARLIEST)
             latest = admin.offsets(partitions, LATEST)
             newest = _max_timestamp_offsets(admin, partitions)
@@ -90,7 +90,7 @@ def _none_if_negative(value: int) -> int | None:
 
 def _parse_position(text: str, example: str, *places: OffsetSpecType) -> OffsetSpec:
     """Parse a position from the command line. Raises UsageError if its type is not in `places`."""
-    parsed = positions.parse_position(text, example)
+    parsed = position_parser.parse_position(text, example)
     if parsed.place not in places:
         known = {
             OffsetSpecType.END: "end",
@@ -117,7 +117,7 @@ def _max_timestamp_offsets(
 
 
 @contextmanager
-def _report_offset_errors(topic: str) -> Iterator[None]:
+def _convert_offset_errors(topic: str) -> Iterator[None]:
     """Turn an ApiError in the `with` block into the UsageError `Unhealthy`."""
     try:
         yield
@@ -153,7 +153,7 @@ def trim(
     """
     allowed = OffsetSpecType.END, OffsetSpecType.OFFSET, OffsetSpecType.TIME
     position = _parse_position(before, "kcluster topic trim --help", *allowed)
-    hint_options = admin_access.target_options(cluster, bootstrap)
+    hint_options = admin_access.cluster_hint_options(cluster, bootstrap)
     with admin_access.open_admin(cluster, bootstrap) as admin:
         partitions = admin_access.find_partitions(admin, [name], hint_options)
         topic = partitions[0].topic
@@ -161,7 +161,7 @@ def trim(
             what = f"--before {before} needs a single partition"
             why = f"{name} has {len(partitions)} partitions, and each has its own offsets"
             raise InvalidInput(what, why, f"kcluster topic trim {name}-0 --before {before}")
-        with _report_offset_errors(topic):
+        with _convert_offset_errors(topic):
             wanted = trimming.offsets_at(admin, partitions, position)
         results = trimming.trim_partitions(admin, wanted, parse_duration_ms(timeout)).items()
     rows = [

@@ -11,7 +11,7 @@ from contextlib import closing, nullcontext, suppress
 import typer
 
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.admin_access import target_options
+from kcluster.cli.framework.admin_access import cluster_hint_options
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Acks,
@@ -23,7 +23,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.records import transport_and_errors
-from kcluster.cli.records.sender import Sender
+from kcluster.cli.records.sender import ProduceSession
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import InvalidInput, UsageError
@@ -153,7 +153,7 @@ def produce(
     kcluster produce orders --schema orders-value.avsc < orders.jsonl
     kcluster produce accounts -K : --transaction transfer
     """
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     delimiter = _parse_delimiter(key_delimiter, key, input_format)
     headers = _parse_headers(header or [])
     reader = encodings.LineReader(
@@ -166,7 +166,7 @@ def produce(
     _check_transaction(transaction, acks, enable_idempotence=idempotence, aborts=abort)
     request_timeout_ms = _parse_timeout_ms("--request-timeout", request_timeout)
     settings = ProducerSettings(
-        acks=acks.number,
+        acks=acks.wire_value,
         compression=Compression[compression.name],
         enable_idempotence=idempotence,
         # A line typed on a terminal is sent at once, not held back to fill a batch.
@@ -180,10 +180,10 @@ def produce(
     parse = _make_line_parser(input_format, delimiter)
     schemas = {"key": (key_schema, key_message), "value": (schema, message)}
     if any(pair != (None, None) for pair in schemas.values()):
-        from kcluster.registry.schema_records import encoding_parser
+        from kcluster.registry.record_serde import make_encoding_line_parser
 
         with connection_options.required_registry(cluster, bootstrap, registry) as client:
-            parse = encoding_parser(client, topic, schemas, parse, key_bytes, output.note)
+            parse = make_encoding_line_parser(client, topic, schemas, parse, key_bytes, output.note)
         key_bytes = None
     checks_subject = schema is None
     with (
@@ -192,8 +192,8 @@ def produce(
         closing(Producer(transport, settings)) as producer,
     ):
         is_new = f"topic {topic} did not exist, and was created; see kcluster topic ls{at}"
-        producer._on_created(lambda _: output.note(is_new))
-        sender = Sender(producer, settings, topic, at, rate)
+        producer._set_topic_created_callback(lambda _: output.note(is_new))
+        sender = ProduceSession(producer, settings, topic, at, rate)
 
         def input_lines() -> Iterator[bytes]:
             if value is not None:
@@ -201,7 +201,7 @@ def produce(
                 return
             is_last = False
             while not is_last:
-                chunk = sender.read_input()
+                chunk = sender.read_stdin_chunk()
                 is_last = not chunk
                 yield from reader.feed(chunk, is_last=is_last)
                 if reader.problem is not None:

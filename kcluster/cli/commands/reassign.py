@@ -21,7 +21,7 @@ from kcluster.cli.framework.options import (
     Format,
     OutputFormat,
     Throttle,
-    broker_ids,
+    parse_broker_ids,
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
@@ -102,7 +102,7 @@ def reassign(
         what = "reassign needs a destination for the replicas"
         why = "none of --to, --from-broker, --replicas, --balance and -f is given"
         raise InvalidInput(what, why, "kcluster reassign --balance --dry-run")
-    rate = throttle_rate(throttle)
+    rate = parse_throttle_rate(throttle)
     from kcluster.cluster.operations.reassign import (
         check_assignment,
         choose_moves,
@@ -112,16 +112,18 @@ def reassign(
     with open_reassigner(cluster, output_format) as reassigner:
         moves = []
         if is_plan:
-            brokers = broker_ids(to), broker_ids(from_broker)
+            brokers = parse_broker_ids(to), parse_broker_ids(from_broker)
             assignment = None if file is None else _read_assignment(file)
             if assignment and dry_run:  # Otherwise the controller refuses wrong replicas.
-                check_assignment(assignment, reassigner.image(), cluster)
+                check_assignment(assignment, reassigner.metadata_image(), cluster)
             moves = choose_moves(reassigner, names or [], *brokers, replicas, assignment=assignment)
             reassigner.start(moves, rate, is_dry_run=dry_run)
             if dry_run:
                 return
         elif cancel:
-            reassigner.cancel(resolve_partition_names(names or [], reassigner.image(), cluster))
+            reassigner.cancel(
+                resolve_partition_names(names or [], reassigner.metadata_image(), cluster)
+            )
         elif rate:
             reassigner.throttle_ongoing(rate)
             output.success(f"copying is limited to {output.size(rate)}/s to and from each broker")
@@ -129,12 +131,12 @@ def reassign(
             was_set = reassigner.unthrottle()
             output.success("the throttle is removed" if was_set else "no throttle was set")
         if wait:
-            reassigner.wait(moves, parse_duration_ms(timeout))
+            reassigner.wait_and_finalize(moves, parse_duration_ms(timeout))
         elif status:
-            ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttles())
+            ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttle_config_names())
             view = partial(_print_status, ongoing, is_throttled=is_throttled)
             display(output_format, view, throttled=is_throttled, partitions=ongoing)
-        elif throttle is not None and reassigner.throttles():
+        elif throttle is not None and reassigner.throttle_config_names():
             output.note(f"the throttle stays set until you run {REMOVES_THROTTLE}")
 
 
@@ -170,7 +172,7 @@ def open_reassigner(cluster: str, output_format: Format) -> Iterator[Reassigner]
         yield Reassigner(connections, print_step)
 
 
-def throttle_rate(text: str | None) -> int | None:
+def parse_throttle_rate(text: str | None) -> int | None:
     """Return the value of --throttle in bytes per second. "none", which removes the throttle, is
     0."""
     if text is None:

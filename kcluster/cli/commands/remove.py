@@ -13,7 +13,7 @@ from kcluster.cli.framework.options import (
     Format,
     OutputFormat,
     Throttle,
-    broker_ids,
+    parse_broker_ids,
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
@@ -44,12 +44,12 @@ def remove(
     """
     from kcluster.cluster.operations.remove_broker import remove_broker
 
-    chosen = broker_ids([id])
+    chosen = parse_broker_ids([id])
     if len(chosen) != 1:
         what = f"remove-broker {id} names several brokers"
         why = "brokers are removed one at a time, because the others take over their replicas"
         raise InvalidInput(what, why, f"kcluster remove-broker {chosen[0]}")
-    rate, timeout_ms = reassign.throttle_rate(throttle), parse_duration_ms(timeout)
+    rate, timeout_ms = reassign.parse_throttle_rate(throttle), parse_duration_ms(timeout)
     with reassign.open_reassigner(cluster, output_format) as reassigner:
         remove_broker(reassigner, chosen[0], rate, timeout_ms, is_dry_run=dry_run)
     if not dry_run:

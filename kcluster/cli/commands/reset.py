@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 
 from kcluster.basics.model import duration_text
-from kcluster.cli.framework import defaults, output
+from kcluster.cli.framework import option_defaults, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -16,10 +16,10 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     check_confirmation,
 )
-from kcluster.cli.framework.parameters import TYPED, option, source_of
+from kcluster.cli.framework.parameters import TYPED, option, value_source
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import traits
-from kcluster.cluster.project.content import cluster_named_in
+from kcluster.cluster.project.initial_content import cluster_named_in
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.reset import consumers_warning
 from kcluster.supervisor_client.find import cluster_directory, running_cluster
@@ -56,7 +56,7 @@ def reset(
     from kcluster.cluster import Cluster
 
     is_ephemeral = running_cluster(cluster).is_ephemeral
-    added = _new_project_file(cluster, is_named=source_of(context, "cluster") == TYPED)
+    added = _project_file_to_apply(cluster, is_named=value_source(context, "cluster") == TYPED)
     files = ClusterOrigin.load(cluster_directory(cluster)).files_for_reset(added)
     for file in files:
         output.note(f"the reset applies {file}")
@@ -75,11 +75,11 @@ def reset(
     display(output_format, view, **state, files=[*map(str, files)], warning=warning)
 
 
-def _new_project_file(cluster: str, *, is_named: bool) -> Path | None:
+def _project_file_to_apply(cluster: str, *, is_named: bool) -> Path | None:
     """Return ./kcluster.toml if it is meant for this cluster, and was written after its start.
     `is_named` says whether the command line has chosen the cluster."""
-    file, directory = defaults.PROJECT_FILE.absolute(), cluster_directory(cluster)
-    applied = filter(Path.is_file, ClusterOrigin.load(directory).files)
+    file, directory = option_defaults.PROJECT_FILE.absolute(), cluster_directory(cluster)
+    applied = filter(Path.is_file, ClusterOrigin.load(directory).project_files)
     if not file.is_file() or any(map(file.samefile, applied)):
         return None
     meant = cluster_named_in(file) or (DEFAULT_CLUSTER if is_named else cluster)

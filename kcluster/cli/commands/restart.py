@@ -16,12 +16,12 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    broker_ids,
+    parse_broker_ids,
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.reports.recovery import RecoveryLine, show_recoveries
+from kcluster.cli.reports.recovery import RecoveryProgressLine, show_log_recovery
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.wire.bus import control as c
@@ -53,10 +53,10 @@ def restart(
     timeout_ms = parse_duration_ms(timeout)
     with ProcessConnections.for_cluster(cluster) as connections:
         control = connections.control
-        chosen = broker_ids(ids) or all_broker_ids(control)
+        chosen = parse_broker_ids(ids) or all_broker_ids(control)
         begun = time.monotonic()
         steps: Sequence[object] = [{"id": id} for id in chosen]
-        with show_recoveries(control) as line:
+        with show_log_recovery(control) as line:
             if rolling:
                 on_restarted = partial(_print_restart_times, line)
                 steps = rolling_restart(connections, chosen, timeout_ms, on_restarted)
@@ -67,8 +67,8 @@ def restart(
     display(output_format, view, rolling=rolling, ms=total_ms, brokers=steps)
 
 
-def _print_restart_times(line: RecoveryLine, broker: RestartedBroker) -> None:
-    line.end(broker.id)
+def _print_restart_times(line: RecoveryProgressLine, broker: RestartedBroker) -> None:
+    line.erase(broker.id)
     output.note(
         f"broker {broker.id}: stopped in {duration_text(broker.stop_ms)},"
         f" started in {duration_text(broker.start_ms)},"

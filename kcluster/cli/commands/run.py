@@ -73,9 +73,9 @@ def run(
     from kcluster.cluster import Cluster
     from kcluster.cluster.program_env import program_environment
     from kcluster.cluster.spec import ClusterSpec, parse_topic_option
-    from kcluster.processes.programs import ProgramRunner, shell_exit_code
+    from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
 
-    check_program(program, "kcluster run -- COMMAND")
+    require_executable(program, "kcluster run -- COMMAND")
     description = ClusterSpec(
         name=name or f"run-{os.getpid()}", reader="run", warn=output.warning,
         topics=[*map(parse_topic_option, topic or ())], timeout=parse_duration_ms(timeout) / 1000,
@@ -89,7 +89,7 @@ def run(
             return shell_exit_code(process.wait())
 
 
-def check_program(program: list[str], hint: str) -> None:
+def require_executable(program: list[str], hint: str) -> None:
     """Raise ProgramNotFound when there is no such program."""
     if shutil.which(program[0]) is None:
         why = "there is no such program, or it is not executable"

@@ -225,7 +225,7 @@ def check(
             checked = SchemaFilesWithTypeSearch(client, files, subject, kind)
             for note in checked.notes:
                 output.note(note)
-            results = list(checked.check())
+            results = list(checked.check_compatibility())
             new_subjects = [result.subject for result in results if result.is_first]
             same = {name: checked.subjects_sharing_types(name) for name in new_subjects}
     for result in results:
@@ -330,12 +330,12 @@ def config(
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
         if subject and level and subject not in client.subjects():
             output.note(f"there is no subject {subject} yet; its versions will have this level")
-        elif subject and not level and not client.has_own_level(subject):
+        elif subject and not level and not client.has_own_compatibility(subject):
             find_version(client, subject)  # A mistyped subject would show the registry's level.
         if level or reset:
-            client.set_level(subject, level)
+            client.set_compatibility(subject, level)
             output.success(f"level of {subject or 'the registry'} {'set' if level else 'reset'}")
-        source = "subject" if subject and client.has_own_level(subject) else "registry"
+        source = "subject" if subject and client.has_own_compatibility(subject) else "registry"
         level = client.compatibility_level(subject)
     row = {"subject": subject, "compatibility": level, "source": source}
     display(output_format, Table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [row]), **row)

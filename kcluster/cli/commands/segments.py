@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
-from kcluster.basics.model import COORDINATOR, duration_text, process_output_id
+from kcluster.basics.model import COORDINATOR, duration_text, process_id_for_json
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
     OutputFormat,
-    process_ids,
+    parse_process_ids,
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import display
@@ -61,15 +61,17 @@ def segments(
     kcluster segments orders-0 --broker 1      # one replica
     kcluster segments -o wide                  # with file names for kcluster dump-segment
     """
-    from kcluster.observe.files.segments import read_clock, read_segments
+    from kcluster.observe.files.segments import read_cluster_clock, read_segments
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory, cluster_file = recorded_cluster(cluster)
     known_ids = [node.id for node in cluster_file.brokers]
-    wanted = _select_replicas(directory, known_ids, process_ids(broker, known_ids), what, cluster)
-    now_ms, clock = time.time_ns() // 1_000_000, read_clock(directory)
+    wanted = _select_replicas(
+        directory, known_ids, parse_process_ids(broker, known_ids), what, cluster
+    )
+    now_ms, clock = time.time_ns() // 1_000_000, read_cluster_clock(directory)
     files = [file for tp, id in wanted for file in read_segments(directory, id, tp, now_ms, clock)]
-    output_ids = {id: process_output_id(id, cluster_file.first_id) for _, id in wanted}
+    output_ids = {id: process_id_for_json(id, cluster_file.first_id) for _, id in wanted}
     listed = [msgspec.structs.replace(file, broker=output_ids[file.broker]) for file in files]
     view = partial(_print_segments, files, cluster, is_wide=output_format is Format.WIDE)
     display(output_format, view, cluster=cluster, segments=listed)

@@ -22,7 +22,7 @@ from kcluster.basics.model import duration_text, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format, OutputFormat, parse_duration_ms
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.printer import SCHEMA_FIELD, Table, display, display_object
+from kcluster.cli.framework.printer import SCHEMA_FIELD, Table, display, print_json_or_text
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
 
 if TYPE_CHECKING:
@@ -209,7 +209,7 @@ def _outcome_json(trial: SimTrial, outcome: TrialOutcome) -> dict[str, Any]:
         "mutant": trial.mutant,
         "share_groups": trial.share_groups,
         "streams_groups": trial.streams_groups,
-        "replay": trial.command(),
+        "replay": trial.replay_command(),
     }
 
 
@@ -227,8 +227,8 @@ def _print_outcome(trial: SimTrial, outcome: TrialOutcome, trace: list[str]) -> 
         output.print_line(f"recovered {took} after the end of the faults")
         return
     output.print_document(outcome.failure.message)
-    output.print_line(f"replay: {trial.command('--trace')}")
-    output.note(f"find the fewest faults: {trial.command('--shrink')}")
+    output.print_line(f"replay: {trial.replay_command('--trace')}")
+    output.note(f"find the fewest faults: {trial.replay_command('--shrink')}")
 
 
 def _format_counts(counts: dict[str, int]) -> str:
@@ -261,7 +261,7 @@ def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, output_forma
 
             shrunk = shrink(trial, run_in_worker, runs_max=runs_max, on_attempt=print_attempt)
     except KeyboardInterrupt:
-        output.note(f"stopped; fewest faults so far: {smallest.command('--trace')}")
+        output.note(f"stopped; fewest faults so far: {smallest.replay_command('--trace')}")
         return EXIT_INTERRUPTED
     result = _outcome_json(shrunk.trial, shrunk.outcome)
     result.update(runs=shrunk.runs, is_done=shrunk.is_done, is_repeatable=shrunk.is_repeatable)
@@ -287,7 +287,7 @@ def _print_shrink_result(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -
     for report in reports:
         output.print_line(str(report))
     output.print_document(failure.message)
-    output.print_line(f"replay: {shrunk.trial.command('--trace')}")
+    output.print_line(f"replay: {shrunk.trial.replay_command('--trace')}")
 
 
 # --- many seeds -------------------------------------------------------------------------------
@@ -312,7 +312,7 @@ def _run_many_seeds(
     )
     from kcluster.sim.runner import WorkerPool
 
-    path = _new_results_file() if resume is None else resume
+    path = _new_results_path() if resume is None else resume
     is_interrupted = False
     began_s = time.monotonic()
     now = 0
@@ -324,7 +324,7 @@ def _run_many_seeds(
         bad = sum(outcome.failure is not None for outcome in stored)
         trials = (msgspec.structs.replace(trial, seed=seed) for seed in todo)
         try:
-            with WorkerPool(jobs, limit_s) as workers, _open_progress(len(seeds)) as bar:
+            with WorkerPool(jobs, limit_s) as workers, _open_progress_bar(len(seeds)) as bar:
                 bar.show(len(stored), bad, 0.0)
                 for _, outcome in workers.run(trials if not (bad and is_exit_first) else ()):
                     results.add(outcome)
@@ -342,9 +342,9 @@ def _run_many_seeds(
         is_over = summary.seeds == len(seeds) or bool(bad and is_exit_first)
         if resume is None and (is_over or not results.outcomes):
             path.unlink()
-    display_object(output_format, partial(_print_summary, summary), summary)
+    print_json_or_text(output_format, partial(_print_summary, summary), summary)
     if not is_over:
-        output.note(f"continue with: {trial.command('--resume', str(path), seeds=seeds)}")
+        output.note(f"continue with: {trial.replay_command('--resume', str(path), seeds=seeds)}")
     if is_interrupted:
         return EXIT_INTERRUPTED
     return EXIT_CHECK_FAILED if summary.failures else 0
@@ -354,7 +354,7 @@ def _elapsed_s(began_s: float) -> float:
     return max(time.monotonic() - began_s, 1e-6)
 
 
-def _new_results_file() -> Path:
+def _new_results_path() -> Path:
     """Return a path for the results of a run without --resume. The file is deleted when the run is
     complete."""
     import platformdirs
@@ -391,7 +391,7 @@ class _SeedProgress:
 
 
 @contextmanager
-def _open_progress(total: int) -> Iterator[_SeedProgress]:
+def _open_progress_bar(total: int) -> Iterator[_SeedProgress]:
     if output.is_quiet() or not sys.stderr.isatty():
         yield _SeedProgress(total, None)
         return
@@ -401,7 +401,7 @@ def _open_progress(total: int) -> Iterator[_SeedProgress]:
     # Without auto_refresh, rich starts no thread. The bar is drawn when a seed ends.
     with Progress(
         BarColumn(), MofNCompleteColumn(), TextColumn("seeds  {task.description}"), Remaining(),
-        console=output.console(is_error=True), auto_refresh=False, transient=True,
+        console=output.make_console(is_error=True), auto_refresh=False, transient=True,
     ) as progress:  # fmt: skip
         yield _SeedProgress(total, progress)
 

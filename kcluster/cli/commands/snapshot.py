@@ -83,11 +83,11 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
     \b
     kcluster snapshot restore before-the-test
     """
-    from kcluster.cli.reports.recovery import show_recoveries
+    from kcluster.cli.reports.recovery import show_log_recovery
     from kcluster.supervisor_client.find import connect
     from kcluster.wire.bus import control as c
 
-    with connect(cluster) as control, show_recoveries(control):
+    with connect(cluster) as control, show_log_recovery(control):
         control.run_command(c.RestoreSnapshot(name, parse_duration_ms(timeout)))
     output.success(f"snapshot {name} is restored")
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import typer
 
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.model import (
     NO_LEADER,
     duration_text,
@@ -30,13 +30,13 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.output import styled_line
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.printer import display_object
-from kcluster.cli.framework.signal_handlers import until_terminated
+from kcluster.cli.framework.printer import print_json_or_text
+from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
-from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_from_healthy
+from kcluster.observe.recovery_deadline import STALLED_S, RecoveryDeadline, distances_from_healthy
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -52,7 +52,7 @@ from kcluster.wire.bus.faults import ActiveFault
 if TYPE_CHECKING:
     from rich.console import Group
 
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
 
 app = typer.Typer()
 
@@ -108,9 +108,9 @@ def status(
         cluster, bootstrap, save_request
     )
     if watch:
-        with until_terminated():
+        with interrupt_on_termination():
             _watch_status(cluster, external, output_format)
-    with _open_snapshot_source(cluster, external) as next_snapshot:
+    with _open_status_source(cluster, external) as next_snapshot:
         requested_s = time.monotonic()
         snapshot = next_snapshot()
         deadline = RecoveryDeadline(time.monotonic(), timeout_s)
@@ -130,14 +130,14 @@ def status(
 
 def _print_status(snapshot: ClusterSnapshot, output_format: Format) -> None:
     def print_text() -> None:
-        output.console().print(_render_status(snapshot, is_wide=output_format is Format.WIDE))
+        output.make_console().print(_render_status(snapshot, is_wide=output_format is Format.WIDE))
 
-    display_object(output_format, print_text, snapshot)
+    print_json_or_text(output_format, print_text, snapshot)
 
 
 @contextmanager
-def _open_snapshot_source(
-    cluster: str, external: Target | None, interval_ms: int | None = None
+def _open_status_source(
+    cluster: str, external: ConnectionTarget | None, interval_ms: int | None = None
 ) -> Iterator[Callable[[], ClusterSnapshot]]:
     """Yield a function that returns the next status snapshot: after `interval_ms`, or at once if
     that is None."""
@@ -154,21 +154,23 @@ def _open_snapshot_source(
             yield lambda: watching.next_update().snapshot
 
 
-def _watch_status(cluster: str, external: Target | None, output_format: Format) -> NoReturn:
+def _watch_status(
+    cluster: str, external: ConnectionTarget | None, output_format: Format
+) -> NoReturn:
     """Print the status until Ctrl-C.
 
     On a terminal, a table is updated in place. Otherwise a new table is printed every second, or
     with `-o json` a line of JSON.
     """
-    console = output.console()
+    console = output.make_console()
     if output_format is Format.JSON or not console.is_terminal:
-        with _open_snapshot_source(cluster, external, 1_000) as next_snapshot:
+        with _open_status_source(cluster, external, 1_000) as next_snapshot:
             while True:
                 _print_status(next_snapshot(), output_format)
     from rich.live import Live
 
     with (
-        _open_snapshot_source(cluster, external, WATCH_MS) as next_snapshot,
+        _open_status_source(cluster, external, WATCH_MS) as next_snapshot,
         Live(console=console, auto_refresh=False, screen=True) as live,
     ):
         while True:
@@ -201,13 +203,13 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     notices = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
     parts += [styled_line(f"· {notice}", "dim") for notice in notices]
     if more := len(snapshot.notices) - len(notices):
-        hint = rewrite_commands("kcluster status -o wide")
+        hint = make_hints_runnable("kcluster status -o wide")
         parts.append(styled_line(f"· {more} more: {hint}", "dim"))
     waits = held_back_texts(snapshot)
     if len(waits) > NOTICES_SHOWN:
         others = pluralize(len(waits) - NOTICES_SHOWN, "other transaction")
         waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
-    parts += [styled_line(rewrite_commands(f"· {text}")) for text in waits]
+    parts += [styled_line(make_hints_runnable(f"· {text}")) for text in waits]
     if snapshot.external is None:
         parts += [styled_line(""), _broker_table(snapshot, is_wide=is_wide)]
     else:
@@ -223,7 +225,7 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
         if moving:
             text = f"{pluralize(moving, 'partition')} being reassigned"
             text += "" if snapshot.external else ": kcluster reassign --status"
-            parts.append(styled_line(rewrite_commands(text), "dim"))
+            parts.append(styled_line(make_hints_runnable(text), "dim"))
     elif snapshot.external and snapshot.brokers:
         text = "There are no topics that this user may describe."
         parts += [styled_line(""), styled_line(text, "dim")]
@@ -240,7 +242,7 @@ def _controller_text(snapshot: ClusterSnapshot) -> str:
 def _format_fault(fault: ActiveFault, now_ms: int) -> str:
     text = f"{fault.number}: {fault.text}"
     if fault.ends_ms is None:
-        return rewrite_commands(f"{text}; to end it: kcluster heal {fault.number}")
+        return make_hints_runnable(f"{text}; to end it: kcluster heal {fault.number}")
     return f"{text}; ends in {duration_text(max(0, fault.ends_ms - now_ms))}"
 
 
@@ -279,14 +281,16 @@ def _external_broker_table(
         disk = (node.disk_used, node.disk_free) if is_wide else (None, None)
         rows.append([node.id, state, address, *figures, node.rack, *map(_format_size, disk)])
     numbers = ["LEADS", "REPLICAS", "SIZE", "MAX LAG", "DISK USED", "DISK FREE"]
-    return _table_of_known_columns(columns, rows, numbers)
+    return _table_without_empty_columns(columns, rows, numbers)
 
 
 def _format_size(count: int | None) -> str | None:
     return None if count is None else output.size(count)
 
 
-def _table_of_known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]) -> Any:
+def _table_without_empty_columns(
+    columns: list[str], rows: list[list[Any]], numbers: list[str]
+) -> Any:
     """Return a table without the columns whose values are all None."""
     kept = [at for at in range(len(columns)) if any(row[at] is not None for row in rows)]
     cells = [[row[at] for at in kept] for row in rows]
@@ -325,7 +329,7 @@ def _partition_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
     numbers = ["LEADER", "EPOCH", "HIGH WATERMARK"]
     if snapshot.external is None:
         return output.make_table(columns, rows, numbers=numbers)
-    return _table_of_known_columns(columns, rows, numbers)
+    return _table_without_empty_columns(columns, rows, numbers)
 
 
 def _external_replica_cell(replica: ReplicaStatus, *, is_wide: bool) -> str:

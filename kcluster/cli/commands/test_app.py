@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import typer
 
 from kcluster.basics.signals import ENDING_SIGNALS
-from kcluster.cli.commands.run import check_program
+from kcluster.cli.commands.run import require_executable
 from kcluster.cli.framework import output
 from kcluster.cli.framework import start_options as start
 from kcluster.cli.framework.options import parse_duration_ms
@@ -184,7 +184,7 @@ def test_app(
     from kcluster.tools.trials.engine import run_test_plan
     from kcluster.tools.trials.plan import EXAMPLE, TrialPlan
 
-    check_program(program, EXAMPLE)
+    require_executable(program, EXAMPLE)
     output.be_quiet_if(output_format is VerdictFormat.JSON)
     plan = TrialPlan(
         program=program,
@@ -239,7 +239,7 @@ def _print_report(report: Report, output_format: VerdictFormat) -> None:
 
     match output_format:
         case VerdictFormat.JSON:
-            output.json(report)
+            output.print_json(report)
         case VerdictFormat.JUNIT:
             output.print_document(report_formats.junit_document(report))
         case VerdictFormat.HTML:

@@ -20,7 +20,7 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
     SaveAs,
     SaveReadOnlyAs,
-    cluster_option,
+    format_cluster_option,
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
@@ -29,10 +29,10 @@ from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import running_cluster
 
 if TYPE_CHECKING:
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
-    from kcluster.tui.feeds import LoadFeed
+    from kcluster.tui.feeds import LoadRunThread
     from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 
 app = typer.Typer()
@@ -103,7 +103,9 @@ def top(
     cluster, external = connection_options.resolve_external_cluster(name, bootstrap, new, registry)
     problem = "" if web or IS_TAB else why_no_tui()
     if problem:
-        hint = f"kcluster status --watch{cluster_option(cluster) if external is None else ''}"
+        hint = (
+            f"kcluster status --watch{format_cluster_option(cluster) if external is None else ''}"
+        )
         raise UsageError("the TUI needs a terminal", problem, hint)
     if external is None:
         running_cluster(cluster)
@@ -140,7 +142,7 @@ def why_no_tui() -> str:
 def run_tui(
     cluster: str,
     *,
-    external: Target | None = None,
+    external: ConnectionTarget | None = None,
     registry: RegistryClient | None = None,
     is_read_only: bool = False,
     interval_ms: int = 250,
@@ -154,11 +156,11 @@ def run_tui(
     for name in () if IS_TAB else ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
-    from kcluster.tui.terminal.background import BackgroundQuery
+    from kcluster.tui.terminal.background_colour import BackgroundColourQuery
     from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 
     with TuiShutdownGuard(is_tab=IS_TAB) as ending:
-        with contextlib.nullcontext() if IS_TAB else BackgroundQuery() as background:
+        with contextlib.nullcontext() if IS_TAB else BackgroundColourQuery() as background:
             gc.disable()  # as in `main`: these imports take longer than all others
             from kcluster.tui.watch_feed import WatchFeed
 
@@ -195,12 +197,12 @@ def _handle_tui_exit(
 
     if app.return_code:
         why = "the cluster is still running"
-        hint = f"kcluster status{'' if is_external else cluster_option(cluster)}"
+        hint = f"kcluster status{'' if is_external else format_cluster_option(cluster)}"
         raise UsageError("the TUI was closed by a bug in kcluster", why, hint)
     if is_external:
         return
     if app.load_left is not None:
-        _print_verdict(app.load_left, shutdown_guard)
+        _wait_and_print_load_report(app.load_left, shutdown_guard)
     if app.return_value == STOP_CLUSTER:
         from kcluster.cli.commands.clusters import stop_cluster
 
@@ -208,16 +210,16 @@ def _handle_tui_exit(
         stop_cluster(cluster)
         output.note(f"cluster {cluster} is down; its data is kept")
     else:
-        down = f"kcluster down{cluster_option(cluster)}"
+        down = f"kcluster down{format_cluster_option(cluster)}"
         output.note(f"cluster {cluster} is still running; to stop it: {down}")
 
 
-def _print_verdict(load: LoadFeed, shutdown_guard: TuiShutdownGuard) -> None:
+def _wait_and_print_load_report(load: LoadRunThread, shutdown_guard: TuiShutdownGuard) -> None:
     """Wait until the load that the user started in the TUI ends, and print its report.
 
     The report is that of `kcluster load`.
     """
-    from kcluster.cli.reports.verdict import print_report
+    from kcluster.cli.reports.verdict import print_text_report
 
     if load.is_alive():
         output.note(
@@ -230,6 +232,6 @@ def _print_verdict(load: LoadFeed, shutdown_guard: TuiShutdownGuard) -> None:
         load.kill()
         output.note("the load was stopped before it could check for lost records")
     elif load.report is not None:
-        print_report(load.report)
+        print_text_report(load.report)
     else:
         output.note(f"the load could not check for lost records: {load.problem}")

@@ -28,7 +28,7 @@ def serve_web_tui(name: str, host: str | None, port: int | None, *, is_read_only
     from kcluster.tui.web.server import TuiWebServer
 
     host = (host or LOOPBACK).removeprefix("[").removesuffix("]")
-    with open_listener(host, port or 0, is_read_only=is_read_only) as listener:
+    with open_listening_socket(host, port or 0, is_read_only=is_read_only) as listener:
         bound, port = ipaddress.ip_address(listener.getsockname()[0]), listener.getsockname()[1]
         if bound.is_unspecified:
             host = socket.gethostname()
@@ -54,7 +54,7 @@ def serve_web_tui(name: str, host: str | None, port: int | None, *, is_read_only
             asyncio.run(server.serve(listener, ending, print_address))
 
 
-def open_listener(host: str, port: int, *, is_read_only: bool) -> socket.socket:
+def open_listening_socket(host: str, port: int, *, is_read_only: bool) -> socket.socket:
     """Return a listening socket. Raises UsageError if that is not possible, or if other machines
     could then change the cluster."""
     try:

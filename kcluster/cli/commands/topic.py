@@ -13,10 +13,10 @@ from kcluster.basics.model import NO_LEADER, TopicPartition, pluralize
 from kcluster.cli.commands import cleanup, offsets
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.admin_access import (
+    cluster_hint_options,
     explain_errors,
     ignore_missing_topic,
     open_admin,
-    target_options,
     to_usage_error,
 )
 from kcluster.cli.framework.ineffective_configs import note_ineffective_configs
@@ -37,7 +37,7 @@ from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.settings import (
     alter_configs,
     corrected_options,
-    format_x_options,
+    format_config_options,
     print_configs,
 )
 from kcluster.client.admin import Admin
@@ -90,7 +90,7 @@ def create(
             if if_not_exists and error.code is ErrorCode.TOPIC_ALREADY_EXISTS:
                 output.note(f"topic {name} already exists, and keeps its partitions and settings")
                 return
-            hint = _creation_hint(admin, topic, error, target_options(cluster, bootstrap))
+            hint = _creation_hint(admin, topic, error, cluster_hint_options(cluster, bootstrap))
             raise to_usage_error(f"topic {name} was not created", error, hint) from None
     note_ineffective_configs(topic.configs)
     count = pluralize(created.partitions, "partition")
@@ -101,29 +101,31 @@ def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, hint_options:
     """Return the command to try after the cluster has refused to create the topic."""
     name, partitions, replicas = topic.name, topic.partitions, topic.replicas
 
-    def retry_command(name: str, partitions: int, replicas: int, options: str = "") -> str:
+    def suggested_create_command(
+        name: str, partitions: int, replicas: int, options: str = ""
+    ) -> str:
         counts = {"-p": partitions, "-r": replicas}
         flags = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
-        configs = options or format_x_options(topic.configs)
+        configs = options or format_config_options(topic.configs)
         return command_with_name("topic create", name, f"{flags}{configs}{hint_options}")
 
     match error.code:
         case ErrorCode.TOPIC_ALREADY_EXISTS:
             return command_with_name("topic describe", name, hint_options)
         case ErrorCode.INVALID_REPLICATION_FACTOR if replicas != -1 and replicas < 1:
-            return retry_command(name, partitions, -1)
+            return suggested_create_command(name, partitions, -1)
         case ErrorCode.INVALID_REPLICATION_FACTOR:
             brokers = len(admin.broker_ids())
             if replicas == -1 or brokers < replicas:
-                return retry_command(name, partitions, brokers)
+                return suggested_create_command(name, partitions, brokers)
             return f"kcluster status{hint_options}"
         case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
-            return retry_command(name, -1, replicas)
+            return suggested_create_command(name, -1, replicas)
         case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
-            return retry_command(valid, partitions, replicas)
+            return suggested_create_command(valid, partitions, replicas)
         case ErrorCode.INVALID_CONFIG:
             if options := corrected_options("topic", topic.configs, [], error):
-                return retry_command(name, partitions, replicas, options)
+                return suggested_create_command(name, partitions, replicas, options)
             return "kcluster topic create --help"
     return f"kcluster topic ls{hint_options}"
 
@@ -177,7 +179,10 @@ def describe(
 
 
 def _describe_topic(name: str, cluster: str, bootstrap: str | None, output_format: Format) -> None:
-    at, is_local = target_options(cluster, bootstrap), connection_options.is_local(bootstrap)
+    at, is_local = (
+        cluster_hint_options(cluster, bootstrap),
+        connection_options.is_local_target(bootstrap),
+    )
     with open_admin(cluster, bootstrap) as admin:
         with explain_errors(f"there is no topic {name}", f"kcluster topic ls{at}", admin, name):
             [topic] = admin.topics([name])
@@ -269,7 +274,7 @@ def config(
     kcluster topic config orders -X retention.ms=60000
     """
     changes = parse_settings(pairs)
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, if_exists=if_exists):
         if changes or removed:
             _alter_configs(admin, name, changes, removed or [], at)
@@ -302,7 +307,7 @@ def alter(
         what = f"topic alter {name}: nothing to change"
         why = "-p, -X or --delete-config is required"
         raise InvalidInput(what, why, command_with_name("topic alter", name, " -p 12"))
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, if_exists=if_exists):
         if partitions is not None:
             what = f"no partitions were added to topic {name}"
@@ -353,7 +358,7 @@ def delete(
     \b
     kcluster topic delete orders clicks
     """
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     with open_admin(cluster, bootstrap) as admin:
         names = list(dict.fromkeys(names))
         what = f"topic {names[0]} was" if len(names) == 1 else "the topics were"

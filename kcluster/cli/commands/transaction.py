@@ -10,16 +10,16 @@ from typing import Any
 import typer
 from msgspec.structs import asdict
 
-from kcluster.basics.command_hints import command_with_name, rewrite_commands, shell_quote
+from kcluster.basics.command_hints import command_with_name, make_hints_runnable, shell_quote
 from kcluster.basics.model import TopicPartition, duration_text, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import (
+    cluster_hint_options,
     find_partitions,
     format_partitions,
-    open_coordinator_admin,
+    open_group_or_txn_admin,
     partitions_json,
     similar_names_text,
-    target_options,
 )
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -58,7 +58,7 @@ def ls(
     \b
     kcluster transaction ls
     """
-    with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
+    with open_group_or_txn_admin(cluster, bootstrap, SUBJECT) as admin:
         transactions = admin.describe_transactions()
         hanging = [txn for txn in admin.open_transactions() if txn.transaction is None]
     now_ms = _now_ms()
@@ -88,7 +88,7 @@ def _print_list(
         rows.append([None, "Hanging", age, partition, txn.producer_id, txn.producer_epoch, None])
     output.table(columns, rows, numbers=columns[4:])
     for txn in hanging:
-        command = _abort_command(txn)
+        command = _abort_command_hint(txn)
         output.note(f"{_partition_of(txn)} has a hanging transaction; to end it: {command}")
 
 
@@ -113,8 +113,8 @@ def describe(
     kcluster transaction describe billing
     kcluster transaction describe orders-0
     """
-    at = target_options(cluster, bootstrap)
-    with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
+    at = cluster_hint_options(cluster, bootstrap)
+    with open_group_or_txn_admin(cluster, bootstrap, SUBJECT) as admin:
         described = admin.describe_transactions(names)
         partitions = {tp for txn in described for tp in txn.partitions}
         for name in set(names) - {txn.transactional_id for txn in described}:
@@ -218,7 +218,7 @@ def explain_stable_offset(
         f"{tp}: the last stable offset has been {offset} for {age}, because of {whose};"
         f" the high watermark is {high_watermark}"
     )
-    output.print_line(f"  to end it: {rewrite_commands(_abort_command(first))}")
+    output.print_line(f"  to end it: {make_hints_runnable(_abort_command_hint(first))}")
 
 
 def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark: int) -> int:
@@ -232,7 +232,7 @@ def _start_time_ms(txn: OpenTransaction) -> int:
     return txn.last_timestamp if started_ms is None else started_ms
 
 
-def _abort_command(txn: OpenTransaction) -> str:
+def _abort_command_hint(txn: OpenTransaction) -> str:
     if txn.transaction is not None:
         return command_with_name("transaction abort", txn.transaction.transactional_id)
     partition = str(_partition_of(txn))
@@ -282,12 +282,12 @@ def abort(
     kcluster transaction abort billing
     kcluster transaction abort orders-0 --offset 118 --confirm orders-0
     """
-    at = target_options(cluster, bootstrap)
+    at = cluster_hint_options(cluster, bootstrap)
     if offset is not None:
         tp = parse_partition(name, f"kcluster transaction abort orders-0 --offset {offset}")
         options = f" --offset {offset}{at}"
         _confirm_abort(f"abort the transaction at offset {offset} of {tp}?", name, confirm, options)
-        with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
+        with open_group_or_txn_admin(cluster, bootstrap, SUBJECT) as admin:
             _find_partitions(admin, name, at)
             try:
                 admin.abort_transaction(tp, offset)
@@ -298,7 +298,7 @@ def abort(
                 raise UsageError("nothing was aborted", str(error), hint) from None
         output.success(f"the transaction at offset {offset} of {tp} is aborted")
         return
-    with open_coordinator_admin(cluster, bootstrap, SUBJECT) as admin:
+    with open_group_or_txn_admin(cluster, bootstrap, SUBJECT) as admin:
         transactions = admin.describe_transactions([name])
         if not transactions:
             _find_partitions(admin, name, at)

@@ -16,14 +16,14 @@ import typer
 from kcluster.basics.limits import FIRST_ID_MAX
 from kcluster.basics.model import COORDINATOR, REGISTRY
 from kcluster.cli.commands.top import run_tui, why_no_tui
-from kcluster.cli.framework import connection_options, defaults, output, prestart
+from kcluster.cli.framework import connection_options, option_defaults, output, supervisor_prestart
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
-    cluster_option,
+    format_cluster_option,
     parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import TYPED, flag, option, source_of
+from kcluster.cli.framework.parameters import TYPED, flag, option, value_source
 from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.framework.start_options import (
     Acls,
@@ -41,7 +41,7 @@ from kcluster.cli.framework.start_options import (
     Tls,
     cluster_arguments,
 )
-from kcluster.cli.reports.recovery import RecoveryLine
+from kcluster.cli.reports.recovery import RecoveryProgressLine
 from kcluster.cluster import starting
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
@@ -135,7 +135,7 @@ def up(
         "-f, --file FILE",
         "Read options from this file instead of ./kcluster.toml; see kcluster config --help.",
         is_eager=True,
-        callback=defaults.use_config_file,
+        callback=option_defaults.use_config_file,
     ),
     dry_run: bool = flag("--dry-run", "Only check the options and the file, and list the changes."),
 ) -> int:
@@ -160,12 +160,12 @@ def up(
     kcluster up --tls --auth scram --acls
     kcluster up --schema-registry   # see docs/guides/schemas.md
     """
-    typed = {name for name in context.params if source_of(context, name) == TYPED}
+    typed = {name for name in context.params if value_source(context, name) == TYPED}
     if attached:
         if "KCLUSTER_RUN" in os.environ and typed <= {"attached", "ephemeral", "quiet"}:
-            from kcluster.cli.attached import serve_stdin_commands
+            from kcluster.cli.stdin_commands import serve_stdin_commands
 
-            prestart.take_supervisor().close()
+            supervisor_prestart.take_supervisor().close()
             serve_stdin_commands(os.environ.get("KCLUSTER_CLUSTER", cluster), is_shared=True)
             return 0
         if other := typed & {"detach", "dir"}:
@@ -198,10 +198,12 @@ def up(
     if dry_run:
         from kcluster.cli.reports.start_plan import print_plan
 
-        prestart.take_supervisor().close()
+        supervisor_prestart.take_supervisor().close()
         print_plan(description)
         return 0
-    code = _UpCommand(description, prestart.take_supervisor(), has_tui, attached, metrics).run()
+    code = _UpCommand(
+        description, supervisor_prestart.take_supervisor(), has_tui, attached, metrics
+    ).run()
     if has_tui and not code:
         run_tui(cluster, registry=connection_options.find_registry(cluster, None, None))
     return code
@@ -217,7 +219,7 @@ class _UpCommand(msgspec.Struct):
     leaving the TUI whether to stop it."""
     _is_attached: bool
     _metrics_port: int | None
-    _recovery: RecoveryLine = msgspec.field(default_factory=RecoveryLine)
+    _recovery: RecoveryProgressLine = msgspec.field(default_factory=RecoveryProgressLine)
     _interrupts: int = 0
     _passed_on: int = 0
     """The number of interrupts that have been forwarded to the supervisor."""
@@ -245,7 +247,7 @@ class _UpCommand(msgspec.Struct):
             if self._was_running:
                 return code
             if self._is_attached:
-                self._serve_commands(is_complete=not code)
+                self._serve_stdin_commands(is_fully_started=not code)
             else:
                 self._print_next_steps()
             if is_detached and not self._interrupts:
@@ -264,18 +266,18 @@ class _UpCommand(msgspec.Struct):
         """Start the cluster, create its topics, users and so on, and serve its metrics. Once the
         cluster is up, an error is only printed, and its exit code is returned."""
         code = 0
-        for step in (self._start_with_content, self._serve_metrics):
+        for step in (self._start_and_apply_project, self._serve_metrics):
             try:
                 step()
             except UsageError as problem:
                 if not self._is_up:
                     raise
-                output.error(problem)
+                output.print_error(problem)
                 code = problem.exit_code
         return code
 
-    def _start_with_content(self) -> None:
-        self._dropped = self._description.dropped_configs()
+    def _start_and_apply_project(self) -> None:
+        self._dropped = self._description.configs_dropped_on_restart()
         starting.start(
             self._description, self._launch, self._print_start_event, output.note, output.warning
         )
@@ -309,7 +311,7 @@ class _UpCommand(msgspec.Struct):
             case "recovering":
                 self._recovery.show_recovery(line["id"], line["done_bytes"], line["total_bytes"])
             case "ready":
-                self._recovery.end(line["id"])
+                self._recovery.erase(line["id"])
                 names = {COORDINATOR: "coordinator", REGISTRY: "registry"}
                 who = names.get(line["id"]) or f"broker {line['id']}"
                 output.success(f"{who:<12} {line['text']:<16} {line['elapsed_ms']:>6.0f} ms")
@@ -328,21 +330,21 @@ class _UpCommand(msgspec.Struct):
 
     def _print_dropped_configs(self) -> None:
         for name, value in self._dropped.items():
-            from kcluster.config.startup_settings import weakens_security
+            from kcluster.config.startup_settings import reset_weakens_security
 
             dropped = f"dropped -X {name}={value} of the last start"
-            if weakens_security(name, value):
+            if reset_weakens_security(name, value):
                 output.warning(f"{dropped}, so the cluster is less secure; give that option again")
             else:
                 output.note(dropped)
 
-    def _serve_commands(self, *, is_complete: bool) -> None:
+    def _serve_stdin_commands(self, *, is_fully_started: bool) -> None:
         """Run the commands on standard input, then kill the cluster. If the start was not complete,
         run none, so that no test gets a partly set up cluster."""
-        from kcluster.cli.attached import serve_stdin_commands
+        from kcluster.cli.stdin_commands import serve_stdin_commands
 
         try:
-            if is_complete:
+            if is_fully_started:
                 serve_stdin_commands(self._description.name)
         finally:
             output.be_quiet_if(is_wanted=True)
@@ -351,7 +353,7 @@ class _UpCommand(msgspec.Struct):
     def _print_next_steps(self) -> None:
         output.note("try next:")
         for command in ("produce orders", "kill-broker --random", "top"):
-            output.note(f"  kcluster {command}{cluster_option(self._description.name)}")
+            output.note(f"  kcluster {command}{format_cluster_option(self._description.name)}")
         if not self._description.detached:
             output.note("Ctrl-C stops the cluster and keeps its data")
 

@@ -20,7 +20,7 @@ from kcluster.cli.framework.options import (
     IfExists,
     IfNotExists,
     OutputFormat,
-    cluster_option,
+    format_cluster_option,
 )
 from kcluster.cli.framework.parameters import argument, shared_option
 from kcluster.cli.framework.printer import Table, display
@@ -82,7 +82,7 @@ def add(
             if if_not_exists:
                 output.note(f"user {name} already exists, and keeps the present password")
                 return
-            hint = command_with_name("user password", name, cluster_option(cluster))
+            hint = command_with_name("user password", name, format_cluster_option(cluster))
             raise UsageError(f"there is a user {name} already", "", hint)
         _set_password(admin, cluster, name, password)
 
@@ -116,7 +116,7 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
     """
     if name == passwords.ADMIN:
         why = "a cluster with authentication always has this user"
-        hint = command_with_name("user password", name, cluster_option(cluster))
+        hint = command_with_name("user password", name, format_cluster_option(cluster))
         raise UsageError(f"{name} cannot be removed", why, hint)
     with _admin_for_user_change(name, cluster) as admin:
         users = admin.describe_user_scram_credentials()
@@ -174,14 +174,14 @@ def _list_users(cluster: str) -> dict[str, list[ScramCredentialInfo]]:
 
 
 def _admin_for_user_change(name: str, cluster: str) -> AbstractContextManager[Admin]:
-    hint = f"kcluster user ls{cluster_option(cluster)}"
+    hint = f"kcluster user ls{format_cluster_option(cluster)}"
     return open_local_admin(cluster, f"the user {name} was not changed", hint)
 
 
 def _check_user_exists(name: str, users: Collection[str], cluster: str) -> None:
     """Raise NotFound if `name` is not among `users`."""
     if name not in users:
-        hint = f"kcluster user ls{cluster_option(cluster)}"
+        hint = f"kcluster user ls{format_cluster_option(cluster)}"
         raise NotFound(f"there is no user {name}", similar_names_text(name, users), hint)
 
 

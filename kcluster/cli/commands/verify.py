@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 import typer
 from msgspec.structs import replace
 
-from kcluster.basics.model import COORDINATOR, pluralize, process_output_id
+from kcluster.basics.model import COORDINATOR, pluralize, process_id_for_json
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
-from kcluster.cli.framework.printer import display_object
+from kcluster.cli.framework.printer import print_json_or_text
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import EXIT_CHECK_FAILED
 from kcluster.supervisor_client.find import recorded_cluster
@@ -42,8 +42,10 @@ def verify(
     """
     first_id = recorded_cluster(cluster)[1].first_id
     report = verify_files(cluster)
-    damage = [replace(d, broker=process_output_id(d.broker, first_id)) for d in report.damage]
-    display_object(output_format, partial(_print_report, report), replace(report, damage=damage))
+    damage = [replace(d, broker=process_id_for_json(d.broker, first_id)) for d in report.damage]
+    print_json_or_text(
+        output_format, partial(_print_report, report), replace(report, damage=damage)
+    )
     return EXIT_CHECK_FAILED if report.damage else 0
 
 
@@ -57,7 +59,7 @@ def verify_files(cluster: str) -> VerifyReport:
         return checking.verify_cluster(target, None)
     from rich.progress import Progress
 
-    with Progress(console=output.console(is_error=True), transient=True) as bar:
+    with Progress(console=output.make_console(is_error=True), transient=True) as bar:
         task = bar.add_task("verify", total=None)
 
         def update_progress(partition: str, done: int, total: int) -> None:

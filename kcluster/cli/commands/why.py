@@ -19,7 +19,7 @@ from kcluster.basics.model import (
     similar_names,
 )
 from kcluster.cli.framework import output
-from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, wall_time_ago
+from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, parse_since_ms
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import traits
@@ -28,7 +28,7 @@ from kcluster.observe.local_time import format_local_time
 from kcluster.wire.bus.events import format_isr
 
 if TYPE_CHECKING:
-    from kcluster.observe.causes import PartitionChange, PartitionHistory
+    from kcluster.observe.partition_history import PartitionChange, PartitionHistory
     from kcluster.observe.rebalances import GroupHistory
     from kcluster.observe.redeliveries import ReturnedRecords
     from kcluster.wire.bus.events import ClusterEvent
@@ -77,12 +77,12 @@ def why(
     kcluster why orders-0 --since 10m
     kcluster why group:billing
     """
-    from kcluster.observe.causes import empty_history, explain_partitions
+    from kcluster.observe.partition_history import empty_history, explain_partitions
     from kcluster.observe.redeliveries import returned_records
     from kcluster.processes.datadir.journal import read_events
     from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
 
-    since_ms = wall_time_ago(since)
+    since_ms = parse_since_ms(since)
     if partition.startswith(GROUP_PREFIX):
         group = partition.removeprefix(GROUP_PREFIX)
         _explain_group_changes(group, cluster, since_ms, output_format)
@@ -96,7 +96,7 @@ def why(
     ]
     returned: dict[TopicPartition, list[ReturnedRecords]] = {tp: [] for tp in partitions}
     about_them = (event for event in events if (event.topic, event.partition) in returned)
-    for records in _unaccepted_since(returned_records(about_them), since_ms):
+    for records in _unaccepted_records_since(returned_records(about_them), since_ms):
         returned[TopicPartition(records.topic, records.partition)].append(records)
 
     def print_text() -> None:
@@ -109,7 +109,7 @@ def why(
         if led and lock_holder_pid(directory) is not None:
             _explain_open_transactions(led, cluster)
             if any(directory.glob(f"broker-*/{SHARE_STATE_TOPIC}-*")):
-                _explain_in_flight(cluster, None, led)
+                _explain_share_in_flight(cluster, None, led)
 
     parts = [
         asdict(history)
@@ -149,8 +149,10 @@ def _may_have_leader(history: PartitionHistory) -> bool:
     )
 
 
-def _unaccepted_since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
-    return [records for records in returned if records.last.at_ms >= since_ms]
+def _unaccepted_records_since(
+    returned: Iterable[ReturnedRecords], since_ms: int
+) -> list[ReturnedRecords]:
+    return [records for records in returned if records.last_delivery.at_ms >= since_ms]
 
 
 def _print_unaccepted_records(returned: Sequence[ReturnedRecords]) -> None:
@@ -159,22 +161,22 @@ def _print_unaccepted_records(returned: Sequence[ReturnedRecords]) -> None:
     if returned:
         output.print_line("")
         output.print_line("records that were not accepted, those with the most deliveries first:")
-        _print_lines(redelivery_lines(returned))
+        _print_timestamped_lines(redelivery_lines(returned))
 
 
-def _print_lines(lines: Iterable[tuple[int | None, str, str]]) -> None:
+def _print_timestamped_lines(lines: Iterable[tuple[int | None, str, str]]) -> None:
     for at_ms, kind, text in lines:
         at = " " * len(format_local_time(0)) if at_ms is None else format_local_time(at_ms)
         output.print_buffered_line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
 
 
-def _explain_in_flight(
+def _explain_share_in_flight(
     cluster: str, group: str | None, partitions: Sequence[TopicPartition]
 ) -> None:
     """Print which records block a share group at present. A `group` of None means all groups, and
     an empty `partitions` means all partitions."""
     from kcluster.cli.reports.share_group import request_in_flight_records
-    from kcluster.observe.shares import describe_full_partition, describe_most_redelivered
+    from kcluster.observe.share_groups import describe_lock_limit_reached, describe_most_redelivered
 
     try:
         groups = request_in_flight_records(cluster, group)
@@ -183,7 +185,7 @@ def _explain_in_flight(
         return
     for name, by_partition in sorted(groups.items()):
         states = [state for tp, state in by_partition.items() if not partitions or tp in partitions]
-        texts = describe_most_redelivered(states), describe_full_partition(states)
+        texts = describe_most_redelivered(states), describe_lock_limit_reached(states)
         for text in filter(None, texts):
             output.print_buffered_line(f"now in group {name}: {text}")
 
@@ -215,14 +217,14 @@ def _print_history(history: PartitionHistory, since_ms: int) -> None:
     for end in history.earlier_ends:
         if end.at_ms >= since_ms:
             output.print_line(f"{format_local_time(end.at_ms)}  {end}")
-    _print_journal_start(history, "partitions")
+    _note_truncated_history(history, "partitions")
     for change in changes:
         output.print_line(f"{format_local_time(change.at_ms)}  {change}")
     if not changes:
         output.note("no changes in that time" if since_ms else "no changes are stored")
 
 
-def _print_journal_start(history: PartitionHistory | GroupHistory, kind: str) -> None:
+def _note_truncated_history(history: PartitionHistory | GroupHistory, kind: str) -> None:
     """Print when the stored events begin, if earlier ones were deleted."""
     if not history.is_whole:
         begins = format_local_time(history.journal_begins_ms)
@@ -262,7 +264,7 @@ def _explain_group_changes(
     history = explain_group(list(read_events(directory / "logs")), group, format_local_time)
     if not history.entries and not history.returned:
         # A group may have only offsets, or its events may have been deleted.
-        live = _live_groups(cluster) if lock_holder_pid(directory) is not None else None
+        live = _fetch_group_names(cluster) if lock_holder_pid(directory) is not None else None
         known = groups_in_journal(directory / "logs").union(live or ())
         if group not in known:
             similar = printable(", ".join(similar_names(group, known)))
@@ -272,15 +274,15 @@ def _explain_group_changes(
             raise NotFound(f"{what} {group}", why, hint)
     ongoing = [entry for entry in history.entries[-1:] if entry.is_unfinished]
     entries = [e for e in history.entries if (e.ended_ms or e.at_ms) >= since_ms or e in ongoing]
-    returned = _unaccepted_since(history.returned, since_ms)
+    returned = _unaccepted_records_since(history.returned, since_ms)
     recent = replace(history, entries=entries, returned=returned)
 
     def print_text() -> None:
-        _print_group(recent, since_ms)
+        _print_group_history(recent, since_ms)
         if lock_holder_pid(directory) is None:
             return
         if history.returned or any(entry.kind == "epoch" for entry in history.entries):
-            _explain_in_flight(cluster, group, ())
+            _explain_share_in_flight(cluster, group, ())
         if ongoing:
             _explain_group_not_ready(cluster, group)
 
@@ -313,7 +315,7 @@ def _refuse_bare_group_name(name: str, cluster: str) -> None:
         raise InvalidInput(f"{name!r} names a group, not a topic or partition", why, hint)
 
 
-def _live_groups(cluster: str) -> list[str] | None:
+def _fetch_group_names(cluster: str) -> list[str] | None:
     """Return the groups of a running cluster, or None when it does not respond."""
     from kcluster.client.admin import Admin
 
@@ -324,11 +326,11 @@ def _live_groups(cluster: str) -> list[str] | None:
         return None
 
 
-def _print_group(history: GroupHistory, since_ms: int) -> None:
+def _print_group_history(history: GroupHistory, since_ms: int) -> None:
     from kcluster.observe.rebalances import entry_lines
 
-    _print_journal_start(history, "groups")
-    _print_lines(line for entry in history.entries for line in entry_lines(entry))
+    _note_truncated_history(history, "groups")
+    _print_timestamped_lines(line for entry in history.entries for line in entry_lines(entry))
     if not history.entries:
         output.note("no rebalances in that time" if since_ms else "no rebalances are stored")
     _print_unaccepted_records(history.returned)

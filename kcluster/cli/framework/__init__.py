@@ -1,22 +1,22 @@
 """This package has what commands share to read their command line, to connect and to print.
 
 Declaring and reading options:
-loader                 finds the module of a command
+command_loader         finds the module of a command
 traits                 declares whether a command only reads, deletes data, or asks first
 parameters             declares options and arguments, and reads their values
 numbers                reads the values that are numbers, sizes and durations
 options                declares options that several commands have
 start_options          declares the options of `up` and `run`
 ineffective_configs    warns about topic configs that have no effect
-defaults               takes option values from config files and environment variables
+option_defaults        takes option values from config files and environment variables
 
 Choosing and using a cluster:
-precedence             chooses the cluster when several places name one
+option_precedence      chooses the cluster when several places name one
 connection_options     says how a command connects and authenticates to brokers
 registry_options       says how a command authenticates to a schema registry
 read_only_guard        refuses, announces or confirms a change of a cluster with a saved name
 admin_access           opens an Admin, and turns its errors into messages for the user
-prestart               starts the supervisor before `up` has parsed its command line
+supervisor_prestart    starts the supervisor before `up` has parsed its command line
 signal_handlers        handles signals while a command runs
 
 Printing and helping:
@@ -24,6 +24,6 @@ output                 prints data to standard output, and notes and errors to s
 printer                prints the result of a command as text or as JSON
 table                  lays out a table without importing rich
 suggest                corrects wrong command lines
-foreign_commands       maps the commands and options of other tools to ours
+other_tool_commands    maps the commands and options of other tools to ours
 completion_candidates  finds what a shell offers for completion
 """

@@ -16,10 +16,10 @@ from kcluster.basics.model import (
     similar_names,
 )
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.options import cluster_option
+from kcluster.cli.framework.options import format_cluster_option
 from kcluster.cli.reports import wait_reasons
 from kcluster.client.admin import GROUPS_MS, Admin, connect_admin
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.admin import OPERATION_MS
 from kcluster.errors import ApiError, ErrorCode, NotFound, TimedOut, UsageError
 
@@ -28,7 +28,10 @@ from kcluster.errors import ApiError, ErrorCode, NotFound, TimedOut, UsageError
 def open_local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
     """Open an Admin for a command that works only with a cluster of this machine. An ApiError in
     the `with` block becomes a UsageError that says `what` failed."""
-    with wait_reasons.show_reasons(), connect_admin(Target(cluster=cluster)) as admin:
+    with (
+        wait_reasons.print_client_warnings(),
+        connect_admin(ConnectionTarget(cluster=cluster)) as admin,
+    ):
         try:
             yield admin
         except ApiError as error:
@@ -41,12 +44,15 @@ def open_local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
 def open_admin(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
     """Open an Admin for the cluster at `bootstrap`, or for `cluster` if that is None. An ApiError
     that the `with` block does not handle becomes a UsageError."""
-    with wait_reasons.show_reasons(), _connect_admin(cluster, bootstrap, OPERATION_MS) as admin:
+    with (
+        wait_reasons.print_client_warnings(),
+        _connect_admin(cluster, bootstrap, OPERATION_MS) as admin,
+    ):
         try:
             yield admin
         except ApiError as error:
             why = "" if str(error) == error.code.name else error.code.name
-            hint = f"kcluster topic ls{target_options(cluster, bootstrap)}"
+            hint = f"kcluster topic ls{cluster_hint_options(cluster, bootstrap)}"
             raise UsageError(str(error), why, hint) from None
 
 
@@ -54,11 +60,11 @@ def _connect_admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admi
     return connect_admin(connection_options.broker_target(cluster, bootstrap), timeout_ms)
 
 
-def target_options(cluster: str, bootstrap: str | None) -> str:
+def cluster_hint_options(cluster: str, bootstrap: str | None) -> str:
     """Return the options that a hint has to repeat so that its command uses the same cluster, such
     as " -c NAME". Empty for the default cluster."""
     has_name = bootstrap is None or is_saved_cluster()
-    return cluster_option(cluster) if has_name else f" -b {bootstrap}"
+    return format_cluster_option(cluster) if has_name else f" -b {bootstrap}"
 
 
 @contextmanager
@@ -93,17 +99,20 @@ def ignore_missing_topic(topic: str, *, if_exists: bool) -> Iterator[None]:
 
 
 @contextmanager
-def open_coordinator_admin(
+def open_group_or_txn_admin(
     cluster: str, bootstrap: str | None = None, subject: str = "consumer groups"
 ) -> Iterator[Admin]:
     """Open an Admin for requests to group or transaction coordinators. `subject` names what they
     are about, for error messages. An ApiError in the `with` block becomes a UsageError."""
-    with wait_reasons.show_reasons(), _connect_admin(cluster, bootstrap, GROUPS_MS) as admin:
+    with (
+        wait_reasons.print_client_warnings(),
+        _connect_admin(cluster, bootstrap, GROUPS_MS) as admin,
+    ):
         try:
             yield admin
         except ApiError as error:
             kind = TimedOut if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
-            hint = f"kcluster status{target_options(cluster, bootstrap) or f' -c {cluster}'}"
+            hint = f"kcluster status{cluster_hint_options(cluster, bootstrap) or f' -c {cluster}'}"
             raise kind(f"the request about {subject} failed", error.with_code, hint) from None
 
 
@@ -122,7 +131,7 @@ def partitions_json(partitions: Iterable[TopicPartition]) -> list[dict[str, obje
     return [tp._asdict() for tp in partitions]
 
 
-def note_deleted_records(counts: Mapping[TopicPartition, int]) -> None:
+def note_deleted_unread(counts: Mapping[TopicPartition, int]) -> None:
     """Print how many records of which partitions were deleted before they were read, if any."""
     if counts:
         deleted = deleted_unread_text(sum(counts.values()))
@@ -134,7 +143,7 @@ def find_partitions(
 ) -> list[TopicPartition]:
     """Return the partitions that these strings name, sorted. Each is `TOPIC` or `TOPIC-P`. If there
     is both a topic `a-1` and a partition 1 of topic `a`, `a-1` is the topic. Raises NotFound when
-    there is neither. `hint_options` is the result of `target_options`."""
+    there is neither. `hint_options` is the result of `cluster_hint_options`."""
     counts = {topic.name: len(topic.partitions) for topic in admin.topics(internal=True)}
     partitions: set[TopicPartition] = set()
     for text in texts:

@@ -61,9 +61,9 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
 
 
 def _command_candidates(name: str, before: Sequence[str], current: str) -> Candidates:
-    from kcluster.cli.framework import loader
+    from kcluster.cli.framework import command_loader
 
-    command = loader.cached_commands(name)
+    command = command_loader.cached_commands(name)
     path: list[str] = []
     rest = list(before)
     while hasattr(command, "commands") and rest:
@@ -118,7 +118,7 @@ def _value_candidates(
         yield from _snapshot_candidates(_selected_cluster(before))
         return
     if metavar == "LINK":
-        yield from _link_candidates(_selected_cluster(before))
+        yield from _network_link_candidates(_selected_cluster(before))
         return
     if "group:NAME" in words:
         yield from _group_candidates(_selected_cluster(before), current)
@@ -150,10 +150,10 @@ def _selected_cluster(before: Sequence[str]) -> str:
     joined = [word.partition("=")[2] for word in before if word.startswith("--cluster=")]
     if joined or "KCLUSTER_CLUSTER" in os.environ:
         return joined[-1] if joined else os.environ["KCLUSTER_CLUSTER"]
-    from kcluster.cli.framework import defaults
+    from kcluster.cli.framework import option_defaults
 
-    values = defaults.read_values(defaults.existing_config_files())
-    value, _ = values.get((defaults.CLUSTER,), (DEFAULT_CLUSTER, None))
+    values = option_defaults.read_values(option_defaults.existing_config_files())
+    value, _ = values.get((option_defaults.CLUSTER,), (DEFAULT_CLUSTER, None))
     return str(value)
 
 
@@ -177,7 +177,7 @@ def _broker_candidates(cluster: str) -> Candidates:
         yield str(broker.id), f"port {broker.port}"
 
 
-def _link_candidates(cluster: str) -> Candidates:
+def _network_link_candidates(cluster: str) -> Candidates:
     brokers = [id for id, _ in _broker_candidates(cluster)]
     yield from ((f"{first}-{other}", "") for first, other in combinations(brokers, 2))
     yield from ((f"{id}-{name}", "") for id in brokers for name in CONTROLLER_NAMES)

@@ -20,7 +20,7 @@ from kcluster.cli.framework.parameters import flag, option
 from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
     from kcluster.registry.client import RegistryClient
 
 _given: dict[str, Any] = {}
@@ -60,7 +60,7 @@ def resolve_bootstrap(context: typer.Context, bootstrap: str | None) -> str | No
     return saved.bootstrap
 
 
-def security_options(
+def declare_security_options(
     tls: bool = flag("--tls", "Encrypt connections with TLS.", callback=_store_option),
     ca: str | None = option(
         "--ca FILE",
@@ -82,7 +82,7 @@ def security_options(
     """Declare the TLS and authentication options of each command that has --bootstrap."""
 
 
-def registry_options(
+def declare_registry_options(
     registry_ca: str | None = option(
         "--registry-ca FILE",
         "Certificates to trust for the registry, as PEM.",
@@ -100,7 +100,7 @@ def registry_options(
     """Declare the options of each command that has --registry."""
 
 
-def broker_target(cluster: str, bootstrap: str | None) -> Target:
+def broker_target(cluster: str, bootstrap: str | None) -> ConnectionTarget:
     """Return the address and security settings for the brokers at `bootstrap`, or for those of
     `cluster` if that is None.
 
@@ -110,7 +110,7 @@ def broker_target(cluster: str, bootstrap: str | None) -> Target:
     return _apply_read_only(to, cluster) if command_hints.is_saved_cluster() else to
 
 
-def _apply_read_only(target: Target, name: str) -> Target:
+def _apply_read_only(target: ConnectionTarget, name: str) -> ConnectionTarget:
     """Return the target, marked as read-only if the cluster `name` was saved as read-only."""
     from dataclasses import replace
 
@@ -120,7 +120,7 @@ def _apply_read_only(target: Target, name: str) -> Target:
     return replace(target, is_read_only=saved is not None and saved.is_read_only)
 
 
-def is_local(bootstrap: str | None) -> bool:
+def is_local_target(bootstrap: str | None) -> bool:
     """Whether the command is for a cluster of this machine."""
     return bootstrap is None and ("client_config" not in _given or command_hints.is_local_cluster())
 
@@ -130,11 +130,11 @@ def find_registry(cluster: str, bootstrap: str | None, url: str | None) -> Regis
     name, the properties file or the local cluster. Without a registry, return None and import no
     code for it."""
     given, file = _registry_values(cluster, url), _security_values(cluster).get("client_config", "")
-    if (client := _named_registry(given, file)) is not None:
+    if (client := _configured_registry(given, file)) is not None:
         return client
     from kcluster.supervisor_client.find import running_cluster
 
-    if is_local(bootstrap) and (url := running_cluster(cluster).registry_url):
+    if is_local_target(bootstrap) and (url := running_cluster(cluster).registry_url):
         from kcluster.cli.framework.registry_options import local_client
 
         return local_client(cluster, url, broker_target(cluster, None).security, given)
@@ -149,7 +149,7 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
     client = find_registry(cluster, bootstrap, url)
     if client is not None:
         return client
-    if is_local(bootstrap):
+    if is_local_target(bootstrap):
         why = "it was started without --schema-registry; for another registry, use --registry URL"
         hint = "kcluster down && kcluster up --schema-registry"
         raise UsageError(f"cluster {cluster} has no schema registry", why, hint)
@@ -157,26 +157,29 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
     raise InvalidInput("no schema registry is named", why, "--registry URL")
 
 
-class SaveRequest(NamedTuple):
+class SaveClusterOption(NamedTuple):
     """The name under which a cluster is to be saved."""
 
     name: str
     is_read_only: bool
 
 
-def parse_save_options(save: str | None, save_read_only: str | None) -> SaveRequest | None:
+def parse_save_options(save: str | None, save_read_only: str | None) -> SaveClusterOption | None:
     """Return what --save or --save-read-only asks for. Raises UsageError if both are given."""
     if save_read_only is None:
-        return None if save is None else SaveRequest(save, is_read_only=False)
+        return None if save is None else SaveClusterOption(save, is_read_only=False)
     if save is not None:
         why = "a command saves one name"
         raise InvalidInput("--save cannot be used with --save-read-only", why)
-    return SaveRequest(save_read_only, is_read_only=True)
+    return SaveClusterOption(save_read_only, is_read_only=True)
 
 
 def resolve_external_cluster(
-    cluster: str, bootstrap: str | None, save_request: SaveRequest | None, url: str | None = None
-) -> tuple[str, Target | None]:
+    cluster: str,
+    bootstrap: str | None,
+    save_request: SaveClusterOption | None,
+    url: str | None = None,
+) -> tuple[str, ConnectionTarget | None]:
     """Return the cluster's display name and its connection settings, or None in place of the
     settings for a local cluster. This is for commands that show a local cluster in more detail than
     any other.
@@ -197,7 +200,7 @@ def resolve_external_cluster(
     return cluster if command_hints.is_saved_cluster() else str(to.where).split(",")[0], to
 
 
-def saved_target(name: str) -> Target | None:
+def saved_target(name: str) -> ConnectionTarget | None:
     """Return the cluster that is saved under this name, with its credentials, or None if there is
     none."""
     from kcluster.supervisor_client.saved_clusters import read_saved_cluster
@@ -208,16 +211,16 @@ def saved_target(name: str) -> Target | None:
     return _apply_read_only(_build_target(name, saved.bootstrap, _saved_values(name)), name)
 
 
-def resolve_copy_side(
+def resolve_copy_endpoint(
     name: str | None, file: str | None, url: str | None, option: str
-) -> tuple[Target, RegistryClient | None]:
+) -> tuple[ConnectionTarget, RegistryClient | None]:
     """Return the source or the target of `copy`, and its schema registry. `name` is a local name, a
     saved name or addresses; None for the addresses in the properties `file`. `url` is that of a
     registry, and `option` the one that gives `name`. Raises UsageError for a read-only name as the
     target."""
     from kcluster.client.security import properties
-    from kcluster.client.transport.connect import Target
-    from kcluster.registry.client import local_registry
+    from kcluster.client.transport.connect import ConnectionTarget
+    from kcluster.registry.client import local_registry_client
     from kcluster.supervisor_client.saved_clusters import read_saved_cluster, require_writable
 
     is_address = name is None or ":" in name
@@ -232,17 +235,19 @@ def resolve_copy_side(
         why = "the command does not know to which Kafka it has to connect"
         raise InvalidInput(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT")
     if file:
-        to = Target(address, None if address else name, properties.parse_security(settings, file))
+        to = ConnectionTarget(
+            address, None if address else name, properties.parse_security(settings, file)
+        )
     else:
         to = _build_target(str(name), address, values)
     to = _apply_read_only(to, str(name)) if saved else to
     given = _saved_values(str(name), of_registry=True) if saved else {}
     given = {"registry": url} if url else given
-    client = _named_registry(given, file or "")
-    return to, client or (None if address else local_registry(str(name)))
+    client = _configured_registry(given, file or "")
+    return to, client or (None if address else local_registry_client(str(name)))
 
 
-def _named_registry(option_values: Mapping[str, Any], file: str) -> RegistryClient | None:
+def _configured_registry(option_values: Mapping[str, Any], file: str) -> RegistryClient | None:
     """Return the registry that the options in `option_values` or the properties `file` name, if
     any."""
     settings = _read_properties(file) if file else {}
@@ -254,7 +259,9 @@ def _named_registry(option_values: Mapping[str, Any], file: str) -> RegistryClie
     return remote_client(option_values, file_url, settings, file)
 
 
-def _save_cluster(save_request: SaveRequest, cluster: str, target: Target, url: str | None) -> None:
+def _save_cluster(
+    save_request: SaveClusterOption, cluster: str, target: ConnectionTarget, url: str | None
+) -> None:
     """Check that the cluster is reachable, then save its address and connection options under the
     name in `save_request`, for later use with -c."""
     from kcluster.cli.framework import output
@@ -277,9 +284,9 @@ def _save_cluster(save_request: SaveRequest, cluster: str, target: Target, url: 
     target.connect().close()
     values = _security_values(cluster) | _registry_values(cluster, url)
     if "registry" in values:
-        from kcluster.registry.client import split_url
+        from kcluster.registry.client import split_url_credentials
 
-        values["registry"], user, password = split_url(values["registry"])
+        values["registry"], user, password = split_url_credentials(values["registry"])
         if user or password:
             output.note(
                 "the credentials in the URL of the registry are not saved; --registry-user and"
@@ -335,15 +342,21 @@ def _read_properties(file: str) -> dict[str, str]:
     from kcluster.cli.reports import wait_reasons
     from kcluster.client.security import properties
 
-    with wait_reasons.show_reasons():
+    with wait_reasons.print_client_warnings():
         return properties.read_properties(Path(file))
 
 
-def _build_target(cluster: str, bootstrap: str | None, option_values: Mapping[str, Any]) -> Target:
-    from kcluster.client.transport.connect import Target
+def _build_target(
+    cluster: str, bootstrap: str | None, option_values: Mapping[str, Any]
+) -> ConnectionTarget:
+    from kcluster.client.transport.connect import ConnectionTarget
 
     if not option_values:
-        return Target(bootstrap) if bootstrap is not None else Target(cluster=cluster)
+        return (
+            ConnectionTarget(bootstrap)
+            if bootstrap is not None
+            else ConnectionTarget(cluster=cluster)
+        )
     if "client_config" in option_values:
         return _target_from_file(cluster, bootstrap, option_values)
     from kcluster.client.security.settings import ClientSecurity
@@ -357,32 +370,32 @@ def _build_target(cluster: str, bootstrap: str | None, option_values: Mapping[st
 
         bootstrap, security = local_security(cluster, user or None, password)
         security = replace(security, has_tls=has_tls, ca=ca or security.ca)
-        return Target(bootstrap, security=security)
+        return ConnectionTarget(bootstrap, security=security)
     if user and not password:
         why = "kcluster knows only the passwords of users that it has made"
         hint = f"--user {command_hints.shell_quote(user)} --password-file FILE"
         raise InvalidInput("--user needs --password-file", why, hint)
     security = ClientSecurity(has_tls=has_tls, ca=ca, user=user, password=password)
-    return Target(bootstrap, security=security)
+    return ConnectionTarget(bootstrap, security=security)
 
 
 def _target_from_file(
     cluster: str, bootstrap: str | None, option_values: Mapping[str, Any]
-) -> Target:
+) -> ConnectionTarget:
     from kcluster.cli.reports import wait_reasons
     from kcluster.client.security import properties
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
 
     if len(option_values) > 1:
         other = next(name for name in option_values if name != "client_config").replace("_", "-")
         why = "the file has all security settings"
         raise InvalidInput(f"--{other} cannot be used with --client-config", why)
     file = option_values["client_config"]
-    with wait_reasons.show_reasons():
+    with wait_reasons.print_client_warnings():
         security = properties.parse_security(_read_properties(file), str(Path(file)))
-    if bootstrap is None and command_hints.cluster_option()[:1] != ("-c",):
+    if bootstrap is None and command_hints.current_cluster_option()[:1] != ("-c",):
         bootstrap = bootstrap_from_file(file) or _local_bootstrap(cluster, file)
-    return Target(bootstrap, cluster if bootstrap is None else None, security)
+    return ConnectionTarget(bootstrap, cluster if bootstrap is None else None, security)
 
 
 def _local_bootstrap(cluster: str, file: str) -> str:

@@ -90,7 +90,7 @@ class Acks(enum.StrEnum):
     NONE = "0"
 
     @property
-    def number(self) -> int:
+    def wire_value(self) -> int:
         """The value of `acks` in Kafka's protocol: -1, 1 or 0."""
         return -1 if self is Acks.ALL else int(self)
 
@@ -111,7 +111,7 @@ OutputFormat = Annotated[Format, shared_option("-o, --output", "Output format.")
 DEFAULT_CLUSTER = "dev"
 
 
-def cluster_option(cluster: str) -> str:
+def format_cluster_option(cluster: str) -> str:
     """Return " -c NAME" for the command in a hint, or "" for the default cluster."""
     return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
 
@@ -128,7 +128,7 @@ def check_confirmation(command: str, cluster: str, confirm: str | None, question
         raise UsageError(what, why, f"kcluster {command} -c {cluster} --confirm {cluster}")
 
 
-def broker_ids(texts: list[str] | None) -> list[int]:
+def parse_broker_ids(texts: list[str] | None) -> list[int]:
     """Parse broker ids from arguments such as "1", "broker-2" or "1,3", without duplicates.
 
     Raises UsageError when one is not a number.
@@ -144,8 +144,8 @@ def broker_ids(texts: list[str] | None) -> list[int]:
     return list(dict.fromkeys(ids))
 
 
-def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
-    """Like `broker_ids`, but "coordinator" and "controller" are accepted, too.
+def parse_process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
+    """Like `parse_broker_ids`, but "coordinator" and "controller" are accepted, too.
 
     `brokers` has the ids of the cluster's brokers. When no broker has the id 0, 0 means the
     controller.
@@ -155,7 +155,7 @@ def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
         if text in CONTROLLER_NAMES:
             chosen.append(COORDINATOR)
         else:
-            chosen += [bus_address_of_id(id, brokers) for id in broker_ids([text])]
+            chosen += [bus_address_of_id(id, brokers) for id in parse_broker_ids([text])]
     return list(dict.fromkeys(chosen))
 
 
@@ -169,7 +169,7 @@ def optional_seconds(text: str | None) -> float | None:
     return None if text is None else parse_duration_ms(text) / 1000
 
 
-def wall_time_ago(text: str | None) -> int:
+def parse_since_ms(text: str | None) -> int:
     """Parse `--since 10m` into a wall time in ms; 0 without the option."""
     return 0 if text is None else time.time_ns() // 1_000_000 - parse_duration_ms(text)
 
@@ -183,7 +183,7 @@ def parse_partition(text: str, example: str) -> TopicPartition:
     return TopicPartition(topic, int(number))
 
 
-def rack_names(text: str, example: str) -> list[str]:
+def parse_rack_names(text: str, example: str) -> list[str]:
     """Parse "a,b,c"; "" gives no racks. Raises UsageError when a name is empty."""
     names = [name.strip() for name in text.split(",")] if text else []
     if not all(names):

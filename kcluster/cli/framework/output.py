@@ -16,7 +16,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from kcluster.basics.command_hints import rewrite_commands, without_password
+from kcluster.basics.command_hints import make_hints_runnable, without_password
 from kcluster.basics.model import printable
 from kcluster.basics.quantities import format_size
 from kcluster.errors import ApiError, KclusterError, UsageError
@@ -86,7 +86,7 @@ def write_bytes(content: bytes) -> None:
     sys.stdout.buffer.flush()
 
 
-def json(value: object) -> None:
+def print_json(value: object) -> None:
     """Print a struct or plain values as JSON: indented on a terminal, otherwise in one line."""
     import msgspec
 
@@ -95,9 +95,9 @@ def json(value: object) -> None:
 
 
 def note(text: str) -> None:
-    """Print progress or a hint. `rewrite_commands` adapts the commands in it to this user's command
-    line."""
-    _write_note(printable(rewrite_commands(text)))
+    """Print progress or a hint. `make_hints_runnable` adapts the commands in it to this user's
+    command line."""
+    _write_note(printable(make_hints_runnable(text)))
 
 
 def warning(text: str) -> None:
@@ -133,7 +133,7 @@ def erase_progress() -> None:
 
 def success(text: str) -> None:
     """Print a line with a check mark on standard error, to say that a step is complete."""
-    _write_note(f"{_verdict_mark('ok', sys.stderr)} {printable(rewrite_commands(text))}")
+    _write_note(f"{_verdict_mark('ok', sys.stderr)} {printable(make_hints_runnable(text))}")
 
 
 def print_check(verdict: str, subject: str, text: str, hint: str = "") -> None:
@@ -144,7 +144,7 @@ def print_check(verdict: str, subject: str, text: str, hint: str = "") -> None:
     sys.stdout.write(f"{_verdict_mark(verdict, sys.stdout)} ")
     print_line(f"{printable(subject):<13} {text}")
     if hint:
-        print_line(f"  {'':<13} try: {rewrite_commands(hint)}")
+        print_line(f"  {'':<13} try: {make_hints_runnable(hint)}")
 
 
 _MARKS = {"ok": ("✓", 32), "warning": ("!", 33), "wrong": ("✗", 31)}
@@ -155,12 +155,12 @@ def _verdict_mark(verdict: str, stream: Any) -> str:
     return f"\x1b[{colour}m{mark}\x1b[0m" if _has_colour(stream) else mark
 
 
-def first_error() -> KclusterError | None:
+def first_printed_error() -> KclusterError | None:
     """Return the first error that this process has printed."""
     return _first_error
 
 
-def error(problem: KclusterError) -> None:
+def print_error(problem: KclusterError) -> None:
     """Print an error in up to three lines: what happened, why, and what to try. A reason that has
     several lines is indented, so that none of them can pass for the hint."""
     global _first_error  # noqa: PLW0603 - there is one command line in a process
@@ -174,7 +174,7 @@ def error(problem: KclusterError) -> None:
     else:
         lines = [f"error: {problem}"]
     for text in filter(None, lines):
-        sys.stderr.write(printable(without_password(rewrite_commands(text))) + "\n")
+        sys.stderr.write(printable(without_password(make_hints_runnable(text))) + "\n")
     sys.stderr.flush()
 
 
@@ -201,7 +201,7 @@ def table(
             sys.stdout.write(text)
             sys.stdout.flush()
             return
-    drawn_on = console()
+    drawn_on = make_console()
     if is_whole:
         drawn_on.width = WIDE
         drawn_on.soft_wrap = True
@@ -224,7 +224,7 @@ def styled_line(text: str, style: str = "") -> Text:
     return Text(printable(text), style=style)
 
 
-def console(*, is_error: bool = False) -> Console:
+def make_console(*, is_error: bool = False) -> Console:
     from rich.console import Console
 
     stream = sys.stderr if is_error else sys.stdout

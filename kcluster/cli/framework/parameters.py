@@ -104,14 +104,14 @@ class ParamParser:
         param = self._param
         value: Any
         if param.multiple or param.nargs == -1:
-            value = tuple(self.read(item, context) for item in given or ())
+            value = tuple(self.parse_value(item, context) for item in given or ())
         else:
-            value = None if given is None else self.read(given, context)
+            value = None if given is None else self.parse_value(given, context)
         if param.required and value in (None, ()):
             return self._inner(context, None)  # raises Typer's error
         return value if param.callback is None else param.callback(context, param, value)
 
-    def read(self, value: Any, context: Any = None) -> Any:
+    def parse_value(self, value: Any, context: Any = None) -> Any:
         """Read one value, which is a string or a default. Raises typer.BadParameter."""
         try:
             return _convert_value(value, self.declaration, self._param.metavar)
@@ -128,7 +128,7 @@ def parser_of(param: Any) -> ParamParser:
     return parser
 
 
-def source_of(context: Any, name: str) -> str:
+def value_source(context: Any, name: str) -> str:
     """Return Click's name for where the value of a parameter comes from: TYPED, "ENVIRONMENT",
     "DEFAULT_MAP" for a config file, or "DEFAULT", also for a command without that parameter."""
     return str(getattr(context.get_parameter_source(name), "name", "DEFAULT"))
@@ -149,7 +149,7 @@ callbacks of these options get their values."""
 def build_command(app: typer.Typer, added_options: AddedOptions) -> Any:
     """Make the command, or the group of commands, of a Typer app."""
     command = typer.main.get_command(app)
-    _prepare_command(command, added_options)
+    _install_param_parsers(command, added_options)
     return command
 
 
@@ -161,7 +161,7 @@ def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
         yield from commands_in(below, f"{path} {name}".lstrip())
 
 
-def list_in_sections(group: Any, sections: Mapping[str, Iterable[str]]) -> None:
+def set_help_sections(group: Any, sections: Mapping[str, Iterable[str]]) -> None:
     """Let the help of a group list its commands under these headings."""
 
     def format_commands(_: Any, formatter: Any) -> None:
@@ -191,7 +191,7 @@ def ignore_config_values(
     options = [param for param in command.params if param.param_type_name == "option"]
     consumers = {param.name: param.consume_value for param in options}
 
-    def consume_option(param: Any, context: Any, parsed: Any) -> tuple[Any, Any]:
+    def value_unless_ignored(param: Any, context: Any, parsed: Any) -> tuple[Any, Any]:
         key = "kcluster.overruled"
         if key not in context.meta:
             values = {name: consumer(context, parsed) for name, consumer in consumers.items()}
@@ -203,18 +203,18 @@ def ignore_config_values(
         return value, source
 
     for param in options:
-        param.consume_value = functools.partial(consume_option, param)
+        param.consume_value = functools.partial(value_unless_ignored, param)
 
 
-def before_invoke(command: Any, step: Callable[[Any], None]) -> None:
-    """Call `step` with the context when all values are read, before the command runs."""
+def before_invoke(command: Any, hook: Callable[[Any], None]) -> None:
+    """Call `hook` with the context when all values are read, before the command runs."""
     run = command.invoke
 
-    def invoke(context: Any) -> Any:
-        step(context)
+    def invoke_with_hook(context: Any) -> Any:
+        hook(context)
         return run(context)
 
-    command.invoke = invoke
+    command.invoke = invoke_with_hook
 
 
 @functools.cache
@@ -225,11 +225,11 @@ def _declared_options(function: Callable[..., None]) -> list[Any]:
     return params
 
 
-def _prepare_command(command: Any, added_options: AddedOptions) -> None:
+def _install_param_parsers(command: Any, added_options: AddedOptions) -> None:
     command.get_help_option = functools.partial(_help_option, command.get_help_option)
     if hasattr(command, "commands"):
         for below in command.commands.values():
-            _prepare_command(below, added_options)
+            _install_param_parsers(below, added_options)
         return
     function = inspect.unwrap(command.callback)
     for param in command.params:
@@ -263,11 +263,11 @@ def _set_help_format(param: Any) -> None:
         ending = (f":<{'|'.join(known)}>" if known else "") + "..." * (param.nargs != 1)
         name, usage = name + ending, usage + ending
 
-    def help_record(_: Any) -> tuple[str, str]:
+    def argument_help_row(_: Any) -> tuple[str, str]:
         about = parser_of(param).declaration.help  # with Click 8.5, `param.help` is empty
         return name, f"{about}  [required]" if param.required else about
 
-    param.get_help_record = help_record
+    param.get_help_record = argument_help_row
     param.get_usage_pieces = lambda _: [usage]
     param.get_error_hint = lambda _=None: f"'{param.metavar or param.name}'"
 

@@ -41,12 +41,12 @@ View = Table | Callable[[], None] | None
 
 def display(output_format: str, view: View, /, **fields: object) -> None:
     """With `-o json`, print `fields` as one object. With any other format, call `view`."""
-    display_object(output_format, view, {**SCHEMA_FIELD, **fields})
+    print_json_or_text(output_format, view, {**SCHEMA_FIELD, **fields})
 
 
-def display_object(output_format: str, view: View, result: object) -> None:
+def print_json_or_text(output_format: str, view: View, result: object) -> None:
     """Like `display`, for a result that has its own field `schema`."""
     if output_format == "json":
-        output.json(result)
+        output.print_json(result)
     elif view is not None:
         view()

@@ -1,8 +1,8 @@
 """Guards clusters that have a saved name against changes. A command that changes one is refused if
 the name is read-only. Otherwise it prints the name, and asks before it deletes something.
 
-A command counts as a change unless its `Traits` say otherwise, so a new command is refused until
-somebody has decided that it only reads. `client/read_only.py` checks each request once more.
+A command counts as a change unless its `CommandTraits` say otherwise, so a new command is refused
+until somebody has decided that it only reads. `client/read_only.py` checks each request once more.
 """
 
 from __future__ import annotations
@@ -13,20 +13,20 @@ from typing import Any, Final
 
 from kcluster.basics import command_hints
 from kcluster.cli.framework import output
-from kcluster.cli.framework.parameters import TYPED, flag, source_of
-from kcluster.cli.framework.traits import Traits, traits_of
+from kcluster.cli.framework.parameters import TYPED, flag, value_source
+from kcluster.cli.framework.traits import CommandTraits, traits_of
 from kcluster.errors import UsageError
 
 ORIGINS: Final = {"ENVIRONMENT": "a variable", "DEFAULT_MAP": "a config file"}
 
 
-def yes_option(
+def declare_yes_option(
     yes: bool = flag("-y, --yes", "Do not ask for confirmation for a saved cluster."),
 ) -> None:
     """Declare the option --yes, which skips the confirmation of commands that delete something."""
 
 
-def _only_reads(traits: Traits, values: Mapping[str, Any]) -> bool:
+def _only_reads(traits: CommandTraits, values: Mapping[str, Any]) -> bool:
     """Whether a command is known to change nothing with these values of its parameters."""
     if traits.changes_only_with:
         return all(values[name] in (None, False, (), []) for name in traits.changes_only_with)
@@ -47,7 +47,7 @@ def check_change_allowed(command: str, context: Any) -> None:
         require_writable(name, _describe_change(command, context))
     is_replaced = values.get("bootstrap") is not None and not command_hints.is_saved_cluster()
     for name in ("bootstrap", "client_config", "registry"):
-        if origin := ORIGINS.get(source_of(context, name)):
+        if origin := ORIGINS.get(value_source(context, name)):
             value = command_hints.without_password(str(values.get(name) or ""))
             output.note(f"using --{name.replace('_', '-')} {value}".rstrip() + f" of {origin}")
     if is_replaced or (command.startswith("schema") and values.get("registry")):
@@ -69,7 +69,7 @@ def _describe_change(command: str, context: Any) -> str:
 
 
 def _confirm_deletion(command: str, context: Any, question: str) -> None:
-    if source_of(context, "yes") == TYPED or sys.stdin is None or not sys.stdin.isatty():
+    if value_source(context, "yes") == TYPED or sys.stdin is None or not sys.stdin.isatty():
         return
     if not output.ask_yes_no(question):
         raise UsageError("nothing was changed", f"{command} has to be confirmed", "--yes")

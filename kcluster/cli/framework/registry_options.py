@@ -18,7 +18,7 @@ from kcluster.client.security import properties
 from kcluster.client.security.local_user import local_security
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import InvalidInput
-from kcluster.registry.client import RegistryClient, local_registry, split_url
+from kcluster.registry.client import RegistryClient, local_registry_client, split_url_credentials
 from kcluster.supervisor_client.passwords import read_password_file
 
 PREFIX: Final = "schema.registry."
@@ -30,7 +30,7 @@ def local_client(
     """Return a client for the registry of a local cluster. `security` is what the options say for
     its brokers, and `given` has the values of the options --registry-..."""
     if security is None and not given:
-        return local_registry(cluster)
+        return local_registry_client(cluster)
     security = security or local_security(cluster)[1]
     assert isinstance(security, ClientSecurity)
     return RegistryClient(url, _apply_registry_options(security, given))
@@ -42,9 +42,9 @@ def remote_client(
     """Return a client for the registry that the options in `given` name, or else for the one at
     `file_url`, which is the URL in the `settings` of the properties file."""
     url = given.get("registry") or file_url
-    is_for_it = not file_url or split_url(file_url)[0] == split_url(url)[0]
+    is_for_it = not file_url or split_url_credentials(file_url)[0] == split_url_credentials(url)[0]
     security = _security_from_file(settings, file) if is_for_it else ClientSecurity()
-    if "registry" in given and split_url(url)[2]:
+    if "registry" in given and split_url_credentials(url)[2]:
         security = replace(security, user="", password="", mechanism="")
     return RegistryClient(url, _apply_registry_options(security, given))
 

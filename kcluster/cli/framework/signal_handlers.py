@@ -38,7 +38,7 @@ def handle_signals(
 
     def on_signal(number: int, frame: FrameType | None) -> None:
         if number in ENDING_SIGNALS and terminals:
-            _abandon_dead_terminals(terminals.copy())
+            _detach_dead_terminals(terminals.copy())
             terminals.clear()
         handler(number, frame)
 
@@ -50,17 +50,17 @@ def handle_signals(
             signal.signal(number, previous)
 
 
-class Interrupt(threading.Event):
+class InterruptEvent(threading.Event):
     """The event that is set when the user asks a command to finish its work and exit."""
 
     signal_number = 0
 
 
 @contextmanager
-def catch_interrupts() -> Iterator[Interrupt]:
+def catch_interrupts() -> Iterator[InterruptEvent]:
     """Yield an event that the first Ctrl-C or SIGTERM sets, so that the command can finish its
     work. A second signal raises KeyboardInterrupt."""
-    interrupted = Interrupt()
+    interrupted = InterruptEvent()
 
     def on_signal(number: int, _: object) -> None:
         if interrupted.is_set():
@@ -73,7 +73,7 @@ def catch_interrupts() -> Iterator[Interrupt]:
 
 
 @contextmanager
-def until_terminated(*, has_children: bool = False) -> Iterator[None]:
+def interrupt_on_termination(*, has_children: bool = False) -> Iterator[None]:
     """A context manager or decorator for a command that prints until it is terminated.
 
     If standard output is a terminal, closing the terminal stops the command, and terminating
@@ -89,13 +89,13 @@ def until_terminated(*, has_children: bool = False) -> Iterator[None]:
     received: list[int] = []
     is_left = threading.Event()
 
-    def interrupt(number: int, _: object) -> None:
+    def raise_keyboard_interrupt(number: int, _: object) -> None:
         # A terminal that is closed may cause a second SIGHUP, which must not interrupt the cleanup.
         received.append(number)
         if number != signal.SIGHUP or len(received) == 1:
             raise KeyboardInterrupt
 
-    def exit_on_hangup() -> None:
+    def poll_for_hangup() -> None:
         while not is_left.wait(POLL_S):
             if not os.isatty(1):
                 if not received:
@@ -104,9 +104,9 @@ def until_terminated(*, has_children: bool = False) -> Iterator[None]:
 
     numbers = [sig for sig in ENDING_SIGNALS if signal.getsignal(sig) is not signal.SIG_IGN]
     try:
-        with handle_signals(numbers, interrupt):
+        with handle_signals(numbers, raise_keyboard_interrupt):
             if is_terminal:
-                threading.Thread(target=exit_on_hangup, name="terminal", daemon=True).start()
+                threading.Thread(target=poll_for_hangup, name="terminal", daemon=True).start()
             yield
     finally:
         is_left.set()
@@ -114,26 +114,26 @@ def until_terminated(*, has_children: bool = False) -> Iterator[None]:
             signal.raise_signal(received[0])
 
 
-def _abandon_dead_terminals(terminals: list[int]) -> None:
+def _detach_dead_terminals(terminals: list[int]) -> None:
     """Stop writing to these descriptors: at once if their terminal is closed, and otherwise as soon
     as it blocks."""
     signal.signal(WAKE, lambda *_: None)
     for descriptor in terminals:
         if os.isatty(descriptor):
             # A handler cannot use `threading`, whose locks the interrupted code may hold.
-            _thread.start_new_thread(_abandon_when_blocked, (descriptor,))
+            _thread.start_new_thread(_detach_when_blocked, (descriptor,))
         else:
-            _abandon_terminal(descriptor)
+            _detach_terminal(descriptor)
 
 
-def _abandon_when_blocked(descriptor: int) -> None:
+def _detach_when_blocked(descriptor: int) -> None:
     while os.isatty(descriptor) and select.select([], [descriptor], [], STUCK_S)[1]:
         time.sleep(POLL_S)
-    _abandon_terminal(descriptor)
+    _detach_terminal(descriptor)
     signal_main_thread(WAKE)  # Python repeats the interrupted write, with the new file
 
 
-def _abandon_terminal(descriptor: int) -> None:
+def _detach_terminal(descriptor: int) -> None:
     """Disconnect a descriptor from its terminal. Afterwards notes are dropped, and results raise
     BrokenPipeError, as after `| head`, so that no command commits a record that nobody has
     received."""

@@ -8,9 +8,9 @@ from typing import Annotated, Any
 import typer
 
 from kcluster.basics.limits import BROKERS_MAX, FIRST_ID_MAX
-from kcluster.cli.framework import defaults
-from kcluster.cli.framework.options import parse_settings, rack_names
-from kcluster.cli.framework.parameters import TYPED, shared_option, source_of
+from kcluster.cli.framework import option_defaults
+from kcluster.cli.framework.options import parse_rack_names, parse_settings
+from kcluster.cli.framework.parameters import TYPED, shared_option, value_source
 from kcluster.errors import InvalidInput
 
 Brokers = Annotated[
@@ -93,7 +93,7 @@ BrokerConfigs = Annotated[
     shared_option(
         "-X KEY=VALUE",
         "Set a broker config; can be repeated. A start with -X replaces the -X of earlier starts.",
-        callback=defaults.merge_file_configs,
+        callback=option_defaults.merge_broker_configs,
     ),
 ]
 
@@ -143,18 +143,18 @@ def cluster_arguments(context: typer.Context) -> dict[str, Any]:
     """Return the arguments for `Cluster`, from the options that `up`, `run` and `test-app`
     share."""
     params = context.params
-    registry = has_registry(context, params["schema_registry"], params["schemas"])
+    registry = wants_registry(context, params["schema_registry"], params["schemas"])
     example = f"kcluster {context.info_name} --racks a,b,c"
     plain = "brokers", "port", "host", "advertise", "first_id", "like_kafka", "tls", "auth", "acls"
     return {name: params[name] for name in plain} | {
         "config": parse_settings(params["config"]),
-        "racks": None if params["racks"] is None else rack_names(params["racks"], example),
+        "racks": None if params["racks"] is None else parse_rack_names(params["racks"], example),
         "schema_registry": registry,
         "schemas": params["schemas"] if registry else None,
     }
 
 
-def has_registry(
+def wants_registry(
     context: typer.Context, schema_registry: bool | None, schemas: Path | None
 ) -> bool | None:
     """Whether the cluster shall have a schema registry; None when no option says so.
@@ -164,7 +164,7 @@ def has_registry(
     """
     if schemas is None or schema_registry is not False:
         return True if schemas is not None else schema_registry
-    on, off = (source_of(context, name) == TYPED for name in ("schemas", "schema_registry"))
+    on, off = (value_source(context, name) == TYPED for name in ("schemas", "schema_registry"))
     if on == off:
         what = "--schemas and --no-schema-registry cannot be used together"
         why = "schemas are registered in the registry"

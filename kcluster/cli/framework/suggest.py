@@ -1,6 +1,6 @@
 """Suggestions for command lines that are not valid.
 
-A suggestion is found among the names that other tools use (`foreign_commands`), and among names
+A suggestion is found among the names that other tools use (`other_tool_commands`), and among names
 with a similar spelling:
 
     kcluster kill 2            ->  kcluster kill-broker 2
@@ -24,8 +24,9 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, shell_quote
-from kcluster.cli.framework import loader
-from kcluster.cli.framework.foreign_commands import (
+from kcluster.cli.framework import command_loader
+from kcluster.cli.framework.options import parse_process_ids
+from kcluster.cli.framework.other_tool_commands import (
     CONFIRMING,
     DELETE,
     DELETING_OPTIONS,
@@ -36,9 +37,8 @@ from kcluster.cli.framework.foreign_commands import (
     VERBS,
     WORDS,
 )
-from kcluster.cli.framework.options import process_ids
 from kcluster.cli.framework.parameters import ClickException
-from kcluster.cli.framework.traits import Traits, traits_of
+from kcluster.cli.framework.traits import CommandTraits, traits_of
 from kcluster.errors import InvalidInput, UsageError
 
 SIMILARITY_MIN = 0.7
@@ -65,7 +65,7 @@ class CommandCandidate(NamedTuple):
     """The options, with all that follows them."""
 
 
-class CommandMatch(NamedTuple):
+class ResolvedCommand(NamedTuple):
     """The command or group that the first words of a command line name."""
 
     command: Any
@@ -74,7 +74,7 @@ class CommandMatch(NamedTuple):
     """The words after its name."""
 
     @property
-    def is_group(self) -> bool:
+    def has_subcommands(self) -> bool:
         return hasattr(self.command, "commands")
 
 
@@ -84,24 +84,24 @@ class CommandTree(NamedTuple):
     root: Any
     """The click group of all commands."""
 
-    def find(self, words: Words) -> CommandMatch:
-        match = CommandMatch(self.root, [], words)
-        while match.is_group and match.rest and match.rest[0] in match.command.commands:
+    def find(self, words: Words) -> ResolvedCommand:
+        match = ResolvedCommand(self.root, [], words)
+        while match.has_subcommands and match.rest and match.rest[0] in match.command.commands:
             word, *rest = match.rest
-            match = CommandMatch(match.command.commands[word], [*match.name, word], rest)
+            match = ResolvedCommand(match.command.commands[word], [*match.name, word], rest)
         return match
 
-    def traits(self, name: Words) -> Traits:
+    def traits(self, name: Words) -> CommandTraits:
         return traits_of(self.find(name).command)
 
     def accepts(self, words: Words) -> bool:
         """Whether a command line is valid, and does more than print help."""
         command, _, rest = found = self.find(words)
-        if found.is_group or not {"-h", "--help"}.isdisjoint(rest):
+        if found.has_subcommands or not {"-h", "--help"}.isdisjoint(rest):
             return False
         try:
             params = command.make_context(command.name, rest).params
-            process_ids(params.get("ids") or params.get("id", "").split(), ())
+            parse_process_ids(params.get("ids") or params.get("id", "").split(), ())
         except (ClickException, UsageError):
             return False
         needed = traits_of(command).needs_one_of
@@ -126,8 +126,8 @@ class CommandTree(NamedTuple):
 
 def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     """Return the error for a command line that names no command, with a suggestion."""
-    commands = CommandTree(loader.cached_commands())
-    leading, rest = _leading_options(arguments)
+    commands = CommandTree(command_loader.cached_commands())
+    leading, rest = _split_leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
     if typed and typed[0].lower() in DELETE and _are_cluster_names(typed[1:]):
@@ -136,7 +136,7 @@ def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     candidates = list(_guess_commands(typed, [*rest[end:], *leading], commands))
     line = commands.best_suggestion(candidates) if candidates else ["--help"]
     found = commands.find(typed)
-    if leading and not (found.rest and found.is_group):
+    if leading and not (found.rest and found.has_subcommands):
         what = f"option {leading[0]} comes before the command"
         return _error_with_suggestion(what, "options of a command follow its name", line)
     if found.name:
@@ -157,7 +157,7 @@ def _format_command_line(line: Sequence[str]) -> str:
     return " ".join(["kcluster", *map(shell_quote, line)])
 
 
-def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
+def _split_leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
     """Split a command line into the options before the command, and the rest."""
     rest = list(arguments)
     leading: Words = []
@@ -180,7 +180,7 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         yield script
         return
     command, group, below = found = commands.find(typed)
-    if group and not (below and found.is_group):
+    if group and not (below and found.has_subcommands):
         yield CommandCandidate(group, below, tail)
         return
     if typed and typed[0].lower() in DELETE and " ".join(typed[:2]).lower() not in WORDS:
@@ -298,7 +298,7 @@ def _options_to_arguments(name: Words, tail: Words) -> CommandCandidate:
 def extra_argument_error(arguments: Sequence[str]) -> UsageError | None:
     """Return the error for an argument that may be the name of a cluster, or the id of a broker,
     as in `down other` and `down 2`. None when it is neither."""
-    commands = CommandTree(loader.cached_commands())
+    commands = CommandTree(command_loader.cached_commands())
     command, name, rest = commands.find(list(arguments))
     if any(param.param_type_name == "argument" for param in command.params):
         return None
@@ -329,7 +329,7 @@ def unknown_option_error(option: str, arguments: Sequence[str], context: Any) ->
     if option in CONNECTION_OPTIONS:
         why = "this command uses connections of the cluster's owner, who need not authenticate"
         return refuse(why, _without_auth_options(arguments, command))
-    commands = CommandTree(loader.cached_commands())
+    commands = CommandTree(command_loader.cached_commands())
     _, name, rest = commands.find(list(arguments))
     if option in _positional_options(name):
         line = commands.best_suggestion([_options_to_arguments(name, rest)])
@@ -403,7 +403,7 @@ def _equivalent_option(option: str, command: Any) -> str | None:
     return near[0] if near and option.startswith("--") else None
 
 
-def config_as_cluster_error(arguments: Sequence[str], value: str) -> UsageError:
+def misused_c_option_error(arguments: Sequence[str], value: str) -> UsageError:
     """Return the error for `-c retention.ms=1000`, because -c sets a config in rpk."""
     line = ["-X" if arguments[at + 1 : at + 2] == [value] else word
             for at, word in enumerate(arguments)]  # fmt: skip
@@ -426,7 +426,7 @@ def expand_hint_to_command(hint: str, value: str | None, arguments: Sequence[str
         line += word.split("=", 1) if word[:2] == "--" else [word]
     places = [at for at, word in enumerate(line) if word == value]
     if flag and not places:
-        params = CommandTree(loader.cached_commands(line[0])).find(line).command.params
+        params = CommandTree(command_loader.cached_commands(line[0])).find(line).command.params
         names = next((param.opts for param in params if flag[0] in param.opts), flag)
         places = [at for at in range(1, len(line)) if line[at - 1] in names]
     if places:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 
-class Traits(NamedTuple):
+class CommandTraits(NamedTuple):
     """The properties of a command that the read-only guard and the suggestions use.
 
     A command that declares nothing counts as a change, so a read-only name refuses it.
@@ -44,15 +44,15 @@ class Traits(NamedTuple):
 
 
 def traits(**fields: Any) -> Callable[[Function], Function]:
-    """Return a decorator that gives a command's function the `Traits` with these fields."""
+    """Return a decorator that gives a command's function the `CommandTraits` with these fields."""
 
-    def attach(function: Function) -> Function:
-        vars(function)["traits"] = Traits(**fields)
+    def attach_traits(function: Function) -> Function:
+        vars(function)["traits"] = CommandTraits(**fields)
         return function
 
-    return attach
+    return attach_traits
 
 
-def traits_of(command: Any) -> Traits:
+def traits_of(command: Any) -> CommandTraits:
     """Return the traits that a Click command has declared, or else the defaults."""
-    return getattr(command.callback, "traits", Traits())
+    return getattr(command.callback, "traits", CommandTraits())

@@ -1,8 +1,8 @@
 """This package sends and reads the records of `kcluster produce` and `kcluster consume`.
 
 transport_and_errors  opens the connection, and turns error codes into errors for the user
-sender          sends records, and counts those that are written
-consume_session  decides what `consume` reads, at which rate, and when it ends
-consume_share   reads as a member of a share group
-consume_masked  masks the records of `consume`, with the rules and the checks of `copy`
+sender                sends records, and counts those that are written
+consume_session       decides what `consume` reads, at which rate, and when it ends
+consume_share         reads as a member of a share group
+consume_masked        masks the records of `consume`, with the rules and the checks of `copy`
 """

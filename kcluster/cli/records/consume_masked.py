@@ -60,12 +60,12 @@ def open_masker(
         except UsageError as error:
             what = f"the output is incomplete: {error.what}"
             raise _mask_error(what, error.why, error.hint) from None
-        masks.try_record(consumed.topic, consumed.record)
+        masks.dry_run_on_record(consumed.topic, consumed.record)
         return ConsumerRecord(consumed.tp, record)
 
     def mask_records(taken: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:
         records = list(map(mask_record, taken))
-        doubts = masks.recheck_rules(names)
+        doubts = masks.current_rule_warnings(names)
         refuse_or_warn(doubts, "the output is incomplete: later records are refused")
         return records
 
@@ -76,16 +76,18 @@ def open_masker(
     selection = RecordSelection(last=None if start.place is OffsetSpecType.START else 1)
     tasks = [TopicCopyTask(name, selection, masks.mask_function(name)) for name in names]
     with RecordCopier(source.brokers, source.brokers, tasks, follows=False) as reader:
-        reader.sample(masks.try_record)  # This only reads, so it needs no other target.
+        reader.sample_masked_topics(
+            masks.dry_run_on_record
+        )  # This only reads, so it needs no other target.
     for line in masks.plan_lines():
         output.note(line)
-    tables = list(masks.check_unused_tables([topic.name for topic in here], names))
+    tables = list(masks.unused_rule_table_warnings([topic.name for topic in here], names))
     refuse_or_warn(tables, "no record was printed", is_strict=bool(strict))
     refuse_or_warn(masks.check_rules(names), "no record was printed")
-    warn_once((name, masks.lookalike_warning(name)) for name in names)
+    warn_once((name, masks.unmasked_duplicates_warning(name)) for name in names)
     yield mask_records
     warn_once(masks.result_notes(names))
-    warn_once((name, masks.lookalike_warning(name)) for name in names)
+    warn_once((name, masks.unmasked_duplicates_warning(name)) for name in names)
 
 
 def _mask_error(what: str, why: str, hint: str) -> UsageError:

@@ -13,8 +13,8 @@ import typer
 from kcluster.basics import command_hints
 from kcluster.basics.model import pluralize, similar_names
 from kcluster.cli.framework import output
-from kcluster.cli.framework.admin_access import note_deleted_records
-from kcluster.cli.framework.signal_handlers import Interrupt
+from kcluster.cli.framework.admin_access import note_deleted_unread
+from kcluster.cli.framework.signal_handlers import InterruptEvent
 from kcluster.cli.reports import wait_reasons
 from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client.consumer import Consumer
@@ -75,7 +75,7 @@ class ConsumeSession:
         record was read without --grep."""
 
     @property
-    def is_limited(self) -> bool:
+    def has_count_or_rate_limit(self) -> bool:
         """Whether the number of records or their rate has a limit."""
         return self.limit is not None or self.rate is not None
 
@@ -84,7 +84,7 @@ class ConsumeSession:
         return self._count == self.limit
 
     @property
-    def is_idle(self) -> bool:
+    def is_idle_note_due(self) -> bool:
         """Whether it is time to print that the command waits for records."""
         return self._idle_at is not None and time.monotonic() >= self._idle_at
 
@@ -114,11 +114,11 @@ class ConsumeSession:
             if self.grep is None:
                 self._idle_at = None
 
-    def note_idle(self, advice: str) -> None:
+    def print_idle_note(self, advice: str) -> None:
         self._idle_at = None
         output.note(f"waiting for new records{advice}")
 
-    def poll(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
+    def poll_and_print(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
         """Print the records that arrive within this time, and return them."""
         timeout_ms, left = self.next_poll_limits(timeout_ms)
         if left == 0:
@@ -126,16 +126,16 @@ class ConsumeSession:
         taken = consumer.poll(timeout_ms, limit=left, stops_at_end=self.exits_at_end)
         deleted = consumer.take_deleted()
         if self.grep is not None and (deleted or (taken and sys.stdout.isatty())):
-            self.grep.erase()
-        note_deleted_records(deleted)
+            self.grep.erase_progress()
+        note_deleted_unread(deleted)
         self.print_records(taken)
         if self.grep is not None:
             self.grep.record_poll(len(taken), sum(deleted.values()))
-        if not taken and self.is_idle:
-            self._print_idle(consumer)
+        if not taken and self.is_idle_note_due:
+            self._print_idle_note_at_end(consumer)
         return taken
 
-    def _print_idle(self, consumer: Consumer) -> None:
+    def _print_idle_note_at_end(self, consumer: Consumer) -> None:
         if consumer.is_at_end and consumer.assignment and not self.exits_at_end:
             if self.grep is not None:
                 self.grep.print_summary()
@@ -143,7 +143,7 @@ class ConsumeSession:
             also = "; use --from start to read existing ones" if begins_at_end else ""
             if self.grep is not None and not begins_at_end:
                 also = "; use -e to exit at the end"
-            self.note_idle(also)
+            self.print_idle_note(also)
             if self.isolation is Isolation.READ_COMMITTED:
                 command = f"kcluster transaction ls{self.at}"
                 output.note(f"records of open transactions follow after their commit: {command}")
@@ -155,13 +155,13 @@ class ConsumeSession:
             output.note("")
             output.note(f"{pluralize(self._count, 'record')} read")
 
-    def exit_if_interrupted(self, interrupted: Interrupt) -> None:
+    def exit_if_interrupted(self, interrupted: InterruptEvent) -> None:
         """After a signal, print the number of records, and exit with the code for that signal."""
         if interrupted.is_set():
             self.print_count()
             raise typer.Exit(128 + interrupted.signal_number)
 
-    def check_topics(self, list_topics: Callable[[], list[str]]) -> None:
+    def report_missing_topics(self, list_topics: Callable[[], list[str]]) -> None:
         """Print which topics do not exist yet, with similar names. With --exit that is a
         UsageError, because the command would wait for them without end."""
         try:
@@ -191,7 +191,7 @@ class ConsumeSession:
             why = f"similar names: {', '.join(near)}" if near else "UNKNOWN_TOPIC_OR_PARTITION"
             raise NotFound(f"there is no topic {topic}", why, f"kcluster {hint}{self.at}")
 
-    def has_topics(self, consumer: Consumer) -> bool:
+    def any_topic_exists(self, consumer: Consumer) -> bool:
         """Whether at least one of the topics exists."""
         if self._missing:
             self._missing -= set(consumer.topics())

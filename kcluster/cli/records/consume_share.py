@@ -47,12 +47,12 @@ def check_options(group: str, start: str | None, given: Mapping[str, object], co
         raise InvalidInput(what, why, f"{hint} --from start")
 
 
-def prepare_group(
+def check_topics_and_set_start(
     reading: ConsumeSession, group: str, cluster: str, bootstrap: str | None, *, has_start: bool
 ) -> None:
     """Print which topics are missing. With --from, set where the group begins if it is new."""
     with open_admin(cluster, bootstrap) as admin:
-        reading.check_topics(lambda: [topic.name for topic in admin.topics(internal=True)])
+        reading.report_missing_topics(lambda: [topic.name for topic in admin.topics(internal=True)])
         if not has_start:
             return
         kinds = [entry.type for entry in admin.groups() if entry.group == group]
@@ -67,17 +67,17 @@ def read_share_group(transport: Transport, reading: ConsumeSession, group: str, 
     """Print records, and then acknowledge them as `ack` says. The records that were not printed are
     released at the end, also after Ctrl-C. A second Ctrl-C ends the command at once."""
 
-    def note_failure(result: AcknowledgeResult) -> None:
+    def print_failed_ack(result: AcknowledgeResult) -> None:
         if result.error is not None:
             first, last = result.first_offset, result.last_offset
             offsets = f"offset {first}" if first == last else f"offsets {first} to {last}"
             output.note(f"{offsets} may be delivered again: {result.error}")
 
     # Each record that is acquired and not printed uses up one of its deliveries.
-    settings = ShareSettings(is_strict=reading.is_limited, max_wait_ms=WAIT_MS)
+    settings = ShareSettings(is_strict=reading.has_count_or_rate_limit, max_wait_ms=WAIT_MS)
     consumer = ShareConsumer(
         transport, reading.topics, settings, group=group, acknowledgement="explicit",
-        on_acknowledged=note_failure, timeouts=WAIT_FOR_TOPIC,
+        on_acknowledged=print_failed_ack, timeouts=WAIT_FOR_TOPIC,
     )  # fmt: skip
     acknowledge = getattr(consumer, ack)
     named = f"{shell_quote(group)}{reading.at}"
@@ -89,15 +89,15 @@ def read_share_group(transport: Transport, reading: ConsumeSession, group: str, 
                 if problem.code is ErrorCode.CORRUPT_MESSAGE:
                     output.note(str(problem))
                     continue
-                if problem is consumer._core.problem:
+                if problem is consumer._core.fatal_error:
                     hint = f"kcluster group ls{reading.at}"
                     raise UsageError(str(problem), problem.code.name, hint) from None
                 raise
             reading.print_records(taken)
             for record in taken:
                 acknowledge(record)
-            if reading.is_idle and consumer.assignment:
-                reading.note_idle("")
+            if reading.is_idle_note_due and consumer.assignment:
+                reading.print_idle_note("")
                 if reading.position.place is OffsetSpecType.END:
                     output.note(
                         "a share group begins at the end, unless its first member has --from start;"

@@ -20,7 +20,7 @@ from kcluster.cli.framework import output
 from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.records import transport_and_errors
 from kcluster.client.producer import Producer
-from kcluster.client.runners.interrupts import uninterrupted
+from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch, ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.jsonl import InputRecord
@@ -64,10 +64,10 @@ class _RecordRefused(Exception):
 
 
 @dataclass(eq=False)
-class Sender:
+class ProduceSession:
     """Sends records at the requested rate, and counts those that are acknowledged.
 
-    The methods that count are `uninterrupted`, so that the report after Ctrl-C is exact."""
+    The methods that count are `defers_interrupts`, so that the report after Ctrl-C is exact."""
 
     producer: Producer
     settings: ProducerSettings
@@ -109,7 +109,7 @@ class Sender:
                 output.note("")
                 self._finish_interrupted()
             except (UsageError, ApiError) as problem:
-                self._fail(problem)
+                self._raise_with_progress(problem)
             else:
                 self._print_result()
 
@@ -129,7 +129,7 @@ class Sender:
             self._outcome = TransactionOutcome.UNKNOWN
         self._outcome = TransactionOutcome.COMMITTED
 
-    def read_input(self) -> bytes:
+    def read_stdin_chunk(self) -> bytes:
         """Return the next chunk of standard input, or b"" at its end. Records are sent while it
         waits."""
         if sys.stdin is None:
@@ -143,11 +143,11 @@ class Sender:
                 self._poll(INPUT_CHECK_MS)
         return os.read(descriptor, CHUNK_BYTES)
 
-    @uninterrupted
+    @defers_interrupts
     def _poll(self, timeout_ms: int) -> None:
         self._check_deliveries(self.producer.poll(timeout_ms))
 
-    @uninterrupted
+    @defers_interrupts
     def send(
         self, record: InputRecord, key: bytes | None, headers: list[Header], partition: int | None
     ) -> None:
@@ -167,7 +167,7 @@ class Sender:
             [*headers, *record.headers] if record.headers else headers,
             partition=partition if record.partition is None else record.partition,
             timestamp_ms=record.timestamp_ms,
-            on_delivery=self._remember_if_refused(record) if keeps_line else None,
+            on_delivery=self._make_failure_callback(record) if keeps_line else None,
         )
         self._sent += 1
         if self._pause_s:
@@ -185,7 +185,7 @@ class Sender:
         if self._acknowledged < self._sent or self.settings.transactional_id is not None:
             raise typer.Exit(128 + 2)
 
-    def _fail(self, problem: UsageError | ApiError) -> None:
+    def _raise_with_progress(self, problem: UsageError | ApiError) -> None:
         """Raise the error, with the number of records that were written before it."""
         self._wait_for_in_flight()
         failed, size = self._failed, 0
@@ -198,7 +198,11 @@ class Sender:
             )
         if isinstance(problem, ApiError):
             raise self._transaction_error(problem) from None
-        why = f"{problem.why}; {self._progress_text()}" if problem.why else self._progress_text()
+        why = (
+            f"{problem.why}; {self._progress_before_error()}"
+            if problem.why
+            else self._progress_before_error()
+        )
         raise problem.reworded(why=f"line {failed.number}: {why}" if failed else why) from None
 
     def _transaction_error(self, problem: ApiError) -> UsageError:
@@ -212,7 +216,7 @@ class Sender:
         hint = command_with_name("transaction describe", name, self.at)
         return UsageError(str(problem), problem.code.name, hint)
 
-    @uninterrupted
+    @defers_interrupts
     def _flush(self) -> None:
         """Wait until all records are acknowledged. Raises ApiError if one is refused, and
         UsageError if the brokers do not respond in time."""
@@ -247,14 +251,14 @@ class Sender:
                 refused = refused or event
         return refused
 
-    def _remember_if_refused(self, record: InputRecord) -> Callable[[Delivery], None]:
-        def on_delivery(delivery: Delivery) -> None:
+    def _make_failure_callback(self, record: InputRecord) -> Callable[[Delivery], None]:
+        def remember_first_failure(delivery: Delivery) -> None:
             if delivery.error is not None and self._failed is None:
                 self._failed = record
 
-        return on_delivery
+        return remember_first_failure
 
-    def _progress_text(self) -> str:
+    def _progress_before_error(self) -> str:
         """Return a phrase that says how many records were acknowledged before an error."""
         if self.settings.transactional_id is not None:
             return f"transaction {self.settings.transactional_id} was aborted"

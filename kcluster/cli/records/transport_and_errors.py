@@ -15,7 +15,7 @@ from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 @contextlib.contextmanager
 def open_transport(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
     """Yield a connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
-    with wait_reasons.show_reasons():
+    with wait_reasons.print_client_warnings():
         target = connection_options.broker_target(cluster, bootstrap)
         with contextlib.closing(target.connect()) as transport:
             yield transport
@@ -31,7 +31,7 @@ def error_for_code(
     size: int = 0,
 ) -> UsageError:
     """Return the error to show for an error code. `hint_options` is the result of
-    `admin_access.target_options`.
+    `admin_access.cluster_hint_options`.
 
     UNKNOWN_TOPIC_OR_PARTITION is about the whole topic with `lacks_topic`, or without a message.
     `size` is the size of a batch with the refused record, if that is known."""

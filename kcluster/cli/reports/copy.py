@@ -28,7 +28,7 @@ INTERRUPTED: Final = "interrupted: the same command resumes the copy, and sets t
 
 
 def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) -> None:
-    only = f", only {request.label}" if request.label else ""
+    only = f", only {request.filter_options_text}" if request.filter_options_text else ""
     output.print_line(f"{pluralize(len(plan.topics), 'topic')} from {source} to {target}{only}")
     rows = []
     for topic in plan.topics:
@@ -42,7 +42,7 @@ def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) ->
     lines = [*plan.schemas, *plan.masks]
     if not any(note.subject == "groups" for note in plan.notes):
         none = "this user sees none that has offsets in these topics"
-        lines.append(f"Groups: {_abbreviate_names(plan.groups) or none}.")
+        lines.append(f"Groups: {_join_first_names(plan.groups) or none}.")
     if plan.acls is not None:
         lines.append(f"ACLs: all {plan.acls:,} of the source.")
     for line in lines:
@@ -51,7 +51,7 @@ def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) ->
     _print_problems("wrong", plan.refusals)
 
 
-def note_warnings(plan: CopyPlan) -> None:
+def print_plan_warnings(plan: CopyPlan) -> None:
     """Print only the warnings of the plan, before the copy begins. This is for JSON output, where
     the plan itself is printed at the end."""
     for problem in _plan_warnings(plan):
@@ -63,12 +63,12 @@ def _plan_warnings(plan: CopyPlan) -> list[CopyProblem]:
     for topic in plan.topics:
         for text in topic.notes:
             topics.setdefault(text, []).append(topic.name)
-    joined = [CopyProblem(_abbreviate_names(names), text) for text, names in topics.items()]
+    joined = [CopyProblem(_join_first_names(names), text) for text, names in topics.items()]
     return [*joined, *plan.notes, *_missing_users_warning(plan)]
 
 
 def refusal_error(plan: CopyPlan) -> UsageError:
-    subjects = _abbreviate_names(list(dict.fromkeys(problem.subject for problem in plan.refusals)))
+    subjects = _join_first_names(list(dict.fromkeys(problem.subject for problem in plan.refusals)))
     return UsageError("nothing was copied", printable(f"the plan refuses {subjects}"))
 
 
@@ -80,7 +80,7 @@ def show_result(plan: CopyPlan, result: CopyResult) -> None:
         _print_problems("warning", result.notes)
         return
     if same := [group.name for group in result.groups if not group.note]:
-        output.print_check("ok", "groups", f"resume at the same records: {_abbreviate_names(same)}")
+        output.print_check("ok", "groups", f"resume at the same records: {_join_first_names(same)}")
     noted = [group for group in result.groups if group.note and not group.is_missing]
     _print_problems("warning", [CopyProblem(f"group {group.name}", group.note) for group in noted])
     if plan.acls and not any(problem.subject == "ACLs" for problem in result.differences):
@@ -105,7 +105,7 @@ def _print_problems(verdict: str, problems: Iterable[CopyProblem]) -> None:
         output.print_check(verdict, problem.subject, problem.text, problem.hint)
 
 
-def _abbreviate_names(names: Sequence[str]) -> str:
+def _join_first_names(names: Sequence[str]) -> str:
     return join_truncated(names, NAMED_MAX)
 
 

@@ -13,7 +13,7 @@ from typing import Final
 from kcluster.cli.framework import output
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.course import LessonCourse, StepCompleted
-from kcluster.tools.learn.lesson import CheckedLesson
+from kcluster.tools.learn.lesson import ValidatedLesson
 from kcluster.tools.learn.session import CourseSession
 from kcluster.tui.widgets.lines import clean
 
@@ -59,7 +59,7 @@ class LessonDialog:
 
     def run_lesson(self, name: str) -> None:
         session = self._session
-        session.begin(name)
+        session.begin_lesson(name)
         lesson, course = session.lesson, session.course
         guess, end = lesson.lesson.guess, lesson.lesson.end
         number = course.lessons.index(lesson.read) + 1
@@ -69,9 +69,11 @@ class LessonDialog:
             output.print_line(f"  {place}  {choice}")
         answer = self.ask("Type the number of your guess.")
         course.submit_guess(_parse_choice(answer, len(guess.choices)), time.monotonic_ns())
-        while lesson.step is not None:
+        while lesson.current_step is not None:
             self._run_step()
-        output.print_document(f"\n{lesson.guess_feedback()}\n\n{course.fill_in(end.why)}")
+        output.print_document(
+            f"\n{lesson.guess_feedback()}\n\n{course.resolve_placeholders(end.why)}"
+        )
         if skipped := lesson.skipped_steps_note():
             output.note(skipped)
         output.print_document(f"\nNot true: {end.untrue}\n\n{end.question}")
@@ -82,9 +84,9 @@ class LessonDialog:
     def _run_step(self) -> None:
         session = self._session
         lesson, course = session.lesson, session.course
-        step_count = lesson.last_position - 1
+        step_count = lesson.ending_position - 1
         output.print_document(f"\nStep {lesson.place} of {step_count}: {course.current_task()}")
-        for command in course.commands():
+        for command in course.current_step_commands():
             output.print_line(f"  {session.commands.to_shell_command(command)}")
         output.note("x runs the command, s skips the step, q ends the course.")
         session.printed.clear()
@@ -111,7 +113,7 @@ def _parse_choice(answer: str, count: int) -> int:
     return next((number for number in range(1, count + 1) if answer == str(number)), 0)
 
 
-def run_lessons(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
+def run_lessons(cluster: str, lessons: Sequence[ValidatedLesson]) -> None:
     """Run one lesson after another, until the user quits."""
     file = progress.progress_path()
     course = LessonCourse(lessons, progress.load_progress(file))
@@ -121,7 +123,9 @@ def run_lessons(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
         number = 0
         while True:
             try:
-                dialog.run_lesson(lessons[number - 1].name if number else course.next_lesson())
+                dialog.run_lesson(
+                    lessons[number - 1].name if number else course.next_unfinished_lesson()
+                )
             finally:
                 if problem := progress.save_progress(course.progress, file):
                     output.note(problem)

@@ -20,7 +20,7 @@ REPEATED_S = 5.0
 replaced."""
 
 
-class RecoveryLine:
+class RecoveryProgressLine:
     """The recovery progress of all starting brokers.
 
     On a terminal it is one line that is updated; otherwise a new line every few seconds.
@@ -42,7 +42,7 @@ class RecoveryLine:
             output.show_progress("; ".join(self._brokers.values()))
             self._is_shown, self._printed_s = True, now
 
-    def end(self, broker: int | None = None) -> None:
+    def erase(self, broker: int | None = None) -> None:
         """Clear the progress line, so that other output can follow. With `broker`, which has
         started, also leave that broker out of later progress lines."""
         self._brokers.pop(-1 if broker is None else broker, None)
@@ -52,9 +52,9 @@ class RecoveryLine:
 
 
 @contextmanager
-def show_recoveries(control: ControlClient) -> Iterator[RecoveryLine]:
+def show_log_recovery(control: ControlClient) -> Iterator[RecoveryProgressLine]:
     """Within the context, show the recovery progress that the supervisor reports."""
-    line = RecoveryLine()
+    line = RecoveryProgressLine()
 
     def on_progress(working: Working) -> None:
         for recovery in working.recoveries:
@@ -68,4 +68,4 @@ def show_recoveries(control: ControlClient) -> Iterator[RecoveryLine]:
     try:
         yield line
     finally:
-        line.end()
+        line.erase()

@@ -53,7 +53,7 @@ class GrepSearch:
         """Whether the last line of the terminal shows the progress."""
 
     @contextmanager
-    def search_with(self, consumer: Consumer) -> Iterator[None]:
+    def run_on_consumer(self, consumer: Consumer) -> Iterator[None]:
         """Make the consumer search during the `with` block, and print how far it got, even after an
         error."""
         self._consumer = consumer
@@ -61,7 +61,7 @@ class GrepSearch:
         try:
             yield
         except BrokenPipeError:
-            self.erase()
+            self.erase_progress()
             raise
         except BaseException:
             # The terminal has echoed Ctrl-C in the last line.
@@ -78,26 +78,26 @@ class GrepSearch:
         self._progress = self._consumer.progress()
         if self._decoder is not None and self._decoder.problem and not self._has_noted:
             self._has_noted = True
-            self.erase()
+            self.erase_progress()
             why = self._decoder.problem
             output.note(f"some keys or values are searched only as they are stored: {why}")
         if (now := time.monotonic()) < self._due:
             return
         self._due = now + self._every_s
         if self._consumer.is_at_end or not self._progress:
-            self.erase()
+            self.erase_progress()
         else:
             output.show_progress(self._format_summary())
             self._has_line = True
 
-    def check_complete(self) -> None:
+    def raise_if_undecodable(self) -> None:
         """Raise UsageError if matches may be missing because a schema was unavailable."""
         if self._decoder is not None and self._decoder.is_incomplete:
             what = "the search may have missed records, because it could not decode all of them"
             hint = "the same command again, or with --no-decode to search only the stored bytes"
             raise UsageError(what, self._decoder.problem, hint)
 
-    def erase(self) -> None:
+    def erase_progress(self) -> None:
         """Remove the progress from the terminal, so that other text can take its line."""
         if self._has_line:
             output.erase_progress()
@@ -105,7 +105,7 @@ class GrepSearch:
 
     def print_summary(self) -> None:
         """Print how much was searched, and where the rest begins."""
-        self.erase()
+        self.erase_progress()
         output.note(self._format_summary())
         progress, rest = self._progress, []
         for tp in self._consumer.assignment:

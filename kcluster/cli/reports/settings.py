@@ -16,7 +16,7 @@ from kcluster.client_core.results import Config
 from kcluster.errors import ApiError, ErrorCode, UsageError
 
 if TYPE_CHECKING:
-    from kcluster.config.definition import Definition
+    from kcluster.config.definition import ConfigKey
 
 SOURCES = {"start": "start (-X)"}
 """Texts for sources of a setting's value that are not clear by themselves."""
@@ -61,7 +61,7 @@ def alter_configs(
     admin.alter_configs(name, pairs, removed, kind)
 
 
-def format_x_options(pairs: Mapping[str, str]) -> str:
+def format_config_options(pairs: Mapping[str, str]) -> str:
     """Return these configs as -X options for a hint, each after a space."""
     return "".join(f" -X {shell_quote(f'{key}={value}')}" for key, value in pairs.items())
 
@@ -79,10 +79,12 @@ def corrected_options(
     meant = dict(next(_guess_settings(*pair, known), pair) for pair in pairs.items())
     if len(meant) < len(pairs) or meant == pairs:
         return ""
-    return format_x_options(meant) + "".join(f" --delete {shell_quote(key)}" for key in removed)
+    return format_config_options(meant) + "".join(
+        f" --delete {shell_quote(key)}" for key in removed
+    )
 
 
-def _config_definitions(kind: str) -> Mapping[str, Definition]:
+def _config_definitions(kind: str) -> Mapping[str, ConfigKey]:
     from kcluster.config.groups import GROUP_SETTINGS
     from kcluster.config.topics import TOPIC_SETTINGS
 
@@ -90,7 +92,7 @@ def _config_definitions(kind: str) -> Mapping[str, Definition]:
 
 
 def _guess_settings(
-    key: str, value: str, known: Mapping[str, Definition]
+    key: str, value: str, known: Mapping[str, ConfigKey]
 ) -> Iterator[tuple[str, str]]:
     """Yield the valid settings that `key=value` may stand for; the first is itself if it is valid.
     A unit is never guessed, because a retention of 7 ms in place of 7 days would delete all

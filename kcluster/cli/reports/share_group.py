@@ -15,11 +15,11 @@ from kcluster.cli.framework import output
 from kcluster.client_core.results import Group
 from kcluster.config.dead_letters import ENABLED, why_topic_is_refused
 from kcluster.core.event_rate_limit import SHOWN
-from kcluster.core.rebalance_texts import MAYBE_MORE, describe_dead_letters, format_range
+from kcluster.core.group_event_texts import MAYBE_MORE, describe_dead_letters, format_range
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.observe import shares
+from kcluster.observe import share_groups
 from kcluster.observe.local_time import format_local_time
-from kcluster.observe.shares import InFlight
+from kcluster.observe.share_groups import InFlight
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import cluster_directory, connect
 
@@ -37,10 +37,10 @@ RANGES_SHOWN: Final = 10
 def request_in_flight_records(cluster: str, group: str | None = None) -> dict[str, InFlight]:
     """Return the records in flight in a running local cluster, by the name of the share group."""
     with connect(cluster) as control, BusClient() as servers:
-        return shares.request_in_flight(control, servers, group)
+        return share_groups.request_in_flight_records(control, servers, group)
 
 
-def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetterEvent]:
+def read_dead_letter_events(cluster: str, group: str, states: InFlight) -> list[DeadLetterEvent]:
     """Return the dead letters of a group's archived records that the event journal has, the oldest
     first. The journal is read only for a group that has a dead-letter topic."""
     if not any(state.dead_letter_topic for state in states.values()):
@@ -73,7 +73,7 @@ def check_dead_letter_topic(admin: Admin, topic: str) -> None:
     """Warn if the brokers would drop the dead letters for this topic instead of writing them."""
     try:
         broker = admin.configs(str(admin.cluster().brokers[0].id), "broker")
-        is_enabled = _takes_dead_letters(admin, topic)
+        is_enabled = _accepts_dead_letters(admin, topic)
     except ApiError as error:
         output.note(f"the dead-letter topic was not checked: {error}")
         return
@@ -82,7 +82,7 @@ def check_dead_letter_topic(admin: Admin, topic: str) -> None:
         output.warning(f"dead letters to {topic} will be lost, because {reason}")
 
 
-def _takes_dead_letters(admin: Admin, topic: str) -> bool | None:
+def _accepts_dead_letters(admin: Admin, topic: str) -> bool | None:
     """Return whether the topic is enabled for dead letters, or None if it does not exist. Raises
     ApiError for any other error, for example when ACLs hide the topic."""
     try:
@@ -104,7 +104,7 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
         names = [member_name(member.member, member.client_id, None) for member in members]
         rows.append([
             *tp, partition.committed, partition.log_end, partition.lag,
-            None if state is None else shares.count_offsets(state.ranges),
+            None if state is None else share_groups.count_offsets(state.ranges),
             join_truncated(names, len(names) if is_wide else 1) or None,
         ])  # fmt: skip
     columns = ["TOPIC", "PARTITION", "START", "LOG END", "LAG", "IN FLIGHT", "MEMBERS"]
@@ -112,19 +112,20 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
     if states is None:
         output.note("the records in flight are known only for a kcluster of this machine")
     else:
-        _print_ranges(states, is_wide=is_wide)
+        _print_in_flight_ranges(states, is_wide=is_wide)
 
 
-def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
+def _print_in_flight_ranges(states: InFlight, *, is_wide: bool) -> None:
     rows, left_out = [], 0
     for tp, state in states.items():
-        ranges = state.ranges if is_wide else shares.unfinished_ranges(state)
+        ranges = state.ranges if is_wide else share_groups.unfinished_ranges(state)
         shown = ranges if is_wide else ranges[:RANGES_SHOWN]
         left_out += len(ranges) - len(shown)
         rows += [
             [str(tp), format_range(span.first_offset, span.last_offset), span.state,
-             f"{span.delivery_count} of {state.delivery_limit}", shares.lock_holder(span) or None,
-             duration_text(span.lock_left_ms) if span.state == shares.ACQUIRED else None]
+             f"{span.delivery_count} of {state.delivery_limit}",
+             share_groups.lock_holder(span) or None,
+             duration_text(span.lock_left_ms) if span.state == share_groups.ACQUIRED else None]
             for span in shown
         ]  # fmt: skip
     if rows:
@@ -133,5 +134,5 @@ def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
         output.table(columns, rows, numbers=["DELIVERIES", "LOCK LEFT"])
     if left_out:
         output.note(f"and {pluralize(left_out, 'more range')}; -o wide shows all")
-    if text := shares.describe_full_partition(states.values()):
+    if text := share_groups.describe_lock_limit_reached(states.values()):
         output.note(text)

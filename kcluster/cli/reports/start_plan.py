@@ -10,10 +10,10 @@ from kcluster.cluster.clients import ClientMethods
 from kcluster.cluster.project.plan import ProjectPlan
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.cluster.starting import check_same_options
-from kcluster.processes.network.broker_ports import check_broker_count
+from kcluster.processes.network.broker_ports import refuse_fewer_brokers
 from kcluster.processes.supervisor.startup import describe_if_running, normalize_request
+from kcluster.supervisor_client.emulated_release import require_same_release
 from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
-from kcluster.supervisor_client.like_kafka import require_same_release
 from kcluster.wire.bus.control import Up
 
 
@@ -29,7 +29,7 @@ def print_plan(description: ClusterSpec) -> None:
         if content:
             with (
                 ClientMethods._connected_to(name) as cluster,
-                content.open_plan(cluster, output.warning) as plan,
+                content.plan_for_running_cluster(cluster, output.warning) as plan,
             ):
                 _print_changes(plan)
     else:
@@ -37,13 +37,13 @@ def print_plan(description: ClusterSpec) -> None:
             output.print_line(f"would delete the data of cluster {name} in {place}")
         elif recorded:
             require_same_release(recorded, request.like_kafka)
-            check_broker_count(recorded, len(expected.brokers))
+            refuse_fewer_brokers(recorded, len(expected.brokers))
         brokers = pluralize(len(expected.brokers), "broker")
         output.print_line(f"would start cluster {name} with {brokers}")
         changed = expected.options.items() - description.previous_cluster_file.options.items()
         for config, value in sorted(changed):
             output.print_line(f"would set {config}={value} for the brokers")
-        for config, value in description.dropped_configs().items():
+        for config, value in description.configs_dropped_on_restart().items():
             output.print_line(f"would drop -X {config}={value} of the last start")
         if content and not description.is_new:
             output.warning("the cluster is stopped, so this list also has what it may have already")

@@ -10,7 +10,7 @@ import typer
 
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
-from kcluster.cli.framework.parameters import shared_option, source_of
+from kcluster.cli.framework.parameters import shared_option, value_source
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def rebuild_command_line(context: typer.Context, **random_options: object) -> st
     for param in context.command.params:
         name = param.name or ""
         value = random_options.get(name, context.params.get(name))
-        is_given = name in random_options or source_of(context, name) != "DEFAULT"
+        is_given = name in random_options or value_source(context, name) != "DEFAULT"
         if not is_given or value is None or name in NOT_REPEATED:
             continue
         items = value if isinstance(value, list | tuple) else [value]
@@ -76,7 +76,7 @@ def rebuild_command_line(context: typer.Context, **random_options: object) -> st
 def print_verdict(report: LoadReport, output_format: VerdictFormat) -> None:
     match output_format:
         case VerdictFormat.JSON:
-            output.json(as_json(report))
+            output.print_json(as_json(report))
         case VerdictFormat.JUNIT:
             from kcluster.tools.chaos.reports import junit
 
@@ -86,7 +86,7 @@ def print_verdict(report: LoadReport, output_format: VerdictFormat) -> None:
 
             output.print_document(html_page.render_html(report))
         case _:
-            print_report(report)
+            print_text_report(report)
 
 
 def as_json(report: LoadReport) -> dict[str, object]:
@@ -101,7 +101,7 @@ def exit_code(report: LoadReport) -> int:
     return 0 if report.verdict == "ok" else EXIT_CHECK_FAILED
 
 
-def print_report(report: LoadReport) -> None:
+def print_text_report(report: LoadReport) -> None:
     from kcluster.tools.chaos.reports import wording
 
     if struck := wording.fault_count_sentence(report):
@@ -132,14 +132,14 @@ def print_report(report: LoadReport) -> None:
             f"longest time without an acknowledgement: {report.longest_gap_ms:,.0f} ms; in a single"
             f" partition {report.longest_partition_gap_ms:,.0f} ms"
         )
-    for who, outage in wording.outages(report):
+    for who, outage in wording.writer_and_reader_outages(report):
         output.print_line(f"time without service for {who}: {wording.describe_outage(outage)}")
     if load.readers:
         records = pluralize(report.polled, "record")
         output.print_line(f"read {records}, {report.repeated:,} of them repeatedly")
     if report.share is not None:
         output.print_line(f"share group {load.group}:")
-        for name, count, note in wording.share_outcomes(report.share):
+        for name, count, note in wording.share_outcome_rows(report.share):
             output.print_line(f"    {name} {count:,}: {note}")
     for error, count in sorted(report.errors.items()):
         output.print_line(f"failed with {error}: {count:,}")
@@ -148,7 +148,7 @@ def print_report(report: LoadReport) -> None:
         f"  diverged {report.diverged:,}"
         + (f"  expired {report.expired:,}" if report.expired else "")
     )
-    if scope := wording.own_load_note(report):
+    if scope := wording.counts_scope_note(report):
         output.print_line(scope)
     for name, anomaly in wording.sorted_anomalies(report):
         output.print_line(wording.anomaly_heading(name, anomaly, report))

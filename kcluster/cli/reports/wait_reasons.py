@@ -45,7 +45,7 @@ class _PrintingHandler(logging.Handler):
 
 
 @contextmanager
-def show_reasons() -> Iterator[None]:
+def print_client_warnings() -> Iterator[None]:
     """Within the context, print why the client waits. With -q nothing is printed."""
     from kcluster.client.runners.driver import LOGGER
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.admin_calls import AdminBase
-from kcluster.client.runners.interrupts import public
+from kcluster.client.admin_base import AdminBase
+from kcluster.client.runners.interrupts import checked_and_shielded
 from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core import operations, results
 from kcluster.client_core.operations import (
@@ -18,20 +18,20 @@ from kcluster.wire.acl import Acl, AclFilter
 
 
 class AdminMethods(AdminBase, BlockingRunner):
-    @public
+    @checked_and_shielded
     def upsert_user_scram_credentials(self, user: str, password: str) -> None:
         """Create a user or change its password, for SCRAM-SHA-256 and SCRAM-SHA-512.
 
         Raises ApiError when the name or the password is refused. The mechanisms are changed one
         after the other, so after a timeout only the first may have the new password."""
-        return self._run(self._waiting_upsert_user_scram_credentials(user, password))
+        return self._run(self._impl_upsert_user_scram_credentials(user, password))
 
-    @public
+    @checked_and_shielded
     def cluster(self) -> results.Cluster:
         """The id of the cluster, its running brokers and its controller."""
-        return self._run(self._do(operations.cluster()))
+        return self._run(self._run_operation(operations.cluster()))
 
-    @public
+    @checked_and_shielded
     def topics(
         self, names: Sequence[str] | None = None, *, internal: bool = False
     ) -> list[results.Topic]:
@@ -39,9 +39,9 @@ class AdminMethods(AdminBase, BlockingRunner):
 
         Raises ApiError when one of `names` does not exist. `internal` includes internal topics such
         as `__consumer_offsets` when `names` is None."""
-        return self._run(self._do(operations.topics(names, internal=internal)))
+        return self._run(self._run_operation(operations.topics(names, internal=internal)))
 
-    @public
+    @checked_and_shielded
     def create_topic(
         self,
         name: str,
@@ -52,31 +52,35 @@ class AdminMethods(AdminBase, BlockingRunner):
         """Create a topic. -1 stands for the cluster's default.
 
         Raises ApiError, with TOPIC_ALREADY_EXISTS if there is one with this name."""
-        return self._run(self._do(operations.create_topic(name, partitions, replicas, configs)))
+        return self._run(
+            self._run_operation(operations.create_topic(name, partitions, replicas, configs))
+        )
 
-    @public
+    @checked_and_shielded
     def create_topics(
         self, topics: Sequence[results.NewTopic], *, validate_only: bool = False
     ) -> list[results.CreatedTopic]:
         """Create topics with one request. With `validate_only`, the cluster only checks them.
 
         Raises ApiError for the first topic that is refused; others may have been created."""
-        return self._run(self._do(operations.create_topics(topics, validate_only=validate_only)))
+        return self._run(
+            self._run_operation(operations.create_topics(topics, validate_only=validate_only))
+        )
 
-    @public
+    @checked_and_shielded
     def delete_topics(self, *names: str) -> None:
         """Delete topics with all their records.
 
         Raises ApiError for the first topic that could not be deleted; others may have been
         deleted."""
-        return self._run(self._do(operations.delete_topics(*names)))
+        return self._run(self._run_operation(operations.delete_topics(*names)))
 
-    @public
+    @checked_and_shielded
     def add_partitions(self, name: str, count: int) -> None:
         """Raise the number of partitions of a topic to `count`. It can never be lowered."""
-        return self._run(self._do(operations.add_partitions(name, count)))
+        return self._run(self._run_operation(operations.add_partitions(name, count)))
 
-    @public
+    @checked_and_shielded
     def elect_leaders(
         self,
         partitions: Iterable[TopicPartition] | None = None,
@@ -89,15 +93,17 @@ class AdminMethods(AdminBase, BlockingRunner):
         With `unclean`, elect any running replica in partitions without a leader. Records that this
         replica does not have are lost. `timeout_ms` is how long the controller may take."""
         return self._run(
-            self._do(operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms))
+            self._run_operation(
+                operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
+            )
         )
 
-    @public
+    @checked_and_shielded
     def configs(self, name: str, kind: str = "topic") -> list[results.Config]:
         """The configs of a topic, or of a broker (`kind="broker"`, `name` is its id) or a group."""
-        return self._run(self._do(operations.configs(name, kind)))
+        return self._run(self._run_operation(operations.configs(name, kind)))
 
-    @public
+    @checked_and_shielded
     def alter_configs(
         self,
         name: str,
@@ -113,17 +119,17 @@ class AdminMethods(AdminBase, BlockingRunner):
         stay as they are. With `validate_only`, the cluster only checks the changes. Raises ApiError
         when one is refused; then none is changed."""
         return self._run(
-            self._do(
+            self._run_operation(
                 operations.alter_configs(name, changes, removed, kind, validate_only=validate_only)
             )
         )
 
-    @public
+    @checked_and_shielded
     def partitions_with_leader(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
         """Return those of these partitions that exist and have a leader, sorted."""
-        return self._run(self._do(operations.partitions_with_leader(partitions)))
+        return self._run(self._run_operation(operations.partitions_with_leader(partitions)))
 
-    @public
+    @checked_and_shielded
     def offsets(
         self,
         partitions: Iterable[TopicPartition],
@@ -136,9 +142,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         (the end of the log), EARLIEST (its start) and MAX_TIMESTAMP (the record with the largest
         timestamp). With the isolation level `read_committed`, the log ends before the first open
         transaction. Raises ApiError when a partition does not exist or has no leader."""
-        return self._run(self._do(operations.offsets(partitions, at, isolation_level)))
+        return self._run(self._run_operation(operations.offsets(partitions, at, isolation_level)))
 
-    @public
+    @checked_and_shielded
     def delete_records(
         self, before: Mapping[TopicPartition, int], timeout_ms: int = ORDER_MS
     ) -> dict[TopicPartition, results.Offset | ApiError]:
@@ -146,9 +152,9 @@ class AdminMethods(AdminBase, BlockingRunner):
 
         Returns for each partition its new log start offset, or an ApiError if it was refused there.
         So some partitions can succeed while others fail."""
-        return self._run(self._do(operations.delete_records(before, timeout_ms)))
+        return self._run(self._run_operation(operations.delete_records(before, timeout_ms)))
 
-    @public
+    @checked_and_shielded
     def groups(self) -> list[results.GroupListing]:
         """List all groups with their types, sorted by name.
 
@@ -156,17 +162,17 @@ class AdminMethods(AdminBase, BlockingRunner):
         or a broker does not respond until the operation times out."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._do(group_operations.groups()))
+        return self._run(self._run_operation(group_operations.groups()))
 
-    @public
+    @checked_and_shielded
     def describe_group(self, group: str) -> results.Group:
         """The state and members of a group. A group that does not exist has the state Dead, as in
         Kafka."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._do(group_operations.describe_group(group)))
+        return self._run(self._run_operation(group_operations.describe_group(group)))
 
-    @public
+    @checked_and_shielded
     def describe_groups(
         self, names: Iterable[str] | None = None, *, with_offsets: bool = True
     ) -> list[results.Group]:
@@ -177,10 +183,10 @@ class AdminMethods(AdminBase, BlockingRunner):
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return self._run(
-            self._do(group_operations.describe_groups(names, with_offsets=with_offsets))
+            self._run_operation(group_operations.describe_groups(names, with_offsets=with_offsets))
         )
 
-    @public
+    @checked_and_shielded
     def delete_group(self, group: str) -> None:
         """Delete a group and its committed offsets.
 
@@ -188,9 +194,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._do(group_operations.delete_group(group)))
+        return self._run(self._run_operation(group_operations.delete_group(group)))
 
-    @public
+    @checked_and_shielded
     def committed(
         self,
         group: str,
@@ -207,10 +213,12 @@ class AdminMethods(AdminBase, BlockingRunner):
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return self._run(
-            self._do(group_operations.committed(group, partitions, require_stable=require_stable))
+            self._run_operation(
+                group_operations.committed(group, partitions, require_stable=require_stable)
+            )
         )
 
-    @public
+    @checked_and_shielded
     def commit(
         self,
         group: str,
@@ -228,10 +236,12 @@ class AdminMethods(AdminBase, BlockingRunner):
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return self._run(
-            self._do(group_operations.commit(group, offsets, share=share, metadata=metadata))
+            self._run_operation(
+                group_operations.commit(group, offsets, share=share, metadata=metadata)
+            )
         )
 
-    @public
+    @checked_and_shielded
     def delete_offsets(self, group: str, partitions: Iterable[TopicPartition]) -> None:
         """Delete the committed offsets of these partitions.
 
@@ -239,16 +249,16 @@ class AdminMethods(AdminBase, BlockingRunner):
         have no members, and `partitions` must have all partitions of their topics."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._do(group_operations.delete_offsets(group, partitions)))
+        return self._run(self._run_operation(group_operations.delete_offsets(group, partitions)))
 
-    @public
+    @checked_and_shielded
     def coordinator(self, group: str) -> int:
         """The id of the broker that coordinates this group. The group need not exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return self._run(self._do(group_operations.coordinator(group)))
+        return self._run(self._run_operation(group_operations.coordinator(group)))
 
-    @public
+    @checked_and_shielded
     def remove_members(
         self, group: str, members: Iterable[str] | None = None, reason: str = ""
     ) -> list[str]:
@@ -260,9 +270,11 @@ class AdminMethods(AdminBase, BlockingRunner):
         one of them."""
         from kcluster.client_core import member_operations  # noqa: PLC0415
 
-        return self._run(self._do(member_operations.remove_members(group, members, reason)))
+        return self._run(
+            self._run_operation(member_operations.remove_members(group, members, reason))
+        )
 
-    @public
+    @checked_and_shielded
     def transactions(self) -> list[results.TransactionListing]:
         """List all transactional ids, sorted.
 
@@ -270,16 +282,16 @@ class AdminMethods(AdminBase, BlockingRunner):
         operation times out."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return self._run(self._do(transaction_operations.transactions()))
+        return self._run(self._run_operation(transaction_operations.transactions()))
 
-    @public
+    @checked_and_shielded
     def describe_transactions(self, ids: Iterable[str] | None = None) -> list[results.Transaction]:
         """Describe all transactional ids, or those of `ids` that exist, sorted."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return self._run(self._do(transaction_operations.describe_transactions(ids)))
+        return self._run(self._run_operation(transaction_operations.describe_transactions(ids)))
 
-    @public
+    @checked_and_shielded
     def open_transactions(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> list[results.OpenTransaction]:
@@ -287,9 +299,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         leader. They are sorted by partition and offset."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return self._run(self._do(transaction_operations.open_transactions(partitions)))
+        return self._run(self._run_operation(transaction_operations.open_transactions(partitions)))
 
-    @public
+    @checked_and_shielded
     def fence_producer(self, transactional_id: str) -> None:
         """Fence the producer of a transactional id, and abort its open transaction.
 
@@ -297,9 +309,11 @@ class AdminMethods(AdminBase, BlockingRunner):
         once. An id that does not exist is created, as in Kafka."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return self._run(self._do(transaction_operations.fence_producer(transactional_id)))
+        return self._run(
+            self._run_operation(transaction_operations.fence_producer(transactional_id))
+        )
 
-    @public
+    @checked_and_shielded
     def abort_transaction(self, partition: TopicPartition, first_offset: int) -> None:
         """End a hanging transaction: write an abort marker for it into the log of the partition.
 
@@ -309,17 +323,17 @@ class AdminMethods(AdminBase, BlockingRunner):
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
         return self._run(
-            self._do(transaction_operations.abort_transaction(partition, first_offset))
+            self._run_operation(transaction_operations.abort_transaction(partition, first_offset))
         )
 
-    @public
+    @checked_and_shielded
     def list_partition_reassignments(self) -> dict[TopicPartition, results.PartitionReassignment]:
         """The reassignments that are in progress, by partition."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return self._run(self._do(replica_operations.list_partition_reassignments()))
+        return self._run(self._run_operation(replica_operations.list_partition_reassignments()))
 
-    @public
+    @checked_and_shielded
     def alter_partition_reassignments(
         self, targets: Mapping[TopicPartition, list[int] | None]
     ) -> None:
@@ -331,9 +345,11 @@ class AdminMethods(AdminBase, BlockingRunner):
         been accepted."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return self._run(self._do(replica_operations.alter_partition_reassignments(targets)))
+        return self._run(
+            self._run_operation(replica_operations.alter_partition_reassignments(targets))
+        )
 
-    @public
+    @checked_and_shielded
     def unregister_broker(self, broker: int) -> None:
         """Remove a broker that has stopped from the metadata of the cluster.
 
@@ -341,9 +357,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         cluster responds with INVALID_REQUEST while the broker runs or has replicas."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return self._run(self._do(replica_operations.unregister_broker(broker)))
+        return self._run(self._run_operation(replica_operations.unregister_broker(broker)))
 
-    @public
+    @checked_and_shielded
     def describe_log_dirs(self, brokers: Iterable[int] | None = None) -> list[results.LogDir]:
         """The log directories of these brokers, or of all that run, with the sizes of their
         replicas.
@@ -352,27 +368,27 @@ class AdminMethods(AdminBase, BlockingRunner):
         out. Raises ApiError with BROKER_NOT_AVAILABLE when one of `brokers` does not run."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return self._run(self._do(replica_operations.describe_log_dirs(brokers)))
+        return self._run(self._run_operation(replica_operations.describe_log_dirs(brokers)))
 
-    @public
+    @checked_and_shielded
     def describe_acls(self, matching: AclFilter | None = None) -> list[Acl]:
         """All ACLs, or those that match a filter, sorted.
 
         Raises ApiError with SECURITY_DISABLED when the cluster has no authorizer."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return self._run(self._do(security_operations.describe_acls(matching)))
+        return self._run(self._run_operation(security_operations.describe_acls(matching)))
 
-    @public
+    @checked_and_shielded
     def create_acls(self, acls: Sequence[Acl]) -> None:
         """Create ACLs. One that exists already is no error.
 
         Raises ApiError for the first ACL that is refused; others may have been created."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return self._run(self._do(security_operations.create_acls(acls)))
+        return self._run(self._run_operation(security_operations.create_acls(acls)))
 
-    @public
+    @checked_and_shielded
     def delete_acls(self, filters: Sequence[AclFilter]) -> list[Acl]:
         """Delete the ACLs that match one of these filters, and return them. `AclFilter()` matches
         all.
@@ -381,26 +397,28 @@ class AdminMethods(AdminBase, BlockingRunner):
         deleted."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return self._run(self._do(security_operations.delete_acls(filters)))
+        return self._run(self._run_operation(security_operations.delete_acls(filters)))
 
-    @public
+    @checked_and_shielded
     def describe_user_scram_credentials(self) -> dict[str, list[results.ScramCredentialInfo]]:
         """The users that have a SCRAM password, each with its mechanisms. No request reveals the
         passwords."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return self._run(self._do(security_operations.describe_user_scram_credentials()))
+        return self._run(self._run_operation(security_operations.describe_user_scram_credentials()))
 
-    @public
+    @checked_and_shielded
     def delete_user_scram_credentials(self, user: str) -> None:
         """Delete the passwords of a user for all SCRAM mechanisms. Its connections stay open.
 
         Raises ApiError with RESOURCE_NOT_FOUND when the user has none."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return self._run(self._do(security_operations.delete_user_scram_credentials(user)))
+        return self._run(
+            self._run_operation(security_operations.delete_user_scram_credentials(user))
+        )
 
-    @public
+    @checked_and_shielded
     def describe_client_quotas(
         self, entity: Mapping[str, str | None] | None = None
     ) -> list[results.ClientQuota]:
@@ -408,9 +426,9 @@ class AdminMethods(AdminBase, BlockingRunner):
         None stands for the default of its type."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return self._run(self._do(security_operations.describe_client_quotas(entity)))
+        return self._run(self._run_operation(security_operations.describe_client_quotas(entity)))
 
-    @public
+    @checked_and_shielded
     def alter_client_quotas(
         self,
         entity: Mapping[str, str | None],
@@ -424,5 +442,5 @@ class AdminMethods(AdminBase, BlockingRunner):
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
         return self._run(
-            self._do(security_operations.alter_client_quotas(entity, changes, removed))
+            self._run_operation(security_operations.alter_client_quotas(entity, changes, removed))
         )

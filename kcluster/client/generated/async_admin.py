@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.admin_calls import AdminBase
+from kcluster.client.admin_base import AdminBase
 from kcluster.client.runners.asyncio import AsyncRunner
-from kcluster.client.runners.interrupts import public
+from kcluster.client.runners.interrupts import checked_and_shielded
 from kcluster.client_core import operations, results
 from kcluster.client_core.operations import (
     LATEST,
@@ -18,20 +18,20 @@ from kcluster.wire.acl import Acl, AclFilter
 
 
 class AsyncAdminMethods(AdminBase, AsyncRunner):
-    @public
+    @checked_and_shielded
     async def upsert_user_scram_credentials(self, user: str, password: str) -> None:
         """Create a user or change its password, for SCRAM-SHA-256 and SCRAM-SHA-512.
 
         Raises ApiError when the name or the password is refused. The mechanisms are changed one
         after the other, so after a timeout only the first may have the new password."""
-        return await self._run(self._waiting_upsert_user_scram_credentials(user, password))
+        return await self._run(self._impl_upsert_user_scram_credentials(user, password))
 
-    @public
+    @checked_and_shielded
     async def cluster(self) -> results.Cluster:
         """The id of the cluster, its running brokers and its controller."""
-        return await self._run(self._do(operations.cluster()))
+        return await self._run(self._run_operation(operations.cluster()))
 
-    @public
+    @checked_and_shielded
     async def topics(
         self, names: Sequence[str] | None = None, *, internal: bool = False
     ) -> list[results.Topic]:
@@ -39,9 +39,9 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
         Raises ApiError when one of `names` does not exist. `internal` includes internal topics such
         as `__consumer_offsets` when `names` is None."""
-        return await self._run(self._do(operations.topics(names, internal=internal)))
+        return await self._run(self._run_operation(operations.topics(names, internal=internal)))
 
-    @public
+    @checked_and_shielded
     async def create_topic(
         self,
         name: str,
@@ -53,10 +53,10 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
         Raises ApiError, with TOPIC_ALREADY_EXISTS if there is one with this name."""
         return await self._run(
-            self._do(operations.create_topic(name, partitions, replicas, configs))
+            self._run_operation(operations.create_topic(name, partitions, replicas, configs))
         )
 
-    @public
+    @checked_and_shielded
     async def create_topics(
         self, topics: Sequence[results.NewTopic], *, validate_only: bool = False
     ) -> list[results.CreatedTopic]:
@@ -64,23 +64,23 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
         Raises ApiError for the first topic that is refused; others may have been created."""
         return await self._run(
-            self._do(operations.create_topics(topics, validate_only=validate_only))
+            self._run_operation(operations.create_topics(topics, validate_only=validate_only))
         )
 
-    @public
+    @checked_and_shielded
     async def delete_topics(self, *names: str) -> None:
         """Delete topics with all their records.
 
         Raises ApiError for the first topic that could not be deleted; others may have been
         deleted."""
-        return await self._run(self._do(operations.delete_topics(*names)))
+        return await self._run(self._run_operation(operations.delete_topics(*names)))
 
-    @public
+    @checked_and_shielded
     async def add_partitions(self, name: str, count: int) -> None:
         """Raise the number of partitions of a topic to `count`. It can never be lowered."""
-        return await self._run(self._do(operations.add_partitions(name, count)))
+        return await self._run(self._run_operation(operations.add_partitions(name, count)))
 
-    @public
+    @checked_and_shielded
     async def elect_leaders(
         self,
         partitions: Iterable[TopicPartition] | None = None,
@@ -93,15 +93,17 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         With `unclean`, elect any running replica in partitions without a leader. Records that this
         replica does not have are lost. `timeout_ms` is how long the controller may take."""
         return await self._run(
-            self._do(operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms))
+            self._run_operation(
+                operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
+            )
         )
 
-    @public
+    @checked_and_shielded
     async def configs(self, name: str, kind: str = "topic") -> list[results.Config]:
         """The configs of a topic, or of a broker (`kind="broker"`, `name` is its id) or a group."""
-        return await self._run(self._do(operations.configs(name, kind)))
+        return await self._run(self._run_operation(operations.configs(name, kind)))
 
-    @public
+    @checked_and_shielded
     async def alter_configs(
         self,
         name: str,
@@ -117,19 +119,19 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         stay as they are. With `validate_only`, the cluster only checks the changes. Raises ApiError
         when one is refused; then none is changed."""
         return await self._run(
-            self._do(
+            self._run_operation(
                 operations.alter_configs(name, changes, removed, kind, validate_only=validate_only)
             )
         )
 
-    @public
+    @checked_and_shielded
     async def partitions_with_leader(
         self, partitions: Iterable[TopicPartition]
     ) -> list[TopicPartition]:
         """Return those of these partitions that exist and have a leader, sorted."""
-        return await self._run(self._do(operations.partitions_with_leader(partitions)))
+        return await self._run(self._run_operation(operations.partitions_with_leader(partitions)))
 
-    @public
+    @checked_and_shielded
     async def offsets(
         self,
         partitions: Iterable[TopicPartition],
@@ -142,9 +144,11 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         (the end of the log), EARLIEST (its start) and MAX_TIMESTAMP (the record with the largest
         timestamp). With the isolation level `read_committed`, the log ends before the first open
         transaction. Raises ApiError when a partition does not exist or has no leader."""
-        return await self._run(self._do(operations.offsets(partitions, at, isolation_level)))
+        return await self._run(
+            self._run_operation(operations.offsets(partitions, at, isolation_level))
+        )
 
-    @public
+    @checked_and_shielded
     async def delete_records(
         self, before: Mapping[TopicPartition, int], timeout_ms: int = ORDER_MS
     ) -> dict[TopicPartition, results.Offset | ApiError]:
@@ -152,9 +156,9 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
         Returns for each partition its new log start offset, or an ApiError if it was refused there.
         So some partitions can succeed while others fail."""
-        return await self._run(self._do(operations.delete_records(before, timeout_ms)))
+        return await self._run(self._run_operation(operations.delete_records(before, timeout_ms)))
 
-    @public
+    @checked_and_shielded
     async def groups(self) -> list[results.GroupListing]:
         """List all groups with their types, sorted by name.
 
@@ -162,17 +166,17 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         or a broker does not respond until the operation times out."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return await self._run(self._do(group_operations.groups()))
+        return await self._run(self._run_operation(group_operations.groups()))
 
-    @public
+    @checked_and_shielded
     async def describe_group(self, group: str) -> results.Group:
         """The state and members of a group. A group that does not exist has the state Dead, as in
         Kafka."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return await self._run(self._do(group_operations.describe_group(group)))
+        return await self._run(self._run_operation(group_operations.describe_group(group)))
 
-    @public
+    @checked_and_shielded
     async def describe_groups(
         self, names: Iterable[str] | None = None, *, with_offsets: bool = True
     ) -> list[results.Group]:
@@ -183,10 +187,10 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return await self._run(
-            self._do(group_operations.describe_groups(names, with_offsets=with_offsets))
+            self._run_operation(group_operations.describe_groups(names, with_offsets=with_offsets))
         )
 
-    @public
+    @checked_and_shielded
     async def delete_group(self, group: str) -> None:
         """Delete a group and its committed offsets.
 
@@ -194,9 +198,9 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return await self._run(self._do(group_operations.delete_group(group)))
+        return await self._run(self._run_operation(group_operations.delete_group(group)))
 
-    @public
+    @checked_and_shielded
     async def committed(
         self,
         group: str,
@@ -213,10 +217,12 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return await self._run(
-            self._do(group_operations.committed(group, partitions, require_stable=require_stable))
+            self._run_operation(
+                group_operations.committed(group, partitions, require_stable=require_stable)
+            )
         )
 
-    @public
+    @checked_and_shielded
     async def commit(
         self,
         group: str,
@@ -234,10 +240,12 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return await self._run(
-            self._do(group_operations.commit(group, offsets, share=share, metadata=metadata))
+            self._run_operation(
+                group_operations.commit(group, offsets, share=share, metadata=metadata)
+            )
         )
 
-    @public
+    @checked_and_shielded
     async def delete_offsets(self, group: str, partitions: Iterable[TopicPartition]) -> None:
         """Delete the committed offsets of these partitions.
 
@@ -245,16 +253,18 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         have no members, and `partitions` must have all partitions of their topics."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return await self._run(self._do(group_operations.delete_offsets(group, partitions)))
+        return await self._run(
+            self._run_operation(group_operations.delete_offsets(group, partitions))
+        )
 
-    @public
+    @checked_and_shielded
     async def coordinator(self, group: str) -> int:
         """The id of the broker that coordinates this group. The group need not exist."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
-        return await self._run(self._do(group_operations.coordinator(group)))
+        return await self._run(self._run_operation(group_operations.coordinator(group)))
 
-    @public
+    @checked_and_shielded
     async def remove_members(
         self, group: str, members: Iterable[str] | None = None, reason: str = ""
     ) -> list[str]:
@@ -266,9 +276,11 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         one of them."""
         from kcluster.client_core import member_operations  # noqa: PLC0415
 
-        return await self._run(self._do(member_operations.remove_members(group, members, reason)))
+        return await self._run(
+            self._run_operation(member_operations.remove_members(group, members, reason))
+        )
 
-    @public
+    @checked_and_shielded
     async def transactions(self) -> list[results.TransactionListing]:
         """List all transactional ids, sorted.
 
@@ -276,18 +288,20 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         operation times out."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return await self._run(self._do(transaction_operations.transactions()))
+        return await self._run(self._run_operation(transaction_operations.transactions()))
 
-    @public
+    @checked_and_shielded
     async def describe_transactions(
         self, ids: Iterable[str] | None = None
     ) -> list[results.Transaction]:
         """Describe all transactional ids, or those of `ids` that exist, sorted."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return await self._run(self._do(transaction_operations.describe_transactions(ids)))
+        return await self._run(
+            self._run_operation(transaction_operations.describe_transactions(ids))
+        )
 
-    @public
+    @checked_and_shielded
     async def open_transactions(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> list[results.OpenTransaction]:
@@ -295,9 +309,11 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         leader. They are sorted by partition and offset."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return await self._run(self._do(transaction_operations.open_transactions(partitions)))
+        return await self._run(
+            self._run_operation(transaction_operations.open_transactions(partitions))
+        )
 
-    @public
+    @checked_and_shielded
     async def fence_producer(self, transactional_id: str) -> None:
         """Fence the producer of a transactional id, and abort its open transaction.
 
@@ -305,9 +321,11 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         once. An id that does not exist is created, as in Kafka."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
-        return await self._run(self._do(transaction_operations.fence_producer(transactional_id)))
+        return await self._run(
+            self._run_operation(transaction_operations.fence_producer(transactional_id))
+        )
 
-    @public
+    @checked_and_shielded
     async def abort_transaction(self, partition: TopicPartition, first_offset: int) -> None:
         """End a hanging transaction: write an abort marker for it into the log of the partition.
 
@@ -317,19 +335,21 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
         return await self._run(
-            self._do(transaction_operations.abort_transaction(partition, first_offset))
+            self._run_operation(transaction_operations.abort_transaction(partition, first_offset))
         )
 
-    @public
+    @checked_and_shielded
     async def list_partition_reassignments(
         self,
     ) -> dict[TopicPartition, results.PartitionReassignment]:
         """The reassignments that are in progress, by partition."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return await self._run(self._do(replica_operations.list_partition_reassignments()))
+        return await self._run(
+            self._run_operation(replica_operations.list_partition_reassignments())
+        )
 
-    @public
+    @checked_and_shielded
     async def alter_partition_reassignments(
         self, targets: Mapping[TopicPartition, list[int] | None]
     ) -> None:
@@ -341,9 +361,11 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         been accepted."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return await self._run(self._do(replica_operations.alter_partition_reassignments(targets)))
+        return await self._run(
+            self._run_operation(replica_operations.alter_partition_reassignments(targets))
+        )
 
-    @public
+    @checked_and_shielded
     async def unregister_broker(self, broker: int) -> None:
         """Remove a broker that has stopped from the metadata of the cluster.
 
@@ -351,9 +373,9 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         cluster responds with INVALID_REQUEST while the broker runs or has replicas."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return await self._run(self._do(replica_operations.unregister_broker(broker)))
+        return await self._run(self._run_operation(replica_operations.unregister_broker(broker)))
 
-    @public
+    @checked_and_shielded
     async def describe_log_dirs(self, brokers: Iterable[int] | None = None) -> list[results.LogDir]:
         """The log directories of these brokers, or of all that run, with the sizes of their
         replicas.
@@ -362,27 +384,27 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         out. Raises ApiError with BROKER_NOT_AVAILABLE when one of `brokers` does not run."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
-        return await self._run(self._do(replica_operations.describe_log_dirs(brokers)))
+        return await self._run(self._run_operation(replica_operations.describe_log_dirs(brokers)))
 
-    @public
+    @checked_and_shielded
     async def describe_acls(self, matching: AclFilter | None = None) -> list[Acl]:
         """All ACLs, or those that match a filter, sorted.
 
         Raises ApiError with SECURITY_DISABLED when the cluster has no authorizer."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return await self._run(self._do(security_operations.describe_acls(matching)))
+        return await self._run(self._run_operation(security_operations.describe_acls(matching)))
 
-    @public
+    @checked_and_shielded
     async def create_acls(self, acls: Sequence[Acl]) -> None:
         """Create ACLs. One that exists already is no error.
 
         Raises ApiError for the first ACL that is refused; others may have been created."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return await self._run(self._do(security_operations.create_acls(acls)))
+        return await self._run(self._run_operation(security_operations.create_acls(acls)))
 
-    @public
+    @checked_and_shielded
     async def delete_acls(self, filters: Sequence[AclFilter]) -> list[Acl]:
         """Delete the ACLs that match one of these filters, and return them. `AclFilter()` matches
         all.
@@ -391,26 +413,30 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         deleted."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return await self._run(self._do(security_operations.delete_acls(filters)))
+        return await self._run(self._run_operation(security_operations.delete_acls(filters)))
 
-    @public
+    @checked_and_shielded
     async def describe_user_scram_credentials(self) -> dict[str, list[results.ScramCredentialInfo]]:
         """The users that have a SCRAM password, each with its mechanisms. No request reveals the
         passwords."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return await self._run(self._do(security_operations.describe_user_scram_credentials()))
+        return await self._run(
+            self._run_operation(security_operations.describe_user_scram_credentials())
+        )
 
-    @public
+    @checked_and_shielded
     async def delete_user_scram_credentials(self, user: str) -> None:
         """Delete the passwords of a user for all SCRAM mechanisms. Its connections stay open.
 
         Raises ApiError with RESOURCE_NOT_FOUND when the user has none."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return await self._run(self._do(security_operations.delete_user_scram_credentials(user)))
+        return await self._run(
+            self._run_operation(security_operations.delete_user_scram_credentials(user))
+        )
 
-    @public
+    @checked_and_shielded
     async def describe_client_quotas(
         self, entity: Mapping[str, str | None] | None = None
     ) -> list[results.ClientQuota]:
@@ -418,9 +444,11 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         None stands for the default of its type."""
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
-        return await self._run(self._do(security_operations.describe_client_quotas(entity)))
+        return await self._run(
+            self._run_operation(security_operations.describe_client_quotas(entity))
+        )
 
-    @public
+    @checked_and_shielded
     async def alter_client_quotas(
         self,
         entity: Mapping[str, str | None],
@@ -434,5 +462,5 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         from kcluster.client_core import security_operations  # noqa: PLC0415
 
         return await self._run(
-            self._do(security_operations.alter_client_quotas(entity, changes, removed))
+            self._run_operation(security_operations.alter_client_quotas(entity, changes, removed))
         )

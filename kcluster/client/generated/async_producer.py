@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
-from kcluster.client.producer_calls import CLOSE_S, ProducerBase
+from kcluster.client.producer_base import CLOSE_S, ProducerBase
 from kcluster.client.runners.asyncio import AsyncRunner
-from kcluster.client.runners.interrupts import public
+from kcluster.client.runners.interrupts import (
+    checked_and_shielded,
+)
 from kcluster.client_core.producer import (
     Delivery,
 )
 
 
 class AsyncProducerMethods(ProducerBase, AsyncRunner):
-    @public
+    @checked_and_shielded
     async def flush(self, timeout_s: float = CLOSE_S) -> bool:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout_s` was over first."""
-        return await self._run(self._waiting_flush(timeout_s))
+        return await self._run(self._impl_flush(timeout_s))
 
-    @public
+    @checked_and_shielded
     async def wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Delivery:
         """Wait until this record is acknowledged.
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
         have been written or not."""
-        return await self._run(self._waiting_wait(delivery, timeout_s))
+        return await self._run(self._impl_wait(delivery, timeout_s))

@@ -5,17 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.consumer_calls import (
+from kcluster.client.consumer_base import (
     COMMIT_S,
     ConsumerBase,
 )
-from kcluster.client.runners.interrupts import public
-from kcluster.client.runners.threads import OneThreadRunner
+from kcluster.client.runners.interrupts import (
+    checked_and_shielded,
+)
+from kcluster.client.runners.threads import OneThreadAtATimeRunner
 from kcluster.client_core.consumer_types import ConsumerRecord
 
 
-class ConsumerMethods(ConsumerBase, OneThreadRunner):
-    @public
+class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
+    @checked_and_shielded
     def poll(
         self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
     ) -> list[ConsumerRecord]:
@@ -25,9 +27,9 @@ class ConsumerMethods(ConsumerBase, OneThreadRunner):
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
         records."""
-        return self._run(self._waiting_poll(timeout_ms, limit, stops_at_end=stops_at_end))
+        return self._run(self._impl_poll(timeout_ms, limit, stops_at_end=stops_at_end))
 
-    @public
+    @checked_and_shielded
     def commit(
         self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
     ) -> None:
@@ -36,49 +38,49 @@ class ConsumerMethods(ConsumerBase, OneThreadRunner):
         `offsets` has the next offset to read of each partition. Without it, the positions after all
         records that `poll` has returned are committed. Raises ApiError when the group refuses, for
         example because a partition now belongs to another member."""
-        return self._run(self._waiting_commit(offsets, timeout_s))
+        return self._run(self._impl_commit(offsets, timeout_s))
 
-    @public
+    @checked_and_shielded
     def committed(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, int]:
         """The offsets that the group has committed, for these partitions or for all.
 
         Each is the next offset to read. Partitions without a committed offset are left out."""
-        return self._run(self._waiting_committed(partitions))
+        return self._run(self._impl_committed(partitions))
 
-    @public
+    @checked_and_shielded
     def topics(self) -> list[str]:
         """The names of all topics of the cluster, including internal ones."""
-        return self._run(self._waiting_topics())
+        return self._run(self._impl_topics())
 
-    @public
+    @checked_and_shielded
     def offsets_for_time(
         self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, int]:
         """The offset of the first record with this timestamp or a later one, by partition.
 
         `partitions`: None for the assigned ones. The offset is -1 where there is no such record."""
-        return self._run(self._waiting_offsets_for_time(timestamp_ms, partitions))
+        return self._run(self._impl_offsets_for_time(timestamp_ms, partitions))
 
-    @public
+    @checked_and_shielded
     def beginning_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, int]:
         """The log start offset of these partitions, or of the assigned ones."""
-        return self._run(self._waiting_beginning_offsets(partitions))
+        return self._run(self._impl_beginning_offsets(partitions))
 
-    @public
+    @checked_and_shielded
     def end_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, int]:
         """The end offset of these partitions, or of the assigned ones: one more than that of the
         last record that consumers may read."""
-        return self._run(self._waiting_end_offsets(partitions))
+        return self._run(self._impl_end_offsets(partitions))
 
-    @public
+    @checked_and_shielded
     def leave(self) -> None:
         """Commit the offsets of processed records and leave the group.
 
         Returns when the coordinator has confirmed it, or after `leave_ms` without a response."""
-        return self._run(self._waiting_leave())
+        return self._run(self._impl_leave())

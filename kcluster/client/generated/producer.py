@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from kcluster.client.producer_calls import CLOSE_S, ProducerBase
-from kcluster.client.runners.interrupts import public
+from kcluster.client.producer_base import CLOSE_S, ProducerBase
+from kcluster.client.runners.interrupts import (
+    checked_and_shielded,
+)
 from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core.producer import (
     Delivery,
@@ -11,17 +13,17 @@ from kcluster.client_core.producer import (
 
 
 class ProducerMethods(ProducerBase, BlockingRunner):
-    @public
+    @checked_and_shielded
     def flush(self, timeout_s: float = CLOSE_S) -> bool:
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout_s` was over first."""
-        return self._run(self._waiting_flush(timeout_s))
+        return self._run(self._impl_flush(timeout_s))
 
-    @public
+    @checked_and_shielded
     def wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Delivery:
         """Wait until this record is acknowledged.
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
         have been written or not."""
-        return self._run(self._waiting_wait(delivery, timeout_s))
+        return self._run(self._impl_wait(delivery, timeout_s))

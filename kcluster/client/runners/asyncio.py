@@ -17,8 +17,13 @@ from kcluster.basics import clock
 from kcluster.basics.forks import used_after_fork_error
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.interrupts import HELD, raise_deferred, shielded, wrap_signal_handlers
-from kcluster.client.runners.runner import CALLBACKS, Runner, Waiting
+from kcluster.client.runners.interrupts import (
+    HELD,
+    mark_interrupt_shielded,
+    raise_deferred,
+    wrap_signal_handlers,
+)
+from kcluster.client.runners.runner import CALLBACKS, ClientRunner, Waiting
 from kcluster.client.transport.connect import connection_error
 from kcluster.client.transport.tcp import TcpTransport
 from kcluster.errors import AuthenticationFailed
@@ -26,7 +31,7 @@ from kcluster.errors import AuthenticationFailed
 T = TypeVar("T")
 
 
-class AsyncRunner(Runner):
+class AsyncRunner(ClientRunner):
     """The base class of clients whose methods are coroutines. A client belongs to the event loop in
     which it is created."""
 
@@ -44,36 +49,36 @@ class AsyncRunner(Runner):
         """Why a broker has refused this client, until a method has raised it."""
         self._is_step_due = False
         self._descriptor = transport.fileno()
-        self._loop.add_reader(self._descriptor, self._step)
+        self._loop.add_reader(self._descriptor, self._on_io_ready)
 
-    @shielded
+    @mark_interrupt_shielded
     async def _wait_until_connected(self) -> None:
         """Return when a broker has accepted a connection. When none does, this closes the client
         and raises UsageError."""
         try:
             while isinstance(self._transport, TcpTransport) and not self._transport.is_connected:
-                await self._wait(1000)
+                await self._wait_for_io(1000)
         except BaseException:
             self._close()
             raise
 
-    @shielded
-    async def _run(self, waiting: Waiting[T]) -> T:
+    @mark_interrupt_shielded
+    async def _run(self, generator: Waiting[T]) -> T:
         wrap_signal_handlers()
         try:
             while True:
-                timeout_ms = next(waiting)
+                timeout_ms = next(generator)
                 if timeout_ms == CALLBACKS:
                     self._run_callbacks()
                 else:
-                    await self._wait(timeout_ms)
+                    await self._wait_for_io(timeout_ms)
         except StopIteration as end:
             result: T = end.value
             return result
         finally:
-            waiting.close()
+            generator.close()
 
-    async def _wait(self, timeout_ms: float) -> None:
+    async def _wait_for_io(self, timeout_ms: float) -> None:
         if self._is_forked_copy:
             raise used_after_fork_error(self)
         has_changed = self._process_io()
@@ -102,14 +107,14 @@ class AsyncRunner(Runner):
         event loop."""
         if not self._is_step_due:
             self._is_step_due = True
-            self._loop.call_soon(self._step)
+            self._loop.call_soon(self._on_io_ready)
 
     def _wake(self) -> None:
         with contextlib.suppress(RuntimeError):  # The event loop is closed.
             self._loop.call_soon_threadsafe(raise_deferred)
 
-    @shielded
-    def _step(self) -> None:
+    @mark_interrupt_shielded
+    def _on_io_ready(self) -> None:
         self._process_io()
 
     def _process_io(self) -> bool:
@@ -126,9 +131,9 @@ class AsyncRunner(Runner):
                 has_changed = True
             if is_connecting and isinstance(transport, TcpTransport):
                 has_changed |= transport.is_connected
-                if transport.is_refused:
+                if transport.has_bootstrap_failed:
                     raise connection_error(transport)
-        except Exception as failure:  # `_wait` raises it in the methods that wait
+        except Exception as failure:  # `_wait_for_io` raises it in the methods that wait
             if isinstance(failure, AuthenticationFailed) and not is_connecting:
                 # The client keeps running: other brokers may accept it, or this one after a change.
                 self._refusal = failure
@@ -140,10 +145,10 @@ class AsyncRunner(Runner):
         if has_changed:
             for waiter in self._waiters:
                 _wake_waiter(waiter)
-        self._after_step()
+        self._after_io()
         return has_changed
 
-    def _after_step(self) -> None:
+    def _after_io(self) -> None:
         """Do nothing by default. Subclasses override this to act after each pass of network I/O."""
 
     def _schedule_timer(self) -> None:
@@ -159,10 +164,10 @@ class AsyncRunner(Runner):
             # and has to be set again.
             self._timer = self._loop.call_later(max(0.0005, min(wait_s)), self._on_timer)
 
-    @shielded
+    @mark_interrupt_shielded
     def _on_timer(self) -> None:
         self._timer = None
-        self._step()
+        self._on_io_ready()
         for waiter in self._waiters:
             _wake_waiter(waiter)
 

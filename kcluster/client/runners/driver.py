@@ -4,7 +4,7 @@
                          '-> VersionNegotiator chooses the version of each request
 
 The transport reaches a broker by its id and reports lost connections. ZeroMQ and TCP differ in
-nothing else. A broker may have a second connection, with an id made by `second_connection`.
+nothing else. A broker may have a second connection, with an id made by `second_connection_id`.
 
 Everything happens in the caller's thread, inside `step`. Only one thread at a time may call it.
 Other threads can use the state machine while they hold `lock`, which `step` releases to wait.
@@ -19,7 +19,7 @@ from typing import Protocol, runtime_checkable
 
 from kcluster.basics import clock
 from kcluster.client.read_only import require_read_only
-from kcluster.client_core.exchange import Exchange, OutgoingRequest
+from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest
 from kcluster.client_core.negotiation import CORRELATION, OnUnsupported, VersionNegotiator
 from kcluster.client_core.wait_explainer import WaitExplainer
 from kcluster.errors import ErrorCode, RemoteProtocolError
@@ -110,7 +110,7 @@ class Transport(Protocol):
 
 
 @runtime_checkable
-class SharedTransport(Transport, Protocol):
+class WakeableTransport(Transport, Protocol):
     """A transport whose client can be used by several threads, and in programs that fork. Programs
     may bring transports without these methods."""
 
@@ -127,7 +127,7 @@ class SharedTransport(Transport, Protocol):
 class ClientStateMachine(Protocol):
     """A state machine of `client_core` that the driver can run."""
 
-    exchange: Exchange
+    exchange: BrokerExchange
 
     def tick(self, now_ms: int) -> None: ...
 
@@ -152,7 +152,7 @@ class Driver:
         self._explanation = WaitExplainer(core.exchange)
         self._transport = transport
         self._is_read_only = getattr(transport, "is_read_only", False)
-        self._shared = transport if isinstance(transport, SharedTransport) else None
+        self._shared = transport if isinstance(transport, WakeableTransport) else None
         self._negotiation = None if transport.is_ours else VersionNegotiator(on_unsupported)
         self._in_flight: dict[tuple[int, int], OutgoingRequest] = {}
         """Requests without a response, by (broker id, correlation id)."""
@@ -180,14 +180,14 @@ class Driver:
             self._shared.close_after_fork()
 
     @property
-    def has_requests(self) -> bool:
+    def has_unsent_requests(self) -> bool:
         """Whether the next step will send a request."""
         return bool(self._exchange.outgoing)
 
     @property
     def awaits_response(self) -> bool:
         """Whether a request has no response yet."""
-        return bool(self._exchange.in_flight())
+        return bool(self._exchange.in_flight_count())
 
     def step(self, timeout_ms: int = STEP_MS_MAX) -> bool:
         """Send the state machine's pending requests, wait for a response or a deadline, and process
@@ -230,7 +230,11 @@ class Driver:
             for request in outgoing if self._is_read_only else ():
                 require_read_only(request.request)
             if negotiation is not None:
-                outgoing = [ready for request in outgoing for ready in negotiation.prepare(request)]
+                outgoing = [
+                    ready
+                    for request in outgoing
+                    for ready in negotiation.set_version_or_queue(request)
+                ]
             self._send(outgoing)
             has_sent = True
         return has_sent

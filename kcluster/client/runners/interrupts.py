@@ -29,7 +29,7 @@ from typing import Any, Final, Protocol, TypeVar, cast
 
 from kcluster.basics import clock
 from kcluster.basics.signals import ENDING_SIGNALS
-from kcluster.client.arguments import ArgumentChecker
+from kcluster.client.argument_checks import ArgumentChecker
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
@@ -42,14 +42,14 @@ HELD: Final[list[tuple[BaseException, float]]] = []
 """The deferred exception, if there is one, and the monotonic time of its signal."""
 
 
-class Interruptible(Protocol):
+class InterruptibleClient(Protocol):
     def _wake(self) -> None:
         """Arrange for `raise_deferred` to be called soon. A signal handler calls this after it has
         deferred an exception."""
 
 
 _shielded: Final[set[CodeType]] = set()
-_clients: Final[dict[int, weakref.ref[Interruptible]]] = {}
+_clients: Final[dict[int, weakref.ref[InterruptibleClient]]] = {}
 """The open clients, by their `id`."""
 _handlers: list[object] = []
 """The handlers of ENDING_SIGNALS after the last call of `wrap_signal_handlers`."""
@@ -58,27 +58,27 @@ _handlers: list[object] = []
 # --- shields
 
 
-def shielded(function: F) -> F:
+def mark_interrupt_shielded(function: F) -> F:
     """Decorate a function, so that exceptions of signal handlers are deferred while it runs.
 
     The function has to call `end_interrupt_deferral` at its end if HELD is not empty.
-    `uninterrupted` does that for functions that can afford another call.
+    `defers_interrupts` does that for functions that can afford another call.
     """
     _shielded.add(function.__code__)
     return function
 
 
-def uninterrupted(method: F, arguments: ArgumentChecker | None = None) -> F:
+def defers_interrupts(method: F, arguments: ArgumentChecker | None = None) -> F:
     """Decorate a method or a coroutine, so that Ctrl-C is deferred until it waits or returns.
 
     If the deferred exception is raised in place of the result of a method `name`, the result is
-    passed to the object's method `_give_back_name`, if it has one.
+    passed to the object's method `_on_interrupted_name`, if it has one.
     """
-    give_back = f"_give_back_{method.__name__.strip('_')}"
+    give_back = f"_on_interrupted_{method.__name__.strip('_')}"
 
     @functools.wraps(method)
-    @shielded
-    def shielded_call(self: Any, *args: Any, **given: Any) -> Any:
+    @mark_interrupt_shielded
+    def call_deferring_interrupts(self: Any, *args: Any, **given: Any) -> Any:
         try:
             if arguments is not None and (args or given):
                 args, given = arguments.convert_all(args, given)
@@ -91,8 +91,8 @@ def uninterrupted(method: F, arguments: ArgumentChecker | None = None) -> F:
         return end_interrupt_deferral(result, getattr(self, give_back, None)) if HELD else result
 
     @functools.wraps(method)
-    @shielded
-    async def shielded_coroutine(self: Any, *args: Any, **given: Any) -> Any:
+    @mark_interrupt_shielded
+    async def await_deferring_interrupts(self: Any, *args: Any, **given: Any) -> Any:
         try:
             if arguments is not None and (args or given):
                 args, given = arguments.convert_all(args, given)
@@ -103,23 +103,28 @@ def uninterrupted(method: F, arguments: ArgumentChecker | None = None) -> F:
             raise
         return end_interrupt_deferral(result, getattr(self, give_back, None)) if HELD else result
 
-    return cast("F", shielded_coroutine if inspect.iscoroutinefunction(method) else shielded_call)
+    return cast(
+        "F",
+        await_deferring_interrupts
+        if inspect.iscoroutinefunction(method)
+        else call_deferring_interrupts,
+    )
 
 
-def public(method: F) -> F:
-    """Decorate a public client method, so that its arguments are checked (`checked`) and Ctrl-C is
-    deferred (`uninterrupted`)."""
-    return uninterrupted(method, ArgumentChecker(method, method.__name__, has_self=True))
+def checked_and_shielded(method: F) -> F:
+    """Decorate a public client method, so that its arguments are checked and Ctrl-C is
+    deferred (`defers_interrupts`)."""
+    return defers_interrupts(method, ArgumentChecker(method, method.__name__, has_self=True))
 
 
 def end_interrupt_deferral(result: T, give_back: Callable[[T], None] | None = None) -> T:
-    """End a function that is `shielded` from Ctrl-C: return its result, or raise the deferred
-    exception.
+    """End a function that is `mark_interrupt_shielded` from Ctrl-C: return its result, or raise the
+    deferred exception.
 
     The exception is raised only if the caller is the outermost shielded function of the main
     thread. The result is then first passed to `give_back`, so that it is not lost.
     """
-    if _is_main_thread() and not _defers_interrupts(sys._getframe(1).f_back):
+    if _is_main_thread() and not _is_in_shielded_call(sys._getframe(1).f_back):
         if give_back is not None:
             give_back(result)
         raise_deferred()
@@ -139,7 +144,7 @@ def run_user_callbacks(calls: Iterable[tuple[Callable[[T], object], T]]) -> None
         callback(argument)
 
 
-def _defers_interrupts(frame: FrameType | None) -> bool:
+def _is_in_shielded_call(frame: FrameType | None) -> bool:
     while frame is not None and frame.f_code not in _shielded:
         frame = frame.f_back
         if frame is not None and frame.f_code is run_user_callbacks.__code__:
@@ -166,7 +171,7 @@ class _DeferringHandler:
             self.handler(number, frame)
         except BaseException as exception:
             now_s = clock.monotonic()
-            if not _defers_interrupts(frame) or (HELD and now_s - HELD[0][1] > HELD_S_MAX):
+            if not _is_in_shielded_call(frame) or (HELD and now_s - HELD[0][1] > HELD_S_MAX):
                 HELD.clear()
                 raise
             if not HELD:
@@ -192,13 +197,13 @@ def wrap_signal_handlers() -> None:
     _handlers[:] = map(_signal.getsignal, ENDING_SIGNALS)
 
 
-def register_client(client: Interruptible) -> None:
+def register_client(client: InterruptibleClient) -> None:
     key = id(client)
     _clients[key] = weakref.ref(client, lambda _: _clients.pop(key, None))
     wrap_signal_handlers()
 
 
-def unregister_client(client: Interruptible) -> None:
+def unregister_client(client: InterruptibleClient) -> None:
     """Forget a closed client. After the last one, restore the program's own signal handlers."""
     _clients.pop(id(client), None)
     if not _clients and _is_main_thread():

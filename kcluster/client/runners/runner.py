@@ -3,7 +3,7 @@
 Each method that waits is a generator that yields the longest time to wait:
 
     class ConsumerBase(Runner):
-        def _waiting_poll(self, ...) -> Waiting[list[ConsumerRecord]]:
+        def _impl_poll(self, ...) -> Waiting[list[ConsumerRecord]]:
             yield 100                             # wait until something happens, at most 100 ms
 
 `threads.BlockingRunner` and `asyncio.AsyncRunner` run these generators. The package
@@ -19,7 +19,7 @@ from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound, watch_for_fork
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import ClientStateMachine, Driver, Transport
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 
 if TYPE_CHECKING:
     from kcluster.client_core.admin import AdminCore, Operation
@@ -36,7 +36,7 @@ CALLBACKS: Final = -1.0
 Other threads may use the client meanwhile, and so may the callbacks."""
 
 
-class Runner(ProcessBound):
+class ClientRunner(ProcessBound):
     """The base class of all clients: it has a state machine, and the driver that runs it.
 
     A client has two subclasses of this one as its bases. The first has its arguments and its
@@ -47,7 +47,7 @@ class Runner(ProcessBound):
     method is called with each request that a broker does not support."""
 
     def __init__(
-        self, target: Target, make_core: Callable[[list[int]], ClientStateMachine]
+        self, target: ConnectionTarget, make_core: Callable[[list[int]], ClientStateMachine]
     ) -> None:
         """Connect to the cluster of `target`, and create the state machine with `make_core`, which
         gets the ids of the brokers that can be reached."""
@@ -60,7 +60,7 @@ class Runner(ProcessBound):
         """Make a new state machine for this transport. Subclasses add their own state."""
         self._core = self._make_core(transport.brokers())
         self._transport = transport
-        unsupported = getattr(self._core, "unsupported", None)
+        unsupported = getattr(self._core, "on_unsupported_request", None)
         self._driver = Driver(self._core, transport, on_unsupported=unsupported)
         self._lock = self._driver.lock
         """The lock that a thread holds while it uses the state machine, and never while it waits
@@ -77,7 +77,7 @@ class Runner(ProcessBound):
         raise NotImplementedError
 
     def _wake(self) -> None:
-        """Interrupt the wait for sockets. See `interrupts.Interruptible`."""
+        """Interrupt the wait for sockets. See `interrupts.InterruptibleClient`."""
         self._driver.wake()
 
     def _run_callbacks(self) -> None:
@@ -100,10 +100,10 @@ class Runner(ProcessBound):
             raise running.error
         return running.result  # type: ignore[return-value]
 
-    def forked(self) -> None:
+    def after_fork_in_child(self) -> None:
         """Mark this client as a copy in a forked child process, and close its inherited
-        connections. kcluster calls this itself; see `forks.Forkable`."""
-        super().forked()
+        connections. kcluster calls this itself; see `forks.ForkListener`."""
+        super().after_fork_in_child()
         self._driver.close_after_fork()
 
 
@@ -131,7 +131,7 @@ class CallTimeout(Deadline):
 
     _has_waited = False
 
-    def wait_ms(self) -> float:
+    def begin_wait_ms(self) -> float:
         """Return the time to wait next, in ms, and record that the method has waited."""
         self._has_waited = True
         return self.left_ms

@@ -27,7 +27,7 @@ from kcluster.basics.forks import used_after_fork_error
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import STEP_MS_MAX, Transport
 from kcluster.client.runners.interrupts import HELD, raise_deferred, wrap_signal_handlers
-from kcluster.client.runners.runner import CALLBACKS, Runner, Waiting
+from kcluster.client.runners.runner import CALLBACKS, ClientRunner, Waiting
 from kcluster.errors import InvalidInput, UsageError
 
 T = TypeVar("T")
@@ -42,7 +42,7 @@ BACKGROUND: Final = 0
 """The thread id that stands for the background thread."""
 
 
-class BlockingRunner(Runner):
+class BlockingRunner(ClientRunner):
     """The base class of clients whose methods block. Any number of threads can use it."""
 
     _needs_background = True
@@ -83,7 +83,7 @@ class BlockingRunner(Runner):
 
     # --- threads that are in a method
 
-    def _run(self, waiting: Waiting[T]) -> T:
+    def _run(self, generator: Waiting[T]) -> T:
         """Run the generator of a waiting client method to its end in this thread, and return its
         result. The caller defers Ctrl-C meanwhile."""
         if self._is_forked_copy:
@@ -93,7 +93,7 @@ class BlockingRunner(Runner):
             while True:
                 with self._lock:
                     try:
-                        timeout_ms = next(waiting)
+                        timeout_ms = next(generator)
                     except StopIteration as end:
                         result: T = end.value
                         return result
@@ -101,12 +101,12 @@ class BlockingRunner(Runner):
                         raise_deferred()
                     drives = timeout_ms != CALLBACKS and self._claim_io_or_wait(timeout_ms)
                 if drives:
-                    self._step(int(timeout_ms))
+                    self._run_io_step(int(timeout_ms))
                 elif timeout_ms == CALLBACKS:
                     self._run_callbacks()
         finally:
             with self._lock:
-                waiting.close()
+                generator.close()
                 if not self._is_closed:
                     self._hand_over_io()
 
@@ -119,7 +119,7 @@ class BlockingRunner(Runner):
         self._raise_background_error()
         if self._try_claim_io():
             return True
-        if self._driven_by == BACKGROUND or self._driver.has_requests:
+        if self._driven_by == BACKGROUND or self._driver.has_unsent_requests:
             self._driver.wake()
         if timeout_ms > 0:
             self._waiting += 1
@@ -145,7 +145,7 @@ class BlockingRunner(Runner):
         self._steps += 1
         return True
 
-    def _step(self, timeout_ms: int) -> None:
+    def _run_io_step(self, timeout_ms: int) -> None:
         """Run one step of the driver. The caller must have succeeded in `_try_claim_io`."""
         try:
             self._driver.step(timeout_ms)
@@ -164,7 +164,7 @@ class BlockingRunner(Runner):
         with self._lock:
             drives = self._try_claim_io()
         if drives:
-            self._step(0)
+            self._run_io_step(0)
         else:
             self._driver.wake()
 
@@ -179,7 +179,7 @@ class BlockingRunner(Runner):
         holds the lock."""
         if self._driven_by is not None:
             # That thread comes here, too, when it ends its method.
-            if self._driver.has_requests:
+            if self._driver.has_unsent_requests:
                 self._driver.wake()
         elif self._needs_background:
             if self._next_io_due_ms() < self._background_at_ms:
@@ -227,7 +227,7 @@ class BlockingRunner(Runner):
                 self._driven_by, self._steps = BACKGROUND, 1
                 self._alone_until_ms = now_ms + STEP_MS_MAX - QUIET_MS
             try:
-                self._step(STEP_MS_MAX)
+                self._run_io_step(STEP_MS_MAX)
             except Exception as failure:
                 self._failure = failure
                 self._background_at_ms = self._alone_until_ms = NEVER_MS
@@ -275,10 +275,10 @@ class BlockingRunner(Runner):
 
     # --- child processes
 
-    def forked(self) -> None:
+    def after_fork_in_child(self) -> None:
         """Mark this client as a copy in a forked child process, close its inherited connections,
-        and replace its lock. kcluster calls this itself; see `forks.Forkable`."""
-        super().forked()
+        and replace its lock. kcluster calls this itself; see `forks.ForkListener`."""
+        super().after_fork_in_child()
         self._is_usable = False
         self._lock = threading.RLock()
 
@@ -292,7 +292,7 @@ class BlockingRunner(Runner):
                 self._initialize(self._target.start_connecting())
 
 
-class OneThreadRunner(BlockingRunner):
+class OneThreadAtATimeRunner(BlockingRunner):
     """The base class of clients that only one thread at a time can use, which are the consumers."""
 
     def _initialize(self, transport: Transport) -> None:
@@ -300,10 +300,10 @@ class OneThreadRunner(BlockingRunner):
         self._thread = threading.RLock()
         """The lock that a thread holds while it uses this consumer."""
 
-    def _run(self, waiting: Waiting[T]) -> T:
+    def _run(self, generator: Waiting[T]) -> T:
         self._claim_for_thread()
         try:
-            return super()._run(waiting)
+            return super()._run(generator)
         finally:
             self._thread.release()
 

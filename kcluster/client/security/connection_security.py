@@ -3,7 +3,8 @@
     ConnectionSecurity(security).wrap_socket(socket, host)   adds TLS, without the handshake
     ConnectionSecurity(security).sasl_exchange()             the first requests of a connection
 
-`secure_tcp` uses it without blocking, and `open_socket` for programs that have a plain socket.
+`secure_tcp` uses it without blocking, and `open_broker_socket` for programs that have a plain
+socket.
 """
 
 from __future__ import annotations
@@ -280,7 +281,7 @@ def _unusable_pem_error(path_or_pem: str, what: str, error: Exception) -> UsageE
 # --- blocking ---------------------------------------------------------------------------------
 
 
-def open_socket(
+def open_broker_socket(
     address: tuple[str, int], security: ClientSecurity | None, timeout_s: float
 ) -> socket.socket:
     """Open a blocking connection to a broker, with TLS and authentication done. Each step may take
@@ -293,7 +294,7 @@ def open_socket(
         sasl = access.sasl_exchange()
         opened = socket.create_connection(address, timeout_s)
         try:
-            return secure_socket(opened, address[0], access, sasl)
+            return handshake_and_authenticate(opened, address[0], access, sasl)
         except UnsupportedMechanism as other:
             if not access.switch_mechanism(other):
                 raise authentication_error(address, other, access.user) from None
@@ -301,7 +302,7 @@ def open_socket(
             raise authentication_error(address, error, access.user) from None
 
 
-def secure_socket(
+def handshake_and_authenticate(
     sock: socket.socket, host: str, access: ConnectionSecurity, sasl: SaslExchange | None
 ) -> socket.socket:
     """Do the TLS handshake and the SASL authentication on a blocking socket. An error closes the
@@ -310,7 +311,7 @@ def secure_socket(
         if access.is_encrypted:
             sock = encrypted = access.wrap_socket(sock, host)
             encrypted.do_handshake()
-        request = None if sasl is None else sasl.begin()
+        request = None if sasl is None else sasl.first_frame()
         while sasl is not None and request is not None:
             sock.sendall(request)
             size = int.from_bytes(_receive_exactly(sock, 4), "big")

@@ -131,9 +131,11 @@ def _pkcs12_to_pem(path: Path, content: bytes, password: str, kind: str, warn: W
         return private.decode() + certificates
     if not certificates:
         raise InvalidInput(f"{path} has no certificate")
-    from kcluster.client.security.trust_marks import has_trust_mark  # noqa: PLC0415 - needs cryptography
+    from kcluster.client.security.pkcs12_trust import has_java_trust_attribute  # noqa: PLC0415 - needs cryptography
 
-    if store.additional_certs and not has_trust_mark(content, password, store.additional_certs):
+    if store.additional_certs and not has_java_trust_attribute(
+        content, password, store.additional_certs
+    ):
         warn(f"no certificate in {path} is marked as trusted, as `keytool -importcert` marks them")
     return certificates
 

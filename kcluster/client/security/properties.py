@@ -124,11 +124,11 @@ def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
     text, properties, position = _decode_content(content, file_name), {}, 0
     is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
 
-    def current_location() -> str:
+    def file_and_line() -> str:
         return f"{file_name}, line {text.count(chr(10), 0, start) + 1}"
 
-    def warn(why: str) -> None:
-        _warn_java_incompatible(current_location(), why)
+    def warn_java_would_misread(why: str) -> None:
+        _warn_java_incompatible(file_and_line(), why)
 
     while position < len(text):
         if comment := _COMMENT.match(text, position):
@@ -145,17 +145,18 @@ def parse_properties(content: bytes, file_name: str) -> dict[str, str]:
         if re.search("[\x80-\x9f]", joined) or re.search("[\ud800-\udfff]", name + value):
             label = name if name and name.isprintable() else "a setting"
             raise InvalidInput(
-                f"{current_location()}: the value of {label} has a character"
-                " of an unknown encoding",
+                f"{file_and_line()}: the value of {label} has a character of an unknown encoding",
                 "Kafka reads these files as ISO 8859-1, and escapes as UTF-16",
                 r"write the character as an escape, such as \u20ac for the euro sign",
             )
         if any(letter == "u" for _, letter in _ESCAPE.findall(joined)):
-            warn(r"\u begins no Unicode escape; write a backslash as \\")
+            warn_java_would_misread(r"\u begins no Unicode escape; write a backslash as \\")
         if not start and content.startswith(codecs.BOM_UTF8):
-            warn("a byte order mark counts as a part of the first name")
+            warn_java_would_misread("a byte order mark counts as a part of the first name")
         if is_utf8 and name in FOLLOWED and not joined.isascii() and PEM not in value:
-            warn(r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü")
+            warn_java_would_misread(
+                r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü"
+            )
         properties[name] = value
     return properties
 

@@ -27,7 +27,7 @@ BootstrapServers = str | Sequence[str] | Transport
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class ConnectionTarget:
     """The cluster to which a client connects, and how it authenticates there."""
 
     where: BootstrapServers | None = None
@@ -48,7 +48,7 @@ class Target:
     def start_connecting(self) -> Transport:
         """Return a transport to the cluster without waiting until a TCP connection is open, so that
         an event loop is not blocked."""
-        return self._open_transport(_begin_tcp)
+        return self._open_transport(_start_tcp_connect)
 
     def _open_transport(
         self, open_tcp: Callable[[str, ClientSecurity | None], TcpTransport]
@@ -118,7 +118,9 @@ def connect_over_bus(
 ) -> Transport:
     """Open a ZeroMQ transport to the brokers of this supervisor. Raises UsageError when none is
     running."""
-    transport = BusTransport(control.states, on_close, is_ours=not control.describe().like_kafka)
+    transport = BusTransport(
+        control.process_states, on_close, is_ours=not control.describe().like_kafka
+    )
     if not transport.brokers():
         transport.close()
         raise NotRunning(
@@ -140,9 +142,9 @@ def connect_over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> 
     return transport
 
 
-def _begin_tcp(bootstrap: str, security: ClientSecurity | None) -> TcpTransport:
+def _start_tcp_connect(bootstrap: str, security: ClientSecurity | None) -> TcpTransport:
     transport = tcp_transport(bootstrap, security)
-    transport.connect()
+    transport.connect_to_bootstrap()
     return transport
 
 

@@ -29,11 +29,11 @@ class HostResolver:
         """Names whose lookup failed, with the monotonic time from which they may be looked up
         again."""
 
-    def resolve_locally(self, host: str, port: int) -> list[SocketAddress] | None:
+    def resolve_without_dns(self, host: str, port: int) -> list[SocketAddress] | None:
         """Return the socket addresses for an IP address or localhost, which need no name server.
 
-        Returns [] for a name whose lookup has just failed, and None for a name that `start` has to
-        look up."""
+        Returns [] for a name whose lookup has just failed, and None for a name that `start_lookup`
+        has to look up."""
         if clock.monotonic() < self._unknown.get(host, 0.0):
             return []
         flags = 0 if host == "localhost" else socket.AI_NUMERICHOST
@@ -42,10 +42,10 @@ class HostResolver:
         except OSError:
             return None
 
-    def start(self, key: int, host: str, port: int) -> None:
+    def start_lookup(self, key: int, host: str, port: int) -> None:
         """Begin to look up a name. `take_results` returns the result together with `key`."""
 
-        def resolve() -> None:
+        def resolve_in_thread() -> None:
             try:
                 addresses = _resolve_host(host, port)
             except (OSError, UnicodeError):  # UnicodeError: a part of the name is empty or too long
@@ -54,7 +54,7 @@ class HostResolver:
             self._found.append((key, addresses))
             self._wakeup.wake()
 
-        threading.Thread(target=resolve, name=f"look up {host}", daemon=True).start()
+        threading.Thread(target=resolve_in_thread, name=f"look up {host}", daemon=True).start()
 
     def take_results(self) -> list[tuple[int, list[SocketAddress]]]:
         """Return (key, addresses) for each finished lookup. A failed one has no addresses."""

@@ -129,10 +129,10 @@ class SecureTcpTransport(TcpTransport):
             self._fail_authentication(connection, error)
             return
         if sasl is None:
-            self._release_requests(connection)
+            self._queue_held_requests(connection)
             return
         connection.sasl = sasl
-        first = sasl.begin() if is_first else sasl.handshake_frame()
+        first = sasl.first_frame() if is_first else sasl.handshake_frame()
         connection.unsent.append(memoryview(first))
         if not is_first:
             self._update_selector(connection)
@@ -156,10 +156,10 @@ class SecureTcpTransport(TcpTransport):
                     part = random.uniform(*SESSION_PART)
                     lifetime_s = connection.sasl.lifetime_ms / 1000
                     connection.again_s = clock.monotonic() + lifetime_s * part
-                self._release_requests(connection)
+                self._queue_held_requests(connection)
             self._flush(connection)
 
-    def _release_requests(self, connection: _SecureConnection) -> None:
+    def _queue_held_requests(self, connection: _SecureConnection) -> None:
         """Queue the requests that were held back during the handshake and authentication."""
         assert connection.held is not None
         connection.unsent.extend(connection.held)

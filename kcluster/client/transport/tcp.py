@@ -130,14 +130,14 @@ class TcpTransport:
         deadlines_s = [connection.connecting_until for connection in self._open.values()]
         return min(filter(None, deadlines_s))
 
-    def connect(self) -> None:
+    def connect_to_bootstrap(self) -> None:
         """Begin to connect to all bootstrap addresses."""
         for broker_id in self.brokers():
             if not self._connect(broker_id):
                 self._untried.discard(broker_id)
 
     @property
-    def is_refused(self) -> bool:
+    def has_bootstrap_failed(self) -> bool:
         """Whether connecting to each bootstrap address has failed, and no broker was ever
         reached."""
         return not self.is_connected and not self._untried
@@ -147,8 +147,8 @@ class TcpTransport:
         deadline = clock.monotonic() + timeout_s
         names_until = clock.monotonic() + LOOK_UP_S
         has_warned = is_over = False
-        self.connect()
-        while not (self.is_connected or self.is_refused or is_over):
+        self.connect_to_bootstrap()
+        while not (self.is_connected or self.has_bootstrap_failed or is_over):
             now = clock.monotonic()
             # Other threads may have kept this one from running for the whole time, so it looks at
             # the sockets once more when the time is over.
@@ -260,10 +260,10 @@ class TcpTransport:
         address = self._addresses.get(broker_of_connection(broker_id))
         if address is None:
             return False
-        found = self._lookups.resolve_locally(*address)
+        found = self._lookups.resolve_without_dns(*address)
         if found is None:
             self._resolving[broker_id] = deque()
-            self._lookups.start(broker_id, *address)
+            self._lookups.start_lookup(broker_id, *address)
             return True
         return self._try_addresses(broker_id, found, deque())
 
@@ -470,9 +470,9 @@ class TcpTransport:
             events.append(ResponseReceived(connection.broker_id, bytes(received[begin:position])))
         connection.received = received[position:]
         if not self._is_served and position:
-            self._record_response_kinds(connection, events)
+            self._note_if_broker_serves(connection, events)
 
-    def _record_response_kinds(
+    def _note_if_broker_serves(
         self, connection: TcpConnection, events: list[ResponseReceived | ConnectionLost]
     ) -> None:
         """Remember whether the broker has responded to ApiVersions or anything else."""

@@ -21,7 +21,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.client.runners.driver import ConnectionLost, ResponseReceived
 from kcluster.client.transport.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
-from kcluster.supervisor_client.control import ClientContext, SupervisorStopped
+from kcluster.supervisor_client.control import SupervisorSuspended, ZmqContextWithoutFinalizer
 from kcluster.wire.bus import servers as bus
 
 REFRESH_MS = 50
@@ -34,7 +34,7 @@ HEAD_BYTES = 4
 @dataclass(slots=True)
 class _BusConnection:
     id: int
-    """The id of this connection: the broker id, or the result of `second_connection`."""
+    """The id of this connection: the broker id, or the result of `second_connection_id`."""
     process: bus.ProcessState
     socket: zmq.Socket[bytes]
     monitor: zmq.Socket[bytes]
@@ -55,7 +55,7 @@ class BusTransport:
         self.is_ours = is_ours
         self._processes = processes
         self._on_close = on_close
-        self._context = ClientContext()
+        self._context = ZmqContextWithoutFinalizer()
         self._poller = zmq.Poller()
         self._endpoints: dict[int, bus.ProcessState] = {}
         self._states: dict[int, str] = {}
@@ -68,7 +68,7 @@ class BusTransport:
         self._poller.register(self._wakeup.fileno(), zmq.POLLIN)
         self._descriptors: selectors.BaseSelector | None = None
         """The descriptors of all sockets, once `fileno` has been called."""
-        self._refresh_states()
+        self._refresh_broker_processes()
 
     def brokers(self) -> list[int]:
         # A paused broker does not respond, so it is asked last.
@@ -98,7 +98,7 @@ class BusTransport:
 
     def state_of(self, broker_id: int) -> str:
         """Return the state of a broker in one word, such as "paused", or "" if it is running."""
-        self._refresh_states()
+        self._refresh_broker_processes()
         state = self._states.get(broker_of_connection(broker_id), "")
         return "" if state == "running" else state
 
@@ -162,13 +162,13 @@ class BusTransport:
 
     # --- processes and their endpoints
 
-    def _refresh_states(self) -> None:
+    def _refresh_broker_processes(self) -> None:
         now = clock.monotonic()
         if now - self._refreshed_s < REFRESH_MS / 1000:
             return
         try:
             processes = self._processes()
-        except SupervisorStopped:
+        except SupervisorSuspended:
             if not self._refreshed_s:
                 raise
             # The whole cluster may be paused, supervisor included. Keep the last known states.
@@ -184,7 +184,7 @@ class BusTransport:
     def _connect(self, broker_id: int) -> _BusConnection | None:
         broker = broker_of_connection(broker_id)
         if broker not in self._endpoints:
-            self._refresh_states()
+            self._refresh_broker_processes()
         if (process := self._endpoints.get(broker)) is None:
             return None
         socket = self._context.socket(zmq.DEALER)

@@ -16,13 +16,13 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics import clock
-from kcluster.basics.model import format_duration, process_output_id
-from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, kill_leader_ahead
+from kcluster.basics.model import format_duration, process_id_for_json
+from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, kill_leader_ahead_of_isr
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import PartitionName, leader_of
 from kcluster.errors import InvalidInput, TimedOut, UsageError, check_choice
-from kcluster.observe.failover import Failover
-from kcluster.observe.timeline import STAGES, FailoverStep, Timeline
+from kcluster.observe.failover import FailoverRunner
+from kcluster.observe.failover_timeline import STAGES, FailoverStep, Timeline
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.wire.bus import control as c
 
@@ -95,7 +95,7 @@ class KillPlan(msgspec.Struct, kw_only=True):
     def detection_delay_ms(self, cluster: ClusterFile) -> int:
         """Return how long the controller may need to notice a kill: the broker's session timeout
         for a silent kill, and otherwise 0."""
-        return cluster.session_ms if self.is_silent or cluster.like_kafka else 0
+        return cluster.broker_session_ms if self.is_silent or cluster.like_kafka else 0
 
 
 class KillResult(msgspec.Struct):
@@ -110,7 +110,7 @@ class KillResult(msgspec.Struct):
     is_interrupted: bool = False
 
 
-class StageTimes(msgspec.Struct, frozen=True):
+class FailoverStageStats(msgspec.Struct, frozen=True):
     """The median and the worst time from a kill to one failover stage, over several kills."""
 
     kills: int
@@ -133,7 +133,7 @@ def execute_plan(
     timeout_ms = TIMEOUT_MS + plan.detection_delay_ms(cluster) if timeout_ms is None else timeout_ms
     try:
         if plan.pauses_followers and plan.leader_of is not None:
-            result.ahead = kill_leader_ahead(
+            result.ahead = kill_leader_ahead_of_isr(
                 cluster.name, plan.leader_of, plan.restart_after_ms, timeout_ms, on_step,
                 plan.is_silent,
             )  # fmt: skip
@@ -142,7 +142,9 @@ def execute_plan(
                 raise TimedOut(f"{what} within {format_duration(timeout_ms)}", "", hint)
             return result
         with connections.connect() as follower:
-            failover = Failover(connections.control, follower, connections.servers, should_stop)
+            failover = FailoverRunner(
+                connections.control, follower, connections.bus_client, should_stop
+            )
             choose = partial(_choose_victims, plan, connections, random.Random(plan.seed))
             for timeline in _repeat_kills(plan, timeout_ms, failover, choose, should_stop):
                 result.timelines.append(timeline)
@@ -171,14 +173,14 @@ def _choose_victims(
             )
         victims.append(rng.choice(running))
     if plan.leader_of is not None:
-        victims.append(leader_of(plan.leader_of, connections.image()))
+        victims.append(leader_of(plan.leader_of, connections.metadata_image()))
     return list(dict.fromkeys(victims))
 
 
 def _repeat_kills(
     plan: KillPlan,
     timeout_ms: int,
-    failover: Failover,
+    failover: FailoverRunner,
     choose_victims: Callable[[], list[int]],
     should_stop: Callable[[], bool] = lambda: False,
 ) -> Iterator[Timeline]:
@@ -192,7 +194,7 @@ def _repeat_kills(
             choose_victims(), signal.Signals[f"SIG{plan.signal}"].value, plan.restart_after_ms,
             timeout_ms, plan.loses_power, is_silent=plan.is_silent,
         )  # fmt: skip
-        timeline = failover.kill(command, plan.until, timeout_ms)
+        timeline = failover.kill_and_follow(command, plan.until, timeout_ms)
         yield timeline
         if not has_reached_stage(timeline, plan.until) or number + 1 == plan.times:
             return
@@ -206,7 +208,7 @@ def has_reached_stage(timeline: Timeline, stage: str) -> bool:
 def failover_steps(timeline: Timeline, first_id: int) -> list[FailoverStep]:
     """Return the steps of a failover, with the process ids that are shown to users. `first_id` is
     the id of the cluster's first broker."""
-    return [replace(step, id=process_output_id(step.id, first_id)) for step in timeline.steps()]
+    return [replace(step, id=process_id_for_json(step.id, first_id)) for step in timeline.steps()]
 
 
 def time_to_stage_ms(timeline: Timeline, step: str) -> float | None:
@@ -218,11 +220,13 @@ def time_to_stage_ms(timeline: Timeline, step: str) -> float | None:
     return max(times) if len(times) == len(timeline.victims) else None
 
 
-def summarize_stages(timelines: Sequence[Timeline]) -> dict[str, StageTimes]:
+def summarize_stages(timelines: Sequence[Timeline]) -> dict[str, FailoverStageStats]:
     """Return the median and the worst time of each stage that at least one kill has reached."""
     by_step = {}
     for step in STEPS:
         measured = [time_to_stage_ms(timeline, step) for timeline in timelines]
         if times := [ms for ms in measured if ms is not None]:
-            by_step[step] = StageTimes(len(times), round(statistics.median(times), 1), max(times))
+            by_step[step] = FailoverStageStats(
+                len(times), round(statistics.median(times), 1), max(times)
+            )
     return by_step

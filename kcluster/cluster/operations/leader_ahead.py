@@ -55,7 +55,7 @@ class LeaderAheadResult(msgspec.Struct):
     """Where the log of the old leader ended when it started again."""
 
     @property
-    def sentences(self) -> list[str]:
+    def report_lines(self) -> list[str]:
         """What has happened, with a sentence for each step that was seen."""
         tp, killed = TopicPartition(self.topic, self.partition), f"broker {self.killed}"
         others = f"{'broker' if len(self.paused) == 1 else 'brokers'} {join_with_and(self.paused)}"
@@ -76,7 +76,7 @@ class LeaderAheadResult(msgspec.Struct):
         return texts
 
 
-def kill_leader_ahead(
+def kill_leader_ahead_of_isr(
     cluster: str,
     partition: PartitionName,
     restart_after_ms: int | None = None,
@@ -92,7 +92,7 @@ def kill_leader_ahead(
     partition has no leader or no in-sync follower."""
     deadline = clock.monotonic() + timeout_ms / 1000
     with ProcessConnections.for_cluster(cluster) as connections, connect(cluster) as follower:
-        control, image = connections.control, connections.image()
+        control, image = connections.control, connections.metadata_image()
         tp, state = find_partition(partition, image)
         leader, running = leader_of(tp, image), connections.ids_in_state("running")
         followers = sorted(id for id in state.replicas if id != leader and id in running)
@@ -104,7 +104,7 @@ def kill_leader_ahead(
             )
         # A paused broker is fenced when its last heartbeat is older than the session timeout. It
         # then leaves the ISR, and cannot lead. Brokers send three heartbeats in that time.
-        ahead_ms = min(AHEAD_MS, recorded_cluster(cluster)[1].session_ms // 3)
+        ahead_ms = min(AHEAD_MS, recorded_cluster(cluster)[1].broker_session_ms // 3)
         events = follower.follow_events(-1, PATIENCE_MS)
         next(events)
         restart_ms = RESTART_MS if restart_after_ms is None else restart_after_ms

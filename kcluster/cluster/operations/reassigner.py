@@ -16,12 +16,12 @@ from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition, format_duration, pluralize
 from kcluster.cluster.operations.reassignment_plan import Move, throttled_replicas
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.observe.build_status import build_snapshot, request_broker_reports
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.supervisor_client.control import SupervisorEnded
+from kcluster.supervisor_client.control import SupervisorExited
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
@@ -125,28 +125,30 @@ class Reassigner:
         from kcluster.client.transport.connect import connect_over_bus  # noqa: PLC0415
         from kcluster.client_core.exchange import TRANSIENT  # noqa: PLC0415
 
-        def attempt() -> T:
+        def call_with_new_admin() -> T:
             with Admin(connect_over_bus(self.control), timeout_ms=REQUEST_MS) as admin:
                 return call(admin)
 
         try:
-            return _retry(attempt, TRANSIENT.union(also_retried))
+            return _retry(call_with_new_admin, TRANSIENT.union(also_retried))
         except ApiError as error:
             kind = ClusterTimeout if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
             raise kind(failure_message, str(error), f"kcluster status -c {self.cluster}") from None
 
     # --- state ----------------------------------------------------------------------------
 
-    def image(self) -> ClusterImage:
+    def metadata_image(self) -> ClusterImage:
         """Read the current metadata of the cluster."""
-        return _retry(self._connections.image)
+        return _retry(self._connections.metadata_image)
 
     def _partition_statuses(self) -> list[PartitionStatus]:
-        description, image = self.control.describe(), self.image()
-        reports = request_broker_reports(self._connections.servers, self.control.states())
+        description, image = self.control.describe(), self.metadata_image()
+        reports = request_broker_reports(
+            self._connections.bus_client, self.control.process_states()
+        )
         return build_snapshot(description, image, reports).partitions
 
-    def sizes(self) -> dict[TopicPartition, int]:
+    def partition_sizes(self) -> dict[TopicPartition, int]:
         """Return the size of each partition in bytes, which is that of its largest replica."""
         sizes = {}
         for status in self._partition_statuses():
@@ -199,7 +201,7 @@ class Reassigner:
             for tp, error in errors.items()
         ]
 
-    def wait(
+    def wait_and_finalize(
         self,
         moves: Sequence[Move],
         timeout_ms: int,
@@ -239,8 +241,8 @@ class Reassigner:
         """Return whether no move is in progress any more. Raises UsageError when a partition has
         other replicas than its move has asked for."""
 
-        def check_replicas() -> bool:
-            image = self._connections.image()
+        def have_target_replicas() -> bool:
+            image = self._connections.metadata_image()
             states = [(move, state) for tp, move in moves.items() if (state := image.partition(tp))]
             for move, state in states:
                 if set(state.target) != set(move.target):
@@ -251,7 +253,7 @@ class Reassigner:
                     )
             return not any(state.adding or state.removing for _, state in states)
 
-        return _retry(check_replicas, retry_s=LAG_S)
+        return _retry(have_target_replicas, retry_s=LAG_S)
 
     def _timeout_error(
         self, ongoing: list[ReassignmentProgress], timeout_ms: int
@@ -299,20 +301,20 @@ class Reassigner:
 
     def unthrottle(self) -> bool:
         """Remove all throttles of reassignments. Returns whether any was set."""
-        if configs := self.throttles():
+        if configs := self.throttle_config_names():
             self._alter_throttles(configs)
         return bool(configs)
 
     def _alter_throttles(self, configs: Mapping[str, Mapping[str, str | None]]) -> None:
-        from kcluster.client_core.throttle_operations import alter_throttles  # noqa: PLC0415
+        from kcluster.client_core.throttle_operations import alter_replication_throttles  # noqa: PLC0415
 
         failure = "the throttle was not changed"
-        self._call_admin(lambda admin: admin.do(alter_throttles(configs)), failure)
+        self._call_admin(lambda admin: admin.do(alter_replication_throttles(configs)), failure)
 
-    def throttles(self) -> dict[str, dict[str, None]]:
+    def throttle_config_names(self) -> dict[str, dict[str, None]]:
         """Return the throttle configs that are set for each topic, and under "" those for all
-        brokers. Their values are None, so that `alter_throttles` removes them."""
-        image = self.image()
+        brokers. Their values are None, so that `alter_replication_throttles` removes them."""
+        image = self.metadata_image()
         configs = {topic: image.config_overrides(TOPIC_RESOURCE, topic) for topic in image.topics}
         configs[""] = image.config_overrides(BROKER_RESOURCE, "")
         return {
@@ -331,7 +333,7 @@ def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: floa
             return call()
         except (UsageError, ApiError) as error:
             is_final = isinstance(error, ApiError) and error.code not in retriable
-            if is_final or isinstance(error, SupervisorEnded) or clock.monotonic() > deadline:
+            if is_final or isinstance(error, SupervisorExited) or clock.monotonic() > deadline:
                 raise
         clock.sleep(POLL_S)
 

@@ -195,7 +195,7 @@ def _balance_leaders(targets: Mapping[TopicPartition, list[int]], brokers: Colle
     # leader are removed when they come to the top.
     shared: defaultdict[tuple[int, int], list[TopicPartition]] = defaultdict(list)
 
-    def index_followers(tp: TopicPartition) -> None:
+    def index_by_leader_and_follower(tp: TopicPartition) -> None:
         leader, *followers = targets[tp]
         for follower in followers:
             heapq.heappush(shared[leader, follower], tp)
@@ -211,14 +211,14 @@ def _balance_leaders(targets: Mapping[TopicPartition, list[int]], brokers: Colle
         return None
 
     for tp in targets:
-        index_followers(tp)
+        index_by_leader_and_follower(tp)
     while change := next_leader_change():
         tp, leader = change
         leads[targets[tp][0]] -= 1
         leads[leader] += 1
         targets[tp].remove(leader)
         targets[tp].insert(0, leader)
-        index_followers(tp)
+        index_by_leader_and_follower(tp)
 
 
 # --- the format of kafka-reassign-partitions --------------------------------------------------

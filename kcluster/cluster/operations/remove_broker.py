@@ -35,12 +35,16 @@ def remove_broker(
 
     Returns the moves. Raises NotFound for an unknown id, UsageError when too few other brokers run,
     and ClusterTimeout when the replicas are not moved within `timeout_ms`."""
-    supervised = {process.id for process in reassigner.control.states() if process.id >= 0}
-    check_brokers([broker], supervised | reassigner.image().brokers.keys(), reassigner.cluster)
+    supervised = {process.id for process in reassigner.control.process_states() if process.id >= 0}
+    check_brokers(
+        [broker], supervised | reassigner.metadata_image().brokers.keys(), reassigner.cluster
+    )
     moves = _plan_broker_drain(reassigner, broker)
     reassigner.start(moves, bytes_per_s, is_dry_run=is_dry_run)
     if not is_dry_run:
-        reassigner.wait(moves, timeout_ms, partial(_is_broker_drained, reassigner, broker))
+        reassigner.wait_and_finalize(
+            moves, timeout_ms, partial(_continue_drain, reassigner, broker)
+        )
         if broker in supervised:
             reassigner.control.run_command(c.RemoveBroker([broker]), REMOVE_MS)
         reassigner.unregister(broker)
@@ -49,7 +53,7 @@ def remove_broker(
 
 def _plan_broker_drain(reassigner: Reassigner, broker: int) -> list[Move]:
     """Return the moves that leave `broker` without replicas, besides those that are in progress."""
-    image, cluster = reassigner.image(), reassigner.cluster
+    image, cluster = reassigner.metadata_image(), reassigner.cluster
     current = reassignment_plan.assignments(image)
     others = [id for id in usable_brokers(image) if id != broker]
     held = [tp for tp, ids in current.items() if broker in ids]
@@ -67,10 +71,10 @@ def _plan_broker_drain(reassigner: Reassigner, broker: int) -> list[Move]:
             else f"kcluster start-broker --all -c {cluster}",
         )
     targets = reassignment_plan.assign_to_brokers(current, held, others)
-    return reassignment_plan.diff_assignments(current, targets, reassigner.sizes())
+    return reassignment_plan.diff_assignments(current, targets, reassigner.partition_sizes())
 
 
-def _is_broker_drained(
+def _continue_drain(
     reassigner: Reassigner, broker: int, ongoing: list[ReassignmentProgress]
 ) -> bool:
     """Return whether the broker has no replicas any more.

@@ -17,7 +17,7 @@ from kcluster.basics.model import COORDINATOR, bus_address_of_id, format_duratio
 from kcluster.cluster.operations.reassign import check_brokers
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import partition_states
-from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import Unhealthy
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import cluster_directory
@@ -74,7 +74,7 @@ def rolling_restart(
 def _processes_to_restart(control: ControlClient, ids: Sequence[int]) -> Sequence[int]:
     """Return `ids`, or all brokers if there are none. Raises NotFound for an unknown id, and
     Unhealthy when a process that the restart needs is not running."""
-    states = {process.id: process.state for process in control.states()}
+    states = {process.id: process.state for process in control.process_states()}
     brokers = [id for id in states if id != COORDINATOR]
     chosen = [bus_address_of_id(id, brokers) for id in ids] or brokers
     check_brokers([id for id in chosen if id != COORDINATOR], brokers, control.name)
@@ -112,7 +112,7 @@ def _await_in_sync(connections: ProcessConnections, id: int | None, timeout_ms: 
 def _why_out_of_sync(connections: ProcessConnections, id: int | None) -> str:
     """Return a sentence that names a replica that is out of sync; "" when all are in sync."""
     try:
-        states = partition_states(connections.image())
+        states = partition_states(connections.metadata_image())
     except Unhealthy as error:
         return error.why
     for tp, state in states.items():

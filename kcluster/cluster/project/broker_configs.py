@@ -42,8 +42,8 @@ def merge_configs(
     )
     differences = []
     for name in (*LIMITS, POLICY):
-        old, new = before.topic_text(name, {}), after.topic_text(name, {})
-        if could_delete_more_records(name, old, new) and new != without_file.topic_text(name, {}):
+        old, new = before.topic_value(name, {}), after.topic_value(name, {})
+        if could_delete_more_records(name, old, new) and new != without_file.topic_value(name, {}):
             config = TOPIC_SETTINGS[name].synonym
             wanted = merge_settings(wanted, {config: old})
             place = project.location_of("brokers", "config")

@@ -30,7 +30,7 @@ Entry = tuple[str, t.ProjectTable] | str
 to be left out."""
 
 
-class AccessDenied(str):
+class AccessDeniedNote(str):
     """Names something that the cluster has refused to reveal."""
 
 
@@ -52,9 +52,9 @@ def export_toml(
             entries += part
         except ApiError as error:
             if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.UNSUPPORTED_VERSION):
-                entries.append(AccessDenied(f"{name} ({error.code.name})"))
+                entries.append(AccessDeniedNote(f"{name} ({error.code.name})"))
         except UsageError as error:
-            entries.append(AccessDenied(f"{name} ({error.what})"))
+            entries.append(AccessDeniedNote(f"{name} ({error.what})"))
     texts = []
     for entry in entries:
         if isinstance(entry, str):
@@ -62,7 +62,7 @@ def export_toml(
             texts.append(f"# left out: {_toml_value(entry)[1:-1]}")
         else:
             texts.append("\n".join(_table_lines(*entry)))
-    return "\n\n".join(texts), not any(isinstance(item, AccessDenied) for item in entries)
+    return "\n\n".join(texts), not any(isinstance(item, AccessDeniedNote) for item in entries)
 
 
 def _export_topics(admin: Admin) -> Iterator[Entry]:
@@ -73,7 +73,7 @@ def _export_topics(admin: Admin) -> Iterator[Entry]:
         try:
             described = admin.configs(topic.name)
         except ApiError as error:
-            yield AccessDenied(f"the settings of topic {topic.name} ({error.code.name})")
+            yield AccessDeniedNote(f"the settings of topic {topic.name} ({error.code.name})")
         for cfg in described:
             # The throttles of a reassignment name brokers of this cluster.
             if cfg.source == "topic" and cfg.value is not None and "throttled" not in cfg.name:

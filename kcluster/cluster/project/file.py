@@ -21,8 +21,8 @@ from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.observe.files.encodings import read_toml
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.observe.files.record_file import file_format_warning, read_records
-from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_text
-from kcluster.supervisor_client.like_kafka import parse_like_kafka
+from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_as_option_text
+from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.option_names import check_start_configs
 from kcluster.supervisor_client.passwords import ADMIN
 from kcluster.wire.acl import CLUSTER_NAME, EVERYTHING, Acl, Permission
@@ -115,9 +115,11 @@ class Project:
         """Drop the tables that another project of the same cluster has with other values. Returns
         a sentence about each. If the other project `is_earlier`, it decides about the brokers even
         without a table [brokers]."""
-        theirs = {what: value for what, _, value in other._declarations(is_complete=is_earlier)}
+        theirs = {
+            what: value for what, _, value in other._declared_resources(is_complete=is_earlier)
+        }
         sentences = []
-        for what, keys, value in [*self._declarations()]:
+        for what, keys, value in [*self._declared_resources()]:
             if theirs.get(what, value) != value:
                 place = self.location_of(*keys)
                 sentences.append(f"{place}: {other.path} describes {what} differently")
@@ -127,7 +129,9 @@ class Project:
                     getattr(self, str(keys[0])).pop(keys[1], None)
         return sentences
 
-    def _declarations(self, *, is_complete: bool = False) -> Iterator[tuple[str, Keys, object]]:
+    def _declared_resources(
+        self, *, is_complete: bool = False
+    ) -> Iterator[tuple[str, Keys, object]]:
         """Yield each thing that the file describes, the place of its table, and its values. A file
         that `is_complete` also describes the brokers if it has no such table: they have the
         defaults."""
@@ -161,7 +165,7 @@ class Project:
         return "--topic" if keys in self._overridden else locate_key(self.path, keys)
 
     @contextmanager
-    def locate_errors(self, *keys: str | int) -> Iterator[None]:
+    def errors_with_location(self, *keys: str | int) -> Iterator[None]:
         """Prefix an error in the `with` block with the file and the line of these keys."""
         try:
             yield
@@ -229,23 +233,26 @@ class Project:
 
     def _parse_brokers(self) -> t.BrokersTable:
         table = self._parse_table(BROKERS, self._content.get("brokers", {}), t.BrokersTable)
-        config = {".".join(keys): value_text(value) for keys, value in flatten_table(table.config)}
-        with self.locate_errors("brokers", "config"):
+        config = {
+            ".".join(keys): value_as_option_text(value)
+            for keys, value in flatten_table(table.config)
+        }
+        with self.errors_with_location("brokers", "config"):
             if config:
                 check_start_configs(config)
-        with self.locate_errors("brokers"):
-            return replace(table, config=config, like_kafka=parse_like_kafka(table.like_kafka))
+        with self.errors_with_location("brokers"):
+            return replace(table, config=config, like_kafka=parse_kafka_release(table.like_kafka))
 
     def _parse_topic_configs(self, topic: str) -> dict[str, str]:
         configs = {}
         for keys, value in flatten_table(self.topics[topic].config):
-            with self.locate_errors("topics", topic, "config", *keys):
+            with self.errors_with_location("topics", topic, "config", *keys):
                 name = ".".join(keys)
-                configs[name] = check_topic_config(name, value_text(value))
+                configs[name] = check_topic_config(name, value_as_option_text(value))
         return configs
 
     def _read_seed_records(self, topic: str) -> list[InputRecord]:
-        with self.locate_errors("topics", topic, "records"):
+        with self.errors_with_location("topics", topic, "records"):
             file = self.topics[topic].records
             records = read_records(self.resolve_path(file), 1) if file else []
         if records and (warning := file_format_warning(self.resolve_path(file), records)):
@@ -265,7 +272,7 @@ class Project:
             self._require(is_name, ["acls", index, kind], f"no topic has a name like {name}", why)
         resource = RESOURCES[kind], CLUSTER_NAME if table.cluster else name
         permission = Permission.DENY if table.deny else Permission.ALLOW
-        with self.locate_errors("acls", index, "operations"):
+        with self.errors_with_location("acls", index, "operations"):
             return [
                 acl_for(table.user, operation, permission, *resource, table.host)
                 for operation in table.operations

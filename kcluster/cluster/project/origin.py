@@ -36,7 +36,7 @@ class ClusterOrigin(msgspec.Struct, frozen=True):
     """The broker configs that have come from a file, and not from an option -X."""
 
     @property
-    def files(self) -> list[Path]:
+    def project_files(self) -> list[Path]:
         return [Path(file) for file in (self.file, *self.later_files) if file]
 
     def with_files(self, files: Iterable[Path]) -> ClusterOrigin:
@@ -46,7 +46,7 @@ class ClusterOrigin(msgspec.Struct, frozen=True):
     def files_for_reset(self, added_file: Path | None = None) -> list[Path]:
         """Return the files that a reset applies. A missing file is dropped if another one exists.
         Otherwise it stays and makes the reset fail, because the project may have been moved."""
-        files = [*self.files, *([added_file] if added_file else [])]
+        files = [*self.project_files, *([added_file] if added_file else [])]
         return [*{file.resolve(): file for file in files if file.is_file()}.values()] or files
 
     @classmethod

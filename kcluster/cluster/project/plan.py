@@ -98,7 +98,7 @@ class ProjectPlan:
             if what:
                 on_change(f"{PAST_TENSE.get(verb, verb)} {what}")
 
-    def check_differences(self) -> None:
+    def raise_if_differences_remain(self) -> None:
         """Raise Unhealthy if a difference remains after the changes."""
         if self.differences:
             name = self._recorded.name
@@ -150,11 +150,11 @@ class ProjectPlan:
 
     def _set_password(self, project: Project, user: str) -> None:
         cluster, password = self._running_cluster, project.users[user].password
-        with project.locate_errors("users", user):
+        with project.errors_with_location("users", user):
             security.set_password(cluster.own_admin, cluster.security_dir, user, password)
 
     def _set_quota(self, project: Project, index: int, entity: dict[str, str | None]) -> None:
-        with project.locate_errors("quotas", index):
+        with project.errors_with_location("quotas", index):
             self._admin.alter_client_quotas(entity, quota_values(project.quotas[index]))
 
     def _warn_of_skipped(self, tables: str, project: Project, why: str) -> None:
@@ -177,7 +177,7 @@ class ProjectPlan:
             self._add_change("register", what, schemas.register, project, registry, self._warn)
 
     @cached_property
-    def _schemas(self) -> dict[str, Schema | None]:
+    def _schemas_by_subject(self) -> dict[str, Schema | None]:
         """The schemas of all projects by their subjects."""
         by_subject: dict[str, Schema | None] = {}
         for project in self._projects if self._recorded.registry_port else ():
@@ -207,21 +207,23 @@ class ProjectPlan:
                 if name not in project.checked_topics:
                     present = self._image.configs.get((TOPIC_RESOURCE, name), {})
                     configs = {**present, **project.configs[name]}
-                    config_value = partial(self._settings.topic_text, overrides=configs)
-                    seed_records.check_records(project, name, self._schemas, config_value)
+                    config_value = partial(self._settings.topic_value, overrides=configs)
+                    seed_records.check_records(
+                        project, name, self._schemas_by_subject, config_value
+                    )
                     project.checked_topics.add(name)
             count = pluralize(sum(len(project.records[name]) for name in seeded), "record")
             what = f"{count} to {join_truncated(seeded, NAMED_MAX)}"
             self._add_change("write", what, self._write_records, project, seeded)
 
     def _check_new_topic(self, project: Project, name: str) -> None:
-        with project.locate_errors("topics", name, "replicas"):
+        with project.errors_with_location("topics", name, "replicas"):
             default = self._settings.static.get("default.replication.factor", 0)
             replicas = project.topics[name].replicas or int(default)
             if replicas > (brokers := len(self._recorded.brokers)):
                 what = f"topic {name} cannot have {replicas} replicas"
                 raise UsageError(what, f"the cluster has {pluralize(brokers, 'broker')}")
-        with project.locate_errors("topics", name):
+        with project.errors_with_location("topics", name):
             if (other := self._by_metric_name.setdefault(metric_name(name), name)) != name:
                 raise UsageError(f"topic {name} collides with {other}", ". and _ count as the same")
 
@@ -238,7 +240,7 @@ class ProjectPlan:
             present = self._running_cluster.image().topics
             for topic in wanted:
                 if topic.name not in present:
-                    with project.locate_errors("topics", topic.name):
+                    with project.errors_with_location("topics", topic.name):
                         admin.create_topics([topic])
 
     def _write_records(self, project: Project, topics: list[str]) -> None:
@@ -258,22 +260,24 @@ class ProjectPlan:
         for tp, start in admin.offsets(seeded, EARLIEST).items():
             deleted[tp.topic] += start.offset
         for name in names:
-            with project.locate_errors("topics", name):
+            with project.errors_with_location("topics", name):
                 self._plan_topic_changes(project, name, is_empty=not written[name])
             if written[name] and project.records[name]:
-                self._compare_records(project, name, written[name], deleted[name])
+                self._report_missing_seed_records(project, name, written[name], deleted[name])
         return [name for name in names if not written[name]]
 
     def _plan_topic_changes(self, project: Project, name: str, *, is_empty: bool) -> None:
         table, states = project.topics[name], self._image.topics[name].partitions
-        admin, at_table = self._admin, project.locate_errors("topics", name)
+        admin, at_table = self._admin, project.errors_with_location("topics", name)
 
-        def add_difference(text: str, *keys: str) -> None:
+        def note_unfixable_difference(text: str, *keys: str) -> None:
             place = project.location_of("topics", name, *keys)
             self.differences.append(f"{place}: topic {name} has {text}")
 
         if (partitions := table.partitions or len(states)) < len(states):
-            add_difference(f"{len(states)} partitions, and none can be removed", "partitions")
+            note_unfixable_difference(
+                f"{len(states)} partitions, and none can be removed", "partitions"
+            )
         elif partitions > len(states):
             what = f"the partitions of topic {name} from {len(states)} to {partitions}"
             self._add_change("set", what, at_table(admin.add_partitions), name, partitions)
@@ -281,7 +285,9 @@ class ProjectPlan:
             [topic] = admin.topics([name])  # A reassignment adds replicas for a while.
             if table.replicas != topic.replication_factor:
                 replicas = pluralize(topic.replication_factor, "replica")
-                add_difference(f"{replicas}, which only a reassignment changes", "replicas")
+                note_unfixable_difference(
+                    f"{replicas}, which only a reassignment changes", "replicas"
+                )
         present = self._image.configs.get((TOPIC_RESOURCE, name), {})
         wanted = dict(project.configs[name].items() - present.items())
         changes = {}
@@ -292,12 +298,14 @@ class ProjectPlan:
                 changes[config.name] = value
             else:
                 why = f"{config.name}={config.value}, and {value} could delete its records"
-                add_difference(why, "config", config.name)
+                note_unfixable_difference(why, "config", config.name)
         if changes:
             what = f"{', '.join(map('='.join, changes.items()))} for topic {name}"
             self._add_change("set", what, at_table(admin.alter_configs), name, changes)
 
-    def _compare_records(self, project: Project, name: str, written: int, deleted: int) -> None:
+    def _report_missing_seed_records(
+        self, project: Project, name: str, written: int, deleted: int
+    ) -> None:
         """Report it if a topic that has been written to lacks the seed records of the project
         file."""
         records = project.records[name]

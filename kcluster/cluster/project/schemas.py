@@ -23,7 +23,7 @@ def parse_schemas(project: Project) -> dict[str, Schema | None]:
         return project.parsed_schemas
     known: dict[str, Schema | None] = {}
     for index, table in project.schemas.items():
-        with project.locate_errors("schemas", index):
+        with project.errors_with_location("schemas", index):
             try:
                 if table.path:
                     known |= _schema_files(project, table, None).schemas()
@@ -50,7 +50,9 @@ def unregistered_subjects(project: Project, registry: RegistryClient) -> list[st
         with suppress(UsageError):  # The table may refer to an earlier one that is missing too.
             if table.path:
                 files = _schema_files(project, table, registry)
-                current = {checked.subject: checked.version for checked in files.check()}
+                current = {
+                    checked.subject: checked.version for checked in files.check_compatibility()
+                }
             elif stored := registry.look_up(table.subject, _registry_entry(table, versions)):
                 current = {table.subject: stored.version}
         versions |= current
@@ -63,7 +65,7 @@ def register(project: Project, registry: RegistryClient, warn: Callable[[str], N
     left out."""
     versions: dict[str, int | None] = {}
     for index, table in project.schemas.items():
-        with project.locate_errors("schemas", index):
+        with project.errors_with_location("schemas", index):
             if table.path:
                 files = _schema_files(project, table, registry)
                 for text in files.notes:

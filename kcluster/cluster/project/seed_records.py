@@ -34,14 +34,14 @@ def check_records(
     """Raise UsageError for a record that its topic cannot take. `config` returns the value that a
     config of that topic has, which may be the brokers' default."""
     records = project.records[topic]
-    with project.locate_errors("topics", topic, "records"):
+    with project.errors_with_location("topics", topic, "records"):
         is_compacted = "compact" in config(POLICY)
         if is_compacted and (keyless := [record for record in records if record.key is None]):
             what = f"the record in line {keyless[0].number} has no key"
             raise UsageError(what, "a compacted topic takes only records with a key")
         for part in ("key", "value"):
             if (schema := schemas.get(subject := f"{topic}-{part}")) is not None:
-                from kcluster.registry.schema_records import SchemaEncoder  # noqa: PLC0415 - rare
+                from kcluster.registry.record_serde import SchemaEncoder  # noqa: PLC0415 - rare
 
                 encoder = SchemaEncoder(schema, 0, part, subject)
                 records = [*map(encoder.encode_record, records)]
@@ -58,16 +58,18 @@ def write_records(
     """Write the seed records of these topics. All are encoded before the first one is written."""
     producer, records = cluster.own_producer, {name: project.records[name] for name in topics}
     if registry is not None:
-        from kcluster.registry.schema_records import topic_encoder  # noqa: PLC0415 - rare
+        from kcluster.registry.record_serde import topic_encoder  # noqa: PLC0415 - rare
 
         subjects = {*registry.subjects()}
         for name in topics:
-            with project.locate_errors("topics", name, "records"):
+            with project.errors_with_location("topics", name, "records"):
                 records[name] = [*map(topic_encoder(registry, name, subjects), records[name])]
     sent = []
     for topic in cluster.own_admin.topics(topics):
-        with project.locate_errors("topics", name := topic.name, "records"):
-            for record in _assign_partitions(cluster, name, records[name], len(topic.partitions)):
+        with project.errors_with_location("topics", name := topic.name, "records"):
+            for record in _set_partitions_and_times(
+                cluster, name, records[name], len(topic.partitions)
+            ):
                 delivery = producer.send(
                     name, record.value, record.key, record.headers, partition=record.partition,
                     timestamp_ms=record.timestamp_ms,
@@ -84,7 +86,7 @@ def write_records(
             raise UsageError(what, error.with_code) from None
 
 
-def _assign_partitions(
+def _set_partitions_and_times(
     cluster: ClientMethods, topic: str, records: Sequence[InputRecord], partitions: int
 ) -> Iterator[InputRecord]:
     """Yield the records with the partition and timestamp to write. Records keep their partitions if

@@ -8,9 +8,9 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     periodic_tasks, compactions, shutdown
                                          periodic tasks, log compaction, a clean exit
     clock_jump                           what is due when the clock was moved
-    cleanup                              deletes and compacts when a client requests it
+    log_cleanup                          deletes and compacts when a client requests it
     status, traffic                      the state and counters that `kcluster status` shows
-    fetch_events                         events about clients that begin to read
+    first_fetch_events                   events about clients that begin to read
     fetch_sessions                       which partitions each consumer reads, and which changed
     authentication                       authenticates clients with SASL
     request_faults                       requests that fail on demand
@@ -22,14 +22,15 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     shares/                              gives records to the members of share groups
     groups, transactions, coordinator_topic
                                          coordinators that keep their state in a topic
-    forwarding, leadership, addresses, combined_response, delayed_responses, permitted_operations,
+    forwarding, replica_lookup, addresses, combined_response, delayed_responses,
+    permitted_operations,
     producer_ids, refused_first_batches, topic_creation
                                          what several APIs need
     roles, replicas, checkpoints         the partitions that this broker leads or follows
-    throttling                           limits for replicas that are not in sync
+    replication_quotas                   limits for replicas that are not in sync
     controller_channel                   registration, heartbeats and ISR changes
-    bus_requests                         requests to other brokers
-    peers, other_brokers                 which other processes are running
+    inter_broker_client                  requests to other brokers
+    peers, liveness                      which other processes are running
     connections, connection, quotas/     clients: their open requests and their quotas
     client_usage                         how each client produces and fetches
     pending_work                         what a turn has changed, until its end

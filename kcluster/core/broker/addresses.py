@@ -67,7 +67,7 @@ def leader_endpoints(
     return build_endpoints(origin, registered, endpoint_class)
 
 
-def advertised_controller(state: BrokerState) -> int:
+def broker_for_admin_requests(state: BrokerState) -> int:
     """The broker that clients should send requests like CreateTopics to; -1 when none is running.
 
     Every running broker forwards them to the controller (KIP-590). So this is the broker that the

@@ -87,9 +87,9 @@ class RequestAdmission:
             # those to earlier requests.
             connection = Connection(OTHER_BROKER, ON_THE_BUS, bus_id=source)
         # The log writes offsets into batches, and ZeroMQ's buffers are not writable.
-        self.serve(connection, memoryview(bytearray(received.payload[0])), turn)
+        self.serve_or_hold(connection, memoryview(bytearray(received.payload[0])), turn)
 
-    def serve(self, connection: Connection, frame: memoryview, turn: Turn) -> None:
+    def serve_or_hold(self, connection: Connection, frame: memoryview, turn: Turn) -> None:
         """Serve one request frame, now or later. The frame must be writable, and must not change
         until the broker's current turn (one pass of its event loop) ends."""
         broker = self._broker
@@ -98,16 +98,16 @@ class RequestAdmission:
                 # The broker has no metadata yet, or its metadata may be outdated (INV-19).
                 self._early[connection] = None
             elif (
-                (connection.gate is not None and not connection.gate.admits(frame, turn))
+                (connection.gate is not None and not connection.gate.admit_request(frame, turn))
                 or requests.serve_on_fast_path(broker, connection, frame, turn)
                 or requests.serve(
-                    broker, connection, frame, turn, max_objects=self._large_request_threshold()
+                    broker, connection, frame, turn, max_objects=self._max_ordinary_elements()
                 )
             ):
                 return
             else:
                 self._large[connection] = None
-                self._start_timer(turn)
+                self._schedule_large_request(turn)
         if self._can_hold_request(len(frame)):
             # Copy the frame, because the received one is valid only during its turn.
             connection.held.append(memoryview(bytearray(frame)))
@@ -115,12 +115,12 @@ class RequestAdmission:
             self.on_disconnect(connection)
             broker.connections.close(turn, connection)
 
-    def serve_waiting(self, turn: Turn) -> None:
+    def serve_early_requests(self, turn: Turn) -> None:
         """Serve the requests that waited for the broker to become ready."""
         early, self._early = self._early, {}
         for connection in early:
             self._serve_held_requests(connection, turn)
-        self._start_timer(turn)
+        self._schedule_large_request(turn)
 
     def postpone(self, call: Call, frame: memoryview) -> Callable[[Turn], None]:
         """Hold back a request that has just arrived, and all later ones of its connection, until
@@ -130,12 +130,12 @@ class RequestAdmission:
         connection.held.append(memoryview(bytearray(frame)))
         self._postponed[connection] = None
 
-        def resume(turn: Turn) -> None:
+        def serve_postponed(turn: Turn) -> None:
             if connection in self._postponed:
                 del self._postponed[connection]
                 self._serve_held_requests(connection, turn)
 
-        return resume
+        return serve_postponed
 
     def on_large_request_due(self, event: LargeRequestDue, turn: Turn) -> None:
         self._is_armed = False
@@ -150,7 +150,7 @@ class RequestAdmission:
         excess_ns = max(took_ns - HARMLESS_NS, 0)
         self._free_at_ms = turn.now_ms + excess_ns * PAUSE_FACTOR // NS_PER_MS
         self._serve_held_requests(connection, turn)
-        self._start_timer(turn)
+        self._schedule_large_request(turn)
 
     def on_disconnect(self, connection: Connection) -> None:
         """Drop the waiting requests of a closed connection."""
@@ -162,19 +162,19 @@ class RequestAdmission:
     def _serve_held_requests(self, connection: Connection, turn: Turn) -> None:
         held, connection.held = connection.held, []
         for frame in held:
-            self.serve(connection, frame, turn)
+            self.serve_or_hold(connection, frame, turn)
 
-    def _start_timer(self, turn: Turn) -> None:
+    def _schedule_large_request(self, turn: Turn) -> None:
         if self._large and not self._is_armed:
             self._is_armed = True
-            turn.after(max(self._free_at_ms - turn.now_ms, 0), LargeRequestDue())
+            turn.set_timer(max(self._free_at_ms - turn.now_ms, 0), LargeRequestDue())
 
     def _can_hold_request(self, size: int) -> bool:
         waiting = itertools.chain(self._early, self._large, self._postponed)
         sizes = [len(frame) for connection in waiting for frame in connection.held]
         return len(sizes) < HELD_REQUESTS and sum(sizes) + size <= LIMITS.held_request_bytes
 
-    def _large_request_threshold(self) -> int:
+    def _max_ordinary_elements(self) -> int:
         """Return how many array elements and tagged fields a request may have without being large:
         enough to name every topic and partition of the cluster, and some more."""
         image = self._broker.state.image

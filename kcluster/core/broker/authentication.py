@@ -32,10 +32,10 @@ from kcluster.core.sasl.exchange import (
     AuthSuccess,
     Challenge,
     SaslServer,
-    SlowCheck,
+    SlowCredentialCheck,
     StepResult,
 )
-from kcluster.core.sasl.keys import JsonWebKey
+from kcluster.core.sasl.jwt_keys import JsonWebKey
 from kcluster.core.sasl.oauth import OauthExchange
 from kcluster.core.sasl.plain import PlainExchange
 from kcluster.core.sasl.scram import NONCE_BYTES, ScramExchange
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import ResponsePart, Turn
 
-_SCRAM: Final = {mechanism.title: mechanism for mechanism in ScramMechanism}
+_SCRAM: Final = {mechanism.sasl_name: mechanism for mechanism in ScramMechanism}
 
 VERSIONS_MAX: Final = 3
 """How many ApiVersions requests a client may send before it authenticates. It needs a second one
@@ -126,15 +126,15 @@ class Authenticator(msgspec.Struct, eq=False):
     def _token_rules(self) -> TokenRules:
         settings = self.state.settings
         prefix = "sasl.oauthbearer."
-        audience = settings.text(f"{prefix}expected.audience").split(",")
+        audience = settings.get_str(f"{prefix}expected.audience").split(",")
         return TokenRules(
             self.token_keys(),
             accepts_unsigned=settings.bool(f"{prefix}unsigned.tokens.enable"),
-            issuer=settings.text(f"{prefix}expected.issuer"),
+            issuer=settings.get_str(f"{prefix}expected.issuer"),
             audience=[name.strip() for name in audience if name.strip()],
             ignores_audience=settings.bool(f"{prefix}allow.unverified.audience"),
-            user_claim=settings.text(f"{prefix}sub.claim.name"),
-            scope_claim=settings.text(f"{prefix}scope.claim.name"),
+            user_claim=settings.get_str(f"{prefix}sub.claim.name"),
+            scope_claim=settings.get_str(f"{prefix}scope.claim.name"),
             skew_ms=settings.int(f"{prefix}clock.skew.seconds") * 1000,
         )
 
@@ -162,7 +162,7 @@ class PasswordCheckJob(msgspec.Struct, Timer, eq=False):
     broker as an event."""
 
     _authentication: Authentication
-    _check: SlowCheck
+    _check: SlowCredentialCheck
     reply: SendToken
     refuse: SendError
     result: AuthSuccess | AuthFailure | None = None
@@ -195,7 +195,7 @@ class Authentication(msgspec.Struct, eq=False):
 
     # --- requests ---------------------------------------------------------------------------
 
-    def admits(self, frame: memoryview, turn: Turn) -> bool:
+    def admit_request(self, frame: memoryview, turn: Turn) -> bool:
         key = int.from_bytes(frame[:2], "big")
         match self._stage:
             case SaslStage.BEGINNING:
@@ -236,7 +236,7 @@ class Authentication(msgspec.Struct, eq=False):
             if not api.supports_version(header.api_version):
                 return False
             request = decode(
-                api.request, frame, header.api_version, position, max_objects=OBJECTS_MAX
+                api.request_class, frame, header.api_version, position, max_objects=OBJECTS_MAX
             )
         except RemoteProtocolError:
             return False
@@ -275,7 +275,7 @@ class Authentication(msgspec.Struct, eq=False):
         return self._stage is SaslStage.TOKENS
 
     def authenticate(self, call: Call, token: bytes, turn: Turn) -> None:
-        def reply(later: Turn, token: bytes, lifetime_ms: int) -> None:
+        def send_token(later: Turn, token: bytes, lifetime_ms: int) -> None:
             response = SaslAuthenticateResponse(auth_bytes=token, session_lifetime_ms=lifetime_ms)
             call.respond(later, response)
 
@@ -289,7 +289,7 @@ class Authentication(msgspec.Struct, eq=False):
             error = ErrorCode.SASL_AUTHENTICATION_FAILED
             call.respond(later, SaslAuthenticateResponse(error_code=error, error_message=text))
 
-        self._handle_step_result(self._evaluate_token(token, turn), turn, reply, refuse)
+        self._handle_step_result(self._evaluate_token(token, turn), turn, send_token, refuse)
 
     def _handle_headerless_token(self, token: bytes, turn: Turn) -> None:
         asked = HeaderlessToken(self)

@@ -7,9 +7,9 @@
     timers                    --> PeriodicTasks: lag, probes, flushes, retention, checkpoints
 
 A turn has two steps. `handle` takes in an event, adds writes to the turn, and marks the replicas
-that changed as dirty. When the disk has carried out the writes, `settle` moves the positions and
-high watermarks of the dirty replicas, responds to the requests that waited for them, and sends one
-push to each follower and one acknowledgement to each leader. So no message or response leaves
+that changed as dirty. When the disk has carried out the writes, `after_writes` moves the positions
+and high watermarks of the dirty replicas, responds to the requests that waited for them, and sends
+one push to each follower and one acknowledgement to each leader. So no message or response leaves
 before the writes that it depends on are done.
 """
 
@@ -24,21 +24,21 @@ from kcluster.config import RACK_AWARE_SELECTOR, Settings
 from kcluster.core import traces
 from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.admission import LargeRequestDue, RequestAdmission
-from kcluster.core.broker.bus_requests import BusRequests
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN, Checkpoints
 from kcluster.core.broker.compactions import Compactions
 from kcluster.core.broker.connections import ClientConnections
 from kcluster.core.broker.context import BrokerContext
 from kcluster.core.broker.controller_channel import ControllerChannel, HeartbeatDue, RegisterDue
-from kcluster.core.broker.coordinator_topic import LoadShard, load_shard
+from kcluster.core.broker.coordinator_topic import ShardLoadDue, load_shard
 from kcluster.core.broker.delayed_responses import DelayedResponses
-from kcluster.core.broker.fetch_events import FirstFetchReporter
 from kcluster.core.broker.fetch_sessions import FetchSessions
+from kcluster.core.broker.first_fetch_events import FirstFetchReporter
 from kcluster.core.broker.forwarding import RequestForwarder
 from kcluster.core.broker.groups import GroupCoordinator
+from kcluster.core.broker.inter_broker_client import InterBrokerClient
+from kcluster.core.broker.liveness import BrokerLiveness
 from kcluster.core.broker.metadata_updates import MetadataUpdates
-from kcluster.core.broker.other_brokers import BrokerLiveness
-from kcluster.core.broker.peers import Peers
+from kcluster.core.broker.peers import PeerProcesses
 from kcluster.core.broker.pending_work import PendingWork
 from kcluster.core.broker.periodic_tasks import PeriodicTasks
 from kcluster.core.broker.producer_ids import ProducerIds
@@ -52,13 +52,14 @@ from kcluster.core.broker.status import StatusReporter
 from kcluster.core.broker.traffic import TrafficCounts
 from kcluster.core.broker.transactional_requests import TransactionalRequests, TransactionalRetryDue
 from kcluster.core.broker.transactions import TransactionCoordinator
-from kcluster.core.coordinators.groups.sessions import SessionsExpired
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.coordinators.groups.sessions import SessionExpiryDue
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines, DeadlinesDue
-from kcluster.core.replication.follower import IncomingStreams, OpenRetryDue
-from kcluster.core.replication.push_sessions import OutgoingStreams, PushWatermarks, ThrottleDue
+from kcluster.core.replication.follower import IncomingStreams, StreamRetryDue
+from kcluster.core.replication.push_sessions import OutgoingStreams, ThrottleDue, WatermarksDue
 from kcluster.core.replication.replica import Replica
+from kcluster.core.state_watchers import WatchersDue
 from kcluster.core.turn import (
     ConnectionClosed,
     ConnectionFailed,
@@ -73,9 +74,8 @@ from kcluster.core.turn import (
     SyncCompleted,
     Turn,
 )
-from kcluster.core.watchers import WatchersDue
 from kcluster.errors import errno_name
-from kcluster.wire.bus import cleanup, clock_moves, monitoring, snapshot_messages
+from kcluster.wire.bus import clock_moves, log_cleanup, monitoring, snapshot_messages
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.faults import ClientFault, SetFaults
 from kcluster.wire.bus.request_fault import RequestFault
@@ -105,7 +105,7 @@ class BrokerCore:
         nanoseconds; it measures large requests, and those of clients with a quota. For
         `follows_silent_end`, see `Register`."""
         state = self.state = BrokerState(broker_id, incarnation, settings, files)
-        self._restart = Restart(restart)
+        self._restart = RestartKind(restart)
         self._random = random
         self.on_registered: Callable[[], None] = lambda: None
         self.has_started = False
@@ -121,7 +121,7 @@ class BrokerCore:
         self.outgoing = OutgoingStreams(
             settings.int("replica.fetch.max.bytes"),
             pending_work.fail_corrupt_log,
-            are_followers_read=settings.text("replica.selector.class") == RACK_AWARE_SELECTOR,
+            are_followers_read=settings.get_str("replica.selector.class") == RACK_AWARE_SELECTOR,
         )
         self.incoming = IncomingStreams(
             settings.int("replica.fetch.backoff.ms"),
@@ -136,14 +136,14 @@ class BrokerCore:
         )
         self.channel = ControllerChannel(state, identity, heartbeat_ms, self.replica_set.log_ends)
         # A new controller waits for the heartbeats of all brokers.
-        self.peers = Peers(state, self.channel.send_heartbeat)
+        self.peers = PeerProcesses(state, self.channel.send_heartbeat)
         self.roles = ReplicaRoles(
             state, pending_work, self.peers, self.replica_set, self.outgoing, self.incoming,
-            self.channel, self._on_role_change,
+            self.channel, self._update_coordinator_roles,
         )  # fmt: skip
 
         forwards = RequestForwarder(state, deadlines)
-        bus_requests = BusRequests(state, self.peers, deadlines)
+        bus_requests = InterBrokerClient(state, self.peers, deadlines)
         producer_ids = ProducerIds(state, deadlines)
         self.connections = ClientConnections(files)
         self.groups = GroupCoordinator(
@@ -188,7 +188,7 @@ class BrokerCore:
 
         refusals = AccessFailureReporter()
         self._events: dict[type[Any], Callable[[Any, Turn], None]] = {
-            Request: lambda event, turn: self.admission.serve(
+            Request: lambda event, turn: self.admission.serve_or_hold(
                 self.connections.get_or_create(event.connection, event.origin), event.frame, turn
             ),
             LargeRequestDue: self.admission.on_large_request_due,
@@ -200,12 +200,12 @@ class BrokerCore:
             SyncCompleted: self._on_log_synced,
             ProcessStalled: self._on_process_stall,
             DeadlinesDue: self.deadlines.expire_due,
-            SessionsExpired: self.groups.check_sessions,
-            LoadShard: lambda event, turn: load_shard(pending_work, event, turn),
+            SessionExpiryDue: self.groups.check_sessions,
+            ShardLoadDue: lambda event, turn: load_shard(pending_work, event, turn),
             TransactionalRetryDue: lambda event, turn: event.request.serve(turn),
-            PushWatermarks: lambda _, turn: self.outgoing.on_watermarks_due(),
+            WatermarksDue: lambda _, turn: self.outgoing.on_watermarks_due(),
             ThrottleDue: lambda _, turn: self.outgoing.on_throttle_due(),
-            OpenRetryDue: lambda _, turn: self.incoming.retry_opens(turn),
+            StreamRetryDue: lambda _, turn: self.incoming.retry_opens(turn),
             HeartbeatDue: lambda _, turn: self.channel.on_heartbeat_due(turn),
             RegisterDue: lambda _, turn: self.channel.on_register_due(turn),
             ShutdownOverdue: self.shutdown.on_overdue,
@@ -214,7 +214,7 @@ class BrokerCore:
             **self.upkeep.events,
         }
         self._messages: dict[type[Any], Callable[[Any, MessageReceived, Turn], None]] = {
-            bus.Open: self.roles.on_follower_open,
+            bus.Open: self.roles.open_follower_streams,
             bus.Ack: self._on_follower_ack,
             bus.Push: lambda m, r, turn: self.incoming.on_push(
                 r.source, m.entries, r.payload, turn
@@ -225,7 +225,7 @@ class BrokerCore:
             bus.RegisterRefused: self._on_register_refused,
             bus.MetadataDelta: self._on_metadata_delta,
             bus.HeartbeatReply: self._on_heartbeat_reply,
-            bus.PartitionAltered: self._on_partition_altered,
+            bus.PartitionAltered: self._on_isr_change_reply,
             bus.ProducerIdBlock: lambda m, r, turn: producer_ids.on_block_response(m, turn),
             bus.Forwarded: lambda m, r, turn: forwards.on_response(
                 m, memoryview(r.payload[0]) if r.payload else None, turn
@@ -234,18 +234,18 @@ class BrokerCore:
             bus.HereIAm: self._on_probe_response,
             bus.KafkaRequest: self.admission.on_bus_request,
             bus.KafkaResponse: bus_requests.on_response,
-            bus.ShareRequest: self._on_share_request,
+            bus.ShareRequest: self._on_share_state_request,
             bus.ShareResponse: bus_requests.on_response,
             monitoring.DescribeShares: self._describe_shares,
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
             monitoring.DescribeImage: self.status.describe_image,
-            monitoring.Watch: self.status.watch,
+            monitoring.Watch: self.status.add_watcher,
             bus.CompactionEnded: self.upkeep.compactions.on_compactor_exit,
             snapshot_messages.Seal: self.upkeep.roll_for_snapshot,
             clock_moves.MoveClock: self.upkeep.on_clock_moved,
-            cleanup.CleanUp: self.upkeep.clean_up,
-            bus.Announce: self._on_announce,
+            log_cleanup.CleanUp: self.upkeep.on_log_cleanup_request,
+            bus.Announce: self._on_processes_announced,
             bus.Died: self._on_process_died,
             bus.Freeze: self._freeze_isrs,
             SetFaults: self._set_faults,
@@ -275,14 +275,14 @@ class BrokerCore:
 
     def start(self, turn: Turn) -> None:
         """Recover the logs and register with the controller. If this was not called before the
-        first event, `handle` or `settle` calls it."""
+        first event, `handle` or `after_writes` calls it."""
         if self.has_started:
             return
         self.has_started = True
         if self.state.security.has_acls:
-            from kcluster.core.broker.authorization.authorizer import Authorization  # noqa: PLC0415 - often not needed
+            from kcluster.core.broker.authorization.authorizer import RequestAuthorizer  # noqa: PLC0415 - often not needed
 
-            self.context.authorization = Authorization(self.state)
+            self.context.authorization = RequestAuthorizer(self.state)
         # If the process exits without a controlled shutdown from here on, the marker is missing.
         turn.disk.append(Delete(CLEAN_SHUTDOWN))
         self.checkpoints.load()
@@ -313,11 +313,11 @@ class BrokerCore:
 
         self.connections.gate_of = Authenticator(
             self.state, self.connections, self.deadlines, random, run_in_thread,
-            self.admission.serve, token_keys, salt_secret,
+            self.admission.serve_or_hold, token_keys, salt_secret,
         ).new_authentication  # fmt: skip
         self._events[PasswordCheckJob] = PasswordCheckJob.on_done
 
-    def settle(self, turn: Turn) -> None:
+    def after_writes(self, turn: Turn) -> None:
         if not self.has_started:
             self.start(turn)
             return
@@ -336,7 +336,7 @@ class BrokerCore:
                 replica.is_dirty = False
                 # The replica may have been deleted, and created anew, in this very turn.
                 if self.state.replicas.get(replica.tp) is replica:
-                    self._settle_replica(replica, turn)
+                    self._advance_replication(replica, turn)
         for peer in self.outgoing.peers.values():
             if peer.queue:
                 self.outgoing.push(peer, turn)
@@ -346,11 +346,11 @@ class BrokerCore:
                     replica.leader.clear_cached_batches()
                 if replica.log.written_end < replica.log.log_end_offset:
                     # A coordinator has appended this just now, because its last record was
-                    # committed. `settle` is called again after the write.
+                    # committed. `after_writes` is called again after the write.
                     pending_work.mark_dirty(replica)
             pending_work.with_tail.clear()
         if incoming.to_ack or incoming.to_open:
-            incoming.send_pending(turn)
+            incoming.send_acks_and_opens(turn)
         if self.checkpoints.moved_starts:
             self.checkpoints.write_log_starts(turn)
         if roles.proposing:
@@ -367,7 +367,7 @@ class BrokerCore:
         if compactions.swap is not None:
             compactions.advance_segment_swap(turn)
 
-    def _settle_replica(self, replica: Replica, turn: Turn) -> None:
+    def _advance_replication(self, replica: Replica, turn: Turn) -> None:
         """Process the completed writes of one replica. A leader advances its high watermark,
         responds to the requests that waited for it, and queues records for its followers. A
         follower queues an acknowledgement to its leader. A failed log is taken offline."""
@@ -384,7 +384,7 @@ class BrokerCore:
             return
         position = log.acknowledgeable_end
         if position != leader.position:
-            leader.update_position(position, turn.now_ms)
+            leader.set_own_end_offset(position, turn.now_ms)
             leader.waiting_for_write.complete_up_to(turn, position)
         before = log.high_watermark
         if leader.advance_high_watermark(turn.now_ms, self.state.lag_max_ms, self.peers):
@@ -427,7 +427,7 @@ class BrokerCore:
 
     # --- share groups ---------------------------------------------------------------------
 
-    def _on_share_request(
+    def _on_share_state_request(
         self, message: bus.ShareRequest, received: MessageReceived, turn: Turn
     ) -> None:
         if received.payload and received.source in self.state.image.brokers:
@@ -448,7 +448,9 @@ class BrokerCore:
             return
         route(event.message, event, turn)
 
-    def _on_announce(self, message: bus.Announce, received: MessageReceived, turn: Turn) -> None:
+    def _on_processes_announced(
+        self, message: bus.Announce, received: MessageReceived, turn: Turn
+    ) -> None:
         for process in message.processes:
             is_new = self.peers.record_start(process.id, process.incarnation)
             if is_new and process.id == COORDINATOR:
@@ -483,13 +485,13 @@ class BrokerCore:
     ) -> None:
         if self.metadata.on_registered(message, received, turn):
             self.on_registered()
-            self._check_readiness(turn)
+            self._start_serving_if_ready(turn)
 
     def _on_metadata_delta(
         self, message: bus.MetadataDelta, received: MessageReceived, turn: Turn
     ) -> None:
         if self.metadata.on_delta(message, received, turn):
-            self._check_readiness(turn)
+            self._start_serving_if_ready(turn)
 
     def _on_register_refused(
         self, message: bus.RegisterRefused, received: MessageReceived, turn: Turn
@@ -502,8 +504,8 @@ class BrokerCore:
     ) -> None:
         self.channel.on_heartbeat_reply(message, turn)
         self.context.forwards.resend_pending(turn, received.source_epoch)
-        self._check_readiness(turn)
-        self.shutdown.close_if_allowed(turn)
+        self._start_serving_if_ready(turn)
+        self.shutdown.close_logs_if_approved(turn)
 
     def _on_process_stall(self, event: ProcessStalled, turn: Turn) -> None:
         text = f"the process stood still for {event.gap_ms} ms"
@@ -511,7 +513,7 @@ class BrokerCore:
         self.channel.on_process_stall(turn)
         self.groups.sessions.on_stall(turn)
 
-    def _check_readiness(self, turn: Turn) -> None:
+    def _start_serving_if_ready(self, turn: Turn) -> None:
         """Start serving clients once this broker is unfenced and has all metadata. After its
         process has stalled, resume serving when the controller has confirmed that the broker is
         still registered."""
@@ -522,7 +524,7 @@ class BrokerCore:
             state.is_ready = True
             turn.send(SUPERVISOR, bus.Ready(state.broker_id, state.incarnation))
         if state.may_serve:
-            self.admission.serve_waiting(turn)
+            self.admission.serve_early_requests(turn)
 
     def _freeze_isrs(self, message: bus.Freeze, received: MessageReceived, turn: Turn) -> None:
         self.state.is_frozen = True
@@ -551,7 +553,7 @@ class BrokerCore:
 
     # --- replication ----------------------------------------------------------------------
 
-    def _on_role_change(self, replica: Replica, turn: Turn) -> None:
+    def _update_coordinator_roles(self, replica: Replica, turn: Turn) -> None:
         """Handle a change of a replica's role. Load or unload its coordinator shard if it belongs
         to an internal topic, and close the share-partitions of its previous leadership."""
         self.groups.on_role_change(replica, turn)
@@ -564,10 +566,10 @@ class BrokerCore:
         for replica in moved:
             self.pending_work.mark_dirty(replica)
 
-    def _on_partition_altered(
+    def _on_isr_change_reply(
         self, message: bus.PartitionAltered, _: MessageReceived, turn: Turn
     ) -> None:
-        for replica in self.channel.on_partition_altered(message, turn):
+        for replica in self.channel.on_isr_change_reply(message, turn):
             self.pending_work.mark_dirty(replica)
 
     def _on_log_synced(self, event: SyncCompleted, turn: Turn) -> None:

@@ -30,10 +30,10 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints as files
 from kcluster.core.log.log_state import LogState
-from kcluster.core.log.partition_log import PartitionLog, Restart
-from kcluster.core.log.retention import delete_files
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
+from kcluster.core.log.retention import delete_dropped_files
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Files, Replace, Turn
+from kcluster.core.turn import Files, ReplaceFile, Turn
 from kcluster.errors import CorruptLogError
 
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
@@ -78,14 +78,14 @@ class Checkpoints:
             return {}
 
     def open_log(
-        self, turn: Turn, log: PartitionLog, restart: Restart, *, repair: bool = False
+        self, turn: Turn, log: PartitionLog, restart: RestartKind, *, repair: bool = False
     ) -> None:
         """Open a log with its checkpointed offsets. Raises CorruptLogError when it is damaged. With
         `repair`, the whole log is checked instead, and its valid part is kept."""
         tp = log.tp
         high_watermark = self._checkpointed_offset(files.HIGH_WATERMARKS, tp)
-        if repair and restart is Restart.CLEAN:
-            restart = Restart.CRASH
+        if repair and restart is RestartKind.CLEAN:
+            restart = RestartKind.CRASH
         log.open(
             turn,
             restart,
@@ -99,7 +99,7 @@ class Checkpoints:
         # Other records may be written beyond the end of the log, so the high watermark must not lie
         # there. After a power failure, even the unsynced end of the log may be wrong: records that
         # were truncated may be back.
-        sure_end = log.flushed_end if restart is Restart.LOSSY else log.log_end_offset
+        sure_end = log.flushed_end if restart is RestartKind.LOSSY else log.log_end_offset
         self._lower_checkpoint(turn, files.HIGH_WATERMARKS, tp, sure_end)
         high_watermark = 0 if repair else min(high_watermark, sure_end)
         log.set_high_watermark(max(high_watermark, log.log_start_offset))
@@ -138,7 +138,7 @@ class Checkpoints:
         Otherwise, after a crash in between, synced records would seem to be lost."""
         self._lower_checkpoints(turn, log.tp, offset)
 
-    def mark_start_moved(self, log: LogState) -> None:
+    def mark_log_start_dirty(self, log: LogState) -> None:
         """Record that a log's start offset has moved, or that the log has rolled a new segment, so
         that `write_log_starts` checkpoints the log start offset. After a restart, the broker can
         then tell deleted segments from missing ones."""
@@ -156,7 +156,7 @@ class Checkpoints:
         starts = {**self._written.get(files.LOG_STARTS, {}), **moved}
         self._write_offsets(turn, files.LOG_STARTS, starts, durable=True)
         for log in logs.values():
-            delete_files(log, turn)
+            delete_dropped_files(log, turn)
 
     def reset_partition(self, turn: Turn, tp: TopicPartition) -> None:
         """Reset the checkpointed offsets of a partition to 0, because a new log is being created
@@ -197,4 +197,4 @@ class Checkpoints:
             durable = durable or path in self._unsure or not current.keys() <= offsets.keys()
             self._written[path] = offsets
             self._unsure.discard(path)
-            turn.disk.append(Replace(path, files.format_offsets(offsets), durable))
+            turn.disk.append(ReplaceFile(path, files.format_offsets(offsets), durable))

@@ -39,7 +39,7 @@ def record_request(
         connection.has_one_record = False
         if connection.acks is None:
             connection.first_write_ms = now_ms
-            _record_first_batch(connection, request)
+            _inspect_first_batch(connection, request)
         connection.acks = request.acks
         connection.is_transactional = request.transactional_id is not None
         known, topics, field = connection.writes_to, request.topic_data, "name"
@@ -54,7 +54,7 @@ def record_request(
             known[name] = None
 
 
-def _record_first_batch(connection: Connection, request: ProduceRequest) -> None:
+def _inspect_first_batch(connection: Connection, request: ProduceRequest) -> None:
     batches = [data.records for topic in request.topic_data for data in topic.partition_data]
     if batches and batches[0] is not None and len(batches[0]) >= HEADER_BYTES:
         header = HEADER.unpack_from(batches[0])

@@ -41,7 +41,7 @@ class ClockJumpTasks(msgspec.Struct, eq=False, dict=True):
     def __post_init__(self) -> None:
         self._logs = list(self._context.state.replicas)
         self._steps: list[Callable[[Turn], bool]] = [
-            self._are_shards_loaded, self._abort_transactions, self._expire_ids_and_producers,
+            self._coordinators_loaded, self._abort_transactions, self._expire_ids_and_producers,
             self._expire_offsets, self._is_expiry_committed, self._delete_segments,
             self._followers_know_log_start, self._compact_logs,
         ]  # fmt: skip
@@ -56,7 +56,7 @@ class ClockJumpTasks(msgspec.Struct, eq=False, dict=True):
             del self._steps[0]
         return True
 
-    def _are_shards_loaded(self, turn: Turn) -> bool:
+    def _coordinators_loaded(self, turn: Turn) -> bool:
         context = self._context
         shards = [*context.transactions.shards.values(), *context.groups.shards.values()]
         return all(shard.phase is not ShardPhase.LOADING for shard in shards)
@@ -94,7 +94,7 @@ class ClockJumpTasks(msgspec.Struct, eq=False, dict=True):
         broker leads."""
         return all(
             follower.stream is not None
-            and follower.stream.log_start_offset >= replica.log.log_start_offset
+            and follower.stream.follower_log_start >= replica.log.log_start_offset
             for replica in self._context.state.replicas.values()
             if replica.leader is not None
             for id, follower in replica.leader.followers.items()

@@ -29,10 +29,10 @@ class CombinedResponse(Generic[T]):
     def part_callback(self, index: int) -> Callable[[Turn, T], None]:
         """The function that takes the response to part `index`. It must be called exactly once."""
 
-        def respond(turn: Turn, value: T) -> None:
+        def set_part_result(turn: Turn, value: T) -> None:
             self._responses[index] = value
             self._missing -= 1
             if not self._missing:
                 self._then(turn, self._responses)
 
-        return respond
+        return set_part_result

@@ -30,7 +30,7 @@ from kcluster.core import traces
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage, delete_cleaned_files
-from kcluster.core.turn import Delete, MessageReceived, Replace, Timer, Turn
+from kcluster.core.turn import Delete, MessageReceived, ReplaceFile, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus import servers as bus
 
@@ -140,7 +140,7 @@ class Compactions:
     def _schedule_check(self, turn: Turn, delay_ms: int) -> None:
         """Look for a log to compact after `delay_ms`, and not earlier."""
         self._clock += 1
-        turn.after(delay_ms, CompactionDue(self._clock))
+        turn.set_timer(delay_ms, CompactionDue(self._clock))
 
     def _check_after_backoff(self, turn: Turn) -> None:
         self._backoff_ms = self._configured_backoff_ms()
@@ -187,7 +187,7 @@ class Compactions:
         # The compactor writes the outcome file. Delete the previous one, which this process may
         # still have open.
         turn.disk.append(Delete(files.OUTCOME_FILE))
-        turn.disk.append(Replace(files.JOB_FILE, files.encode(job)))
+        turn.disk.append(ReplaceFile(files.JOB_FILE, files.encode(job)))
         self._request_compactor(turn, self._number)
 
     def _request_compactor(self, turn: Turn, number: int) -> None:
@@ -230,7 +230,7 @@ class Compactions:
             delete_cleaned_files(state.files, log.directory, turn)
             return
         swap = SegmentSwap(log, outcome, running.plan.segments)
-        swap.prepare(turn)
+        swap.create_swap_files(turn)
         self.swap = replica, swap
 
     def _read_result(self, message: bus.CompactionEnded) -> files.CompactionResult:
@@ -251,15 +251,15 @@ class Compactions:
 
     def on_writes_done(self, turn: Turn) -> None:
         """Replace the old segments in memory with the compacted ones, if the disk writes that have
-        just completed replaced their files. `BrokerCore.settle` calls this first."""
+        just completed replaced their files. `BrokerCore.after_writes` calls this first."""
         assert self.swap is not None, "no segments are being replaced"
         if self.swap[1].stage is SwapStage.REPLACING:
             self.swap[1].replace_segments(turn)
 
     def advance_segment_swap(self, turn: Turn) -> None:
         """Begin or finish replacing a log's old segments with the compacted ones.
-        `BrokerCore.settle` calls this last, so that nothing reads the log until the files have been
-        replaced."""
+        `BrokerCore.after_writes` calls this last, so that nothing reads the log until the files
+        have been replaced."""
         assert self.swap is not None, "no segments are being replaced"
         replica, swap = self.swap
         # The replica may have been deleted in this turn, and another may have its name.

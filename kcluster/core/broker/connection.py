@@ -24,7 +24,7 @@ NAME_CHARACTERS: Final = 200
 
 class OpenRequest(Protocol):
     """A request in the queue of its connection, until its response is sent in request order: a
-    `Call`, a `FastProduce` or a `HeaderlessToken`."""
+    `Call`, a `DelayedFastProduce` or a `HeaderlessToken`."""
 
     @property
     def connection(self) -> Connection: ...
@@ -46,7 +46,7 @@ class OpenRequest(Protocol):
 class AuthenticationGate(Protocol):
     """Decides which requests of a connection may be served while its client has to authenticate."""
 
-    def admits(self, frame: memoryview, turn: Turn) -> bool:
+    def admit_request(self, frame: memoryview, turn: Turn) -> bool:
         """Return whether the caller may serve this frame now. If not, the gate deals with it: it
         holds the frame, takes it as a SASL token, or refuses it and closes the connection."""
 

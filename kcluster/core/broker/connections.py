@@ -79,7 +79,7 @@ class Call(msgspec.Struct, eq=False):
     client."""
     faulty_response: FaultyResponse | None = None
     """The injected fault that will change its response."""
-    restriction: ResponseModifier | None = None
+    restriction: AclResponseFilter | None = None
     """The filter that applies the ACLs to its response."""
     metered: QuotaMeter | None = None
     """The client's quotas, if it has any. Only then are the following fields used."""
@@ -87,7 +87,7 @@ class Call(msgspec.Struct, eq=False):
     begun_ns: int = 0
     spent_ns: int = 0
 
-    def apply_quotas(self, meter: QuotaMeter, size: int) -> None:
+    def start_quota_metering(self, meter: QuotaMeter, size: int) -> None:
         """Attach the client's quota meter and start timing this request, before it is handled.
         The client is throttled later, with the response. `size` is that of the frame in bytes."""
         self.metered = meter
@@ -98,7 +98,7 @@ class Call(msgspec.Struct, eq=False):
         """Limit the `max_bytes` of a fetch by the broker's setting and the client's quota."""
         size = min(max_bytes, settings.int("fetch.max.bytes"))
         if self.metered is not None and self.metered.fetch is not None:
-            return int(min(size, self.metered.fetch.burst))
+            return int(min(size, self.metered.fetch.max_burst))
         return size
 
     @property
@@ -153,19 +153,19 @@ class Call(msgspec.Struct, eq=False):
         """End this request without a response (Produce with acks=0)."""
         if self.restriction is not None:
             # ACLs have refused a part of the request. Only the end of the connection can say so.
-            self.close(turn)
+            self.close_connection(turn)
             return
         if self.metered is not None:
             self.metered.throttle_without_response(self, turn.now_ms)
         self.parts = []
         self._connections.send_ready_responses(turn, self)
 
-    def close(self, turn: Turn) -> None:
+    def close_connection(self, turn: Turn) -> None:
         """Close the connection instead of responding."""
         self._connections.close(turn, self.connection)
 
 
-class ResponseModifier(Protocol):
+class AclResponseFilter(Protocol):
     def apply(self, response: Message) -> Message:
         """Return a copy of the response without what ACLs hide from the client, and with the
         errors for the denied parts of its request."""
@@ -241,7 +241,7 @@ class ClientConnections:
         elif self.by_number.pop(connection.number, None) is not None:
             turn.send(connection.bus_id, bus.KafkaResponse())  # a response without a frame
 
-    def forget_templates(self) -> None:
+    def clear_fast_path_templates(self) -> None:
         """Drop the fast path's request templates of all connections, so that their next requests
         are decoded and authorized again."""
         for connection in self.by_number.values():

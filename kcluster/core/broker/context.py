@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 import msgspec
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.authorization.authorizer import Authorization
-    from kcluster.core.broker.bus_requests import BusRequests
+    from kcluster.core.broker.authorization.authorizer import RequestAuthorizer
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call, ClientConnections
     from kcluster.core.broker.delayed_responses import DelayedResponses
-    from kcluster.core.broker.fetch_events import FirstFetchReporter
     from kcluster.core.broker.fetch_sessions import FetchSessions
+    from kcluster.core.broker.first_fetch_events import FirstFetchReporter
     from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.groups import GroupCoordinator
-    from kcluster.core.broker.other_brokers import BrokerLiveness
-    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.inter_broker_client import InterBrokerClient
+    from kcluster.core.broker.liveness import BrokerLiveness
+    from kcluster.core.broker.peers import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
     from kcluster.core.broker.quotas.quotas import ClientQuotas
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transaction_verification import TransactionVerifier
-    from kcluster.core.broker.transactional_produce import TransactionalProduce
+    from kcluster.core.broker.transactional_produce import TransactionalProduceQueue
     from kcluster.core.broker.transactional_requests import TransactionalRequests
     from kcluster.core.broker.transactions import TransactionCoordinator
     from kcluster.core.coordinators.groups.consumer.patterns import MaySeeTopic
@@ -44,11 +44,11 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     deadlines: Deadlines
     connections: ClientConnections
     quotas: ClientQuotas
-    peers: Peers
+    peers: PeerProcesses
     other_brokers: BrokerLiveness
     delayed_responses: DelayedResponses
     forwards: RequestForwarder
-    bus_requests: BusRequests
+    bus_requests: InterBrokerClient
     producer_ids: ProducerIds
     refused_first_batches: RefusedFirstBatches
     fetch_events: FirstFetchReporter
@@ -56,20 +56,20 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     groups: GroupCoordinator
     transactions: TransactionCoordinator
     transactional_requests: TransactionalRequests
-    authorization: Authorization | None = None
+    authorization: RequestAuthorizer | None = None
     """None when the cluster has no ACLs."""
     request_faults: RequestFaults | None = None
     """The injected faults that make requests fail; None while there are none."""
     used_shares: SharePartitions | None = None
     """None until this broker has something to do for a share group: see `shares`."""
 
-    def describe_filter(self, connection: Connection) -> MaySeeTopic:
+    def visible_topic_filter(self, connection: Connection) -> MaySeeTopic:
         """Return a function that tells whether ACLs let the client describe a topic, or None if it
         may describe all topics."""
         authorization = self.authorization
-        return None if authorization is None else authorization.describe_filter(connection)
+        return None if authorization is None else authorization.visible_topic_filter(connection)
 
-    def read_filter(self, call: Call, turn: Turn) -> Callable[[str], bool]:
+    def topic_read_acl(self, call: Call, turn: Turn) -> Callable[[str], bool]:
         """Return a function that tells whether ACLs let the client read a topic. It reports each
         denial."""
         if self.authorization is None:
@@ -91,15 +91,15 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
         return self.used_shares
 
     @functools.cached_property
-    def verification(self) -> TransactionVerifier:
+    def transaction_verifier(self) -> TransactionVerifier:
         from kcluster.core.broker.transaction_verification import TransactionVerifier  # noqa: PLC0415 - see above
 
         return TransactionVerifier(self.state, self.transactions, self.bus_requests)
 
     @functools.cached_property
-    def transactional_produce(self) -> TransactionalProduce:
+    def transactional_produce(self) -> TransactionalProduceQueue:
         from kcluster.core.broker.transactional_produce import (  # noqa: PLC0415 - see above
-            TransactionalProduce,
+            TransactionalProduceQueue,
         )
 
-        return TransactionalProduce(self.state, self.verification)
+        return TransactionalProduceQueue(self.state, self.transaction_verifier)

@@ -82,7 +82,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
 
     def begin(self, turn: Turn) -> None:
         self.register(turn)
-        turn.at_next_interval(self._heartbeat_ms, HeartbeatDue())
+        turn.set_aligned_timer(self._heartbeat_ms, HeartbeatDue())
 
     def register(self, turn: Turn) -> None:
         """Register this broker with the controller. This is repeated until it gets a response."""
@@ -90,7 +90,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         turn.send(COORDINATOR, msgspec.structs.replace(self._identity, logs=self._log_ends()))
         if not self._is_registering:
             self._is_registering = True
-            turn.after(REGISTER_RETRY_MS, RegisterDue())
+            turn.set_timer(REGISTER_RETRY_MS, RegisterDue())
 
     def on_register_due(self, turn: Turn) -> None:
         self._is_registering = False
@@ -106,7 +106,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     # --- heartbeats -----------------------------------------------------------------------
 
     def on_heartbeat_due(self, turn: Turn) -> None:
-        turn.at_next_interval(self._heartbeat_ms, HeartbeatDue())
+        turn.set_aligned_timer(self._heartbeat_ms, HeartbeatDue())
         self.send_heartbeat(turn)
 
     def send_heartbeat(self, turn: Turn) -> None:
@@ -148,7 +148,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             leader = replica.leader
             if leader is None or leader.proposal is None:
                 continue
-            change = leader.isr_change_to_send(turn.now_ms)
+            change = leader.poll_isr_change(turn.now_ms)
             if change is not None:
                 changes.append(change)
                 asked.append((replica, leader, leader.proposal))
@@ -162,7 +162,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             # The proposals were sent again since. A decision also arrives with the metadata.
             del self._proposals[next(iter(self._proposals))]
 
-    def on_partition_altered(self, message: PartitionAltered, turn: Turn) -> list[Replica]:
+    def on_isr_change_reply(self, message: PartitionAltered, turn: Turn) -> list[Replica]:
         """Apply the controller's response to proposed ISR changes. Return the replicas whose
         committed ISR has changed."""
         asked = self._proposals.pop(message.request, [])

@@ -1,7 +1,7 @@
 """Loads and drops a coordinator's state when the leaders of its internal topic change.
 
-    a replica's role changes --> open or close its shard --> LoadShard: read a part of its log
-    requests for an id       --> `serve` --> the id's shard, which writes to `ReplicaShardLog`
+    a replica's role changes --> open or close its shard --> ShardLoadDue: read a part of its log
+    requests for an id       --> `run_on_shard` --> its shard, which writes to `ReplicaShardLog`
 
 The broker coordinates the group ids or transactional ids of those partitions that it leads. Each of
 these partitions has a *shard* (`core/coordinators/shard.py`).
@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.topic_creation import create_topics
-from kcluster.core.coordinators.placement import partition_of
+from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.coordinators.shard import OnAppended, Shard, ShardLog, ShardPhase
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
@@ -43,7 +43,7 @@ CREATED_MS: Final = 2000
 """How long a response waits until a new topic of a coordinator has leaders."""
 
 
-class LoadShard(Timer, msgspec.Struct):
+class ShardLoadDue(Timer, msgspec.Struct):
     """Read the next part of a shard's log."""
 
     shard: Shard
@@ -90,7 +90,7 @@ class ReplicaShardLog:
     def log_end_offset(self) -> int:
         return self._replica.log.log_end_offset
 
-    def check_producer(self, producer: ProducerIdAndEpoch) -> None:
+    def check_producer_epoch(self, producer: ProducerIdAndEpoch) -> None:
         self._replica.log.producers.check_epoch(producer.id, producer.epoch)
 
     def append(self, turn: Turn, batch: bytearray) -> int:
@@ -126,10 +126,10 @@ class ReplicaShardLog:
         return log.read_bytes(offset, LOAD_BYTES, log.written_end)
 
 
-def load_shard(pending_work: PendingWork, event: LoadShard, turn: Turn) -> None:
+def load_shard(pending_work: PendingWork, event: ShardLoadDue, turn: Turn) -> None:
     try:
-        if event.shard.load(turn):
-            turn.after(0, event)
+        if event.shard.load_next_part(turn):
+            turn.set_timer(0, event)
     except CorruptLogError as error:
         pending_work.fail_corrupt_log(event.replica, error)
 
@@ -182,12 +182,16 @@ class CoordinatorTopic(ABC, Generic[S]):
             return
         self.creation = ""
 
-        def on_created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+        def record_creation_result(
+            later: Turn, error: ErrorCode, results: list[CreatableTopicResult]
+        ) -> None:
             self.creation = error.name
             for result in results:
                 self.creation = result.error_message or ErrorCode(result.error_code).name
 
-        create_topics(self._forwards, turn, [self.topic_definition()], CREATED_MS, on_created)
+        create_topics(
+            self._forwards, turn, [self.topic_definition()], CREATED_MS, record_creation_result
+        )
 
     def on_role_change(self, replica: Replica, turn: Turn) -> None:
         if replica.tp.topic != self.name:
@@ -204,7 +208,7 @@ class CoordinatorTopic(ABC, Generic[S]):
             shard = self._new_shard(ReplicaShardLog(self._pending_work, replica))
             self.shards[partition] = shard
             # Load in another turn, because appends of this turn may not be on disk yet.
-            turn.after(0, LoadShard(shard, replica))
+            turn.set_timer(0, ShardLoadDue(shard, replica))
 
     def partition_count(self) -> int:
         """The number of partitions of the topic; 0 while it does not exist."""
@@ -225,7 +229,7 @@ class CoordinatorTopic(ABC, Generic[S]):
         partition = self.partition_of(id)
         return self.shards.get(partition) if partition is not None else None
 
-    def serve(
+    def run_on_shard(
         self,
         turn: Turn,
         id: str,
@@ -241,4 +245,4 @@ class CoordinatorTopic(ABC, Generic[S]):
         elif shard.phase is ShardPhase.LOADING and self.is_like_kafka:
             refuse(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         else:
-            shard.serve(turn, handler, refuse)
+            shard.serve_when_loaded(turn, handler, refuse)

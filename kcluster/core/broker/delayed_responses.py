@@ -59,9 +59,9 @@ class DelayedResponses:
                 response.then(turn)
 
 
-class DelayedResults(Waiter):
+class DelayedPartitionResults(Waiter):
     """A response with one result for each partition. It is sent when each partition has reached the
-    offset that it waits for (see `OffsetQueue`), or after a timeout."""
+    offset that it waits for (see `OffsetWaitQueue`), or after a timeout."""
 
     deadlines: Deadlines
     call: Call

@@ -79,7 +79,7 @@ class CachedPartition(msgspec.Struct, eq=False):
         if self.session.fetch is not None:
             self.session.fetch.wake()
 
-    def record_read(self, read: PartitionData, replica: Replica | None) -> bool:
+    def update_and_must_respond(self, read: PartitionData, replica: Replica | None) -> bool:
         """Record what a fetch has read from this partition. Return whether the response must
         include the partition, because something is new for the client."""
         if read.error_code or replica is None:
@@ -155,7 +155,7 @@ class FetchSession(msgspec.Struct, eq=False):
                     self.changed.pop(cached, None)
                     self.size_bytes -= PARTITION_BYTES + len(gone.topic)
 
-    def wake_all(self) -> None:
+    def mark_all_changed(self) -> None:
         for cached in self.partitions.values():
             cached.wake()
 

@@ -2,8 +2,8 @@
 
 A request may be lost with the controller's process, and so may its response. So the broker sends it
 again when the controller has restarted, and when the response is overdue. The controller carries
-out each request once (REP-13, see `core/metadata/responses.py`). Without a response in time, the
-client gets REQUEST_TIMED_OUT.
+out each request once (REP-13, see `core/metadata/response_cache.py`). Without a response in time,
+the client gets REQUEST_TIMED_OUT.
 
 The broker decodes each request before it forwards it. So the controller never receives malformed
 bytes, and the broker can return an error for each resource in the request.
@@ -57,7 +57,7 @@ def forward(forwards: RequestForwarder, call: Call, request: Message, turn: Turn
         if body is None:
             call.respond(later, error_response(key, request, error, _error_message(error)))
         elif call.needs_decoded_response:
-            call.respond(later, decode(APIS[key].response, body, version))
+            call.respond(later, decode(APIS[key].response_class, body, version))
         else:
             call.respond_encoded(later, [bytes(body)])
 

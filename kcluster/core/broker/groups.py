@@ -1,6 +1,6 @@
 """The groups that this broker coordinates. It leads their partitions of `__consumer_offsets`.
 
-Requests reach the shard of their group by `serve` (`coordinator_topic.py`), `serve_nonempty_id` or
+Requests reach the shard of their group by `serve` (`coordinator_topic.py`), `run_on_group_shard` or
 `serve_each_group`. The code of groups is imported when the broker first needs it, since many
 brokers never do. Sessions have their own deadlines, so that thousands of group members do not count
 towards the limit of waiting requests.
@@ -17,7 +17,7 @@ from kcluster.config.groups import RACK_TAGS
 from kcluster.config.releases import ACCEPTS_EARLIER_EPOCHS, is_before
 from kcluster.config.values import split_list
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
-from kcluster.core.coordinators.groups.sessions import SessionDeadlines, SessionsExpired
+from kcluster.core.coordinators.groups.sessions import SessionDeadlines, SessionExpiryDue
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.core.turn import Turn
@@ -75,7 +75,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         return self._define_topic(
             settings.int("offsets.topic.num.partitions"),
             settings.int("offsets.topic.replication.factor"),
-            segment_bytes=settings.text("offsets.topic.segment.bytes"),
+            segment_bytes=settings.get_str("offsets.topic.segment.bytes"),
         )
 
     def all_groups(self) -> Iterator[AnyGroup | ShareGroup]:
@@ -92,17 +92,17 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
 
     # --- requests -------------------------------------------------------------------------
 
-    def serve_nonempty_id(
+    def run_on_group_shard(
         self,
         turn: Turn,
         id: str,
         handler: Callable[[Turn, GroupShard], None],
         refuse: Respond[ErrorCode],
     ) -> None:
-        """Call `handler` with the coordinator shard of a group, like `serve`, but refuse an empty
-        group id with INVALID_GROUP_ID."""
+        """Call `handler` with the coordinator shard of a group, like `run_on_shard`, but refuse an
+        empty group id with INVALID_GROUP_ID."""
         if id:
-            self.serve(turn, id, handler, refuse)
+            self.run_on_shard(turn, id, handler, refuse)
         else:
             refuse(turn, ErrorCode.INVALID_GROUP_ID)
 
@@ -120,14 +120,14 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         """Serve a request that has a part for each of several groups.
 
         `handler(turn, shard, part, reply)` calls `reply` with the result of a part, now or later.
-        The result is `refusal(id, error)` where `serve` refuses, or `serve_nonempty_id` with
+        The result is `refusal(id, error)` where `serve` refuses, or `run_on_group_shard` with
         `needs_id`. `respond` gets all results in the order of the parts. `id_of` returns the group
         id of a part; by default, the parts are the ids."""
         from kcluster.core.broker.combined_response import CombinedResponse  # noqa: PLC0415 - see above
 
-        serve = self.serve_nonempty_id if needs_id else self.serve
+        serve = self.run_on_group_shard if needs_id else self.run_on_shard
 
-        def serve_one(part: W, reply: Respond[R]) -> None:
+        def serve_one_group(part: W, reply: Respond[R]) -> None:
             id = id_of(part)
             serve(
                 turn,
@@ -138,7 +138,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
 
         combined = CombinedResponse(turn, len(parts), respond)
         for index, part in enumerate(parts):
-            serve_one(part, combined.part_callback(index))
+            serve_one_group(part, combined.part_callback(index))
 
     # --- settings -------------------------------------------------------------------------
 
@@ -154,7 +154,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         from kcluster.core.coordinators.groups.settings import GroupSettings  # noqa: PLC0415 - see above
 
         number = self._state.settings.int
-        text = self._state.settings.text
+        text = self._state.settings.get_str
         release = self._state.settings.like_kafka
 
         def bounded_setting(name: str, value: int | None = None) -> int:
@@ -198,29 +198,29 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         settings = self._state.settings
         overrides = self._state.image.configs.get((GROUP_RESOURCE, group_id), {})
 
-        def streams_int(name: str) -> int:
+        def streams_setting(name: str) -> int:
             return settings.group_int(f"streams.{name}", overrides)
 
         return StreamsSettings(
             *settings.group_timeouts_ms("streams", overrides),
-            streams_int("initial.rebalance.delay.ms"),
-            streams_int("num.standby.replicas"),
-            streams_int("task.offset.interval.ms"),
-            streams_int("acceptable.recovery.lag"),
-            tuple(split_list(overrides.get(RACK_TAGS, settings.text(f"group.{RACK_TAGS}")))),
+            streams_setting("initial.rebalance.delay.ms"),
+            streams_setting("num.standby.replicas"),
+            streams_setting("task.offset.interval.ms"),
+            streams_setting("acceptable.recovery.lag"),
+            tuple(split_list(overrides.get(RACK_TAGS, settings.get_str(f"group.{RACK_TAGS}")))),
             settings.int("group.streams.max.size"),
         )
 
     # --- time and topics ------------------------------------------------------------------
 
-    def check_sessions(self, event: SessionsExpired, turn: Turn) -> None:
+    def check_sessions(self, event: SessionExpiryDue, turn: Turn) -> None:
         self.sessions.expire_sessions(event, turn, may_serve=self._state.may_serve)
 
     def expire_offsets(self, turn: Turn) -> bool:
         """Delete some expired offsets and groups. Returns whether there may be more."""
         has_more = False
         for shard in self.shards.values():
-            has_more |= shard.expire(turn)
+            has_more |= shard.expire_offsets_and_groups(turn)
         return has_more
 
     def on_acls_change(self) -> None:

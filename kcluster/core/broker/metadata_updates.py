@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from kcluster.core.broker import throttling
+from kcluster.core.broker import replication_quotas
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import (
     BROKER_RESOURCE,
@@ -111,9 +111,9 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         if changes.quotas or is_full_image:
             context.quotas.configure(state.image.quotas)
         if state.security.has_acls and (changes.acls or is_full_image):
-            context.connections.forget_templates()
+            context.connections.clear_fast_path_templates()
             for session in context.fetch_sessions.by_id.values():
-                session.wake_all()
+                session.mark_all_changed()
             context.groups.on_acls_change()
         topics = {name for resource, name in changes.configs if resource == TOPIC_RESOURCE}
         if not (affects_all or topics):
@@ -155,7 +155,7 @@ class MetadataUpdates(msgspec.Struct, eq=False):
                     context.pending_work.mark_dirty(replica)
         throttles = self._outgoing.throttles
         if changes.configs or throttles.is_on:
-            throttling.configure_throttles(throttles, state.image, state.settings)
+            replication_quotas.configure_throttles(throttles, state.image, state.settings)
         if changes.configs:
             self._compactions.on_settings_change(turn)
         self._roles.apply_queued_changes(turn)

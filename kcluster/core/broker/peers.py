@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
 
 
-class Peers:
+class PeerProcesses:
     """Tracks which other processes of the cluster are running. It implements `BrokerMembership`,
     which partition leaders use."""
 
@@ -51,7 +51,7 @@ class Peers:
 
     # --- for leaders ----------------------------------------------------------------------
 
-    def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
+    def isr_eligible_epoch(self, broker_id: int, incarnation: int) -> int:
         """Return the broker epoch of a broker that may join an ISR, or -1 if it may not.
         `incarnation` identifies its process, which must be the registered one, running, unfenced
         and not shutting down."""

@@ -1,5 +1,5 @@
 """Collects the replicas and waiting requests that the current event has affected, so that
-`BrokerCore.settle` processes them after the disk writes."""
+`BrokerCore.after_writes` processes them after the disk writes."""
 
 from __future__ import annotations
 
@@ -49,6 +49,6 @@ class PendingWork:
         self.mark_dirty(replica)
         return ApiError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))
 
-    def wake(self, callback: Callable[[Turn], None]) -> None:
+    def run_at_turn_end(self, callback: Callable[[Turn], None]) -> None:
         """Call `callback` at the end of this turn. A queued one is not added again."""
         self.woken[callback] = None

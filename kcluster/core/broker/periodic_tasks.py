@@ -16,8 +16,8 @@ from kcluster.core.broker.compactions import CompactionDue, Compactions
 from kcluster.core.log.retention import FileDeletionDue
 from kcluster.core.turn import MessageReceived, Timer, Turn
 from kcluster.errors import CorruptLogError
-from kcluster.wire.bus.cleanup import CleanUp
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
+from kcluster.wire.bus.log_cleanup import CleanUp
 from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 
 if TYPE_CHECKING:
@@ -105,17 +105,19 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
     def start_timers(self, turn: Turn) -> None:
         settings = self._state.settings
         self.compactions.start_timer(turn)
-        turn.at_next_interval(PROBE_INTERVAL_MS, TaskDue(self._on_probe_due))
-        turn.after(max(self._state.lag_max_ms // 2, 1), TaskDue(self._shrink_isrs))
+        turn.set_aligned_timer(PROBE_INTERVAL_MS, TaskDue(self._run_frequent_tasks))
+        turn.set_timer(max(self._state.lag_max_ms // 2, 1), TaskDue(self._shrink_isrs))
         retention_ms = settings.int("log.retention.check.interval.ms")
-        turn.after(min(retention_ms, FIRST_RETENTION_MS), RetentionDue())
-        turn.after(settings.int(OFFSETS_INTERVAL), TaskDue(self._expire_offsets))
-        turn.after(settings.int(ABORT_INTERVAL), TaskDue(self._abort_overdue_transactions))
-        turn.after(settings.int(REMOVE_INTERVAL), TaskDue(self._expire_transactional_ids))
-        turn.after(settings.int(PRODUCERS_INTERVAL), TaskDue(self._on_producer_expiry_due))
+        turn.set_timer(min(retention_ms, FIRST_RETENTION_MS), RetentionDue())
+        turn.set_timer(settings.int(OFFSETS_INTERVAL), TaskDue(self._expire_offsets))
+        turn.set_timer(settings.int(ABORT_INTERVAL), TaskDue(self._abort_overdue_transactions))
+        turn.set_timer(settings.int(REMOVE_INTERVAL), TaskDue(self._expire_transactional_ids))
+        turn.set_timer(settings.int(PRODUCERS_INTERVAL), TaskDue(self._on_producer_expiry_due))
         interval_ms = self._checkpoint_interval_ms
-        turn.after(interval_ms(MARKS_INTERVAL), TaskDue(self._checkpoint_watermarks))
-        turn.after(interval_ms(RECOVERY_POINTS_INTERVAL), TaskDue(self._checkpoint_recovery_points))
+        turn.set_timer(interval_ms(MARKS_INTERVAL), TaskDue(self._checkpoint_watermarks))
+        turn.set_timer(
+            interval_ms(RECOVERY_POINTS_INTERVAL), TaskDue(self._checkpoint_recovery_points)
+        )
 
     def roll_for_snapshot(self, message: Seal, received: MessageReceived, turn: Turn) -> None:
         """Roll each log whose active segment has at least `message.size` bytes, because a snapshot
@@ -129,12 +131,12 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         turn.send(received.source, Sealed(message.number))
 
     def _shrink_isrs(self, event: TaskDue, turn: Turn) -> None:
-        turn.after(max(self._state.lag_max_ms // 2, 1), event)
+        turn.set_timer(max(self._state.lag_max_ms // 2, 1), event)
         self._roles.shrink_isrs(turn)
 
-    def _on_probe_due(self, event: TaskDue, turn: Turn) -> None:
-        turn.at_next_interval(PROBE_INTERVAL_MS, event)
-        self._outgoing.send_probes(turn.now_ms)
+    def _run_frequent_tasks(self, event: TaskDue, turn: Turn) -> None:
+        turn.set_aligned_timer(PROBE_INTERVAL_MS, event)
+        self._outgoing.queue_empty_pushes(turn.now_ms)
         self._incoming.acknowledge_idle_streams(turn)
         self._context.producer_ids.request_block_if_needed(turn)
         self._context.transactions.ended.report_totals(turn)
@@ -143,7 +145,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
             replica.log.config.flush_ms < LONG_MAX for replica in self._state.replicas.values()
         ):
             self._is_flush_armed = True
-            turn.after(1, TaskDue(self._flush_logs))
+            turn.set_timer(1, TaskDue(self._flush_logs))
 
     def _flush_logs(self, event: TaskDue, turn: Turn) -> None:
         """Sync logs whose oldest unsynced record is older than the topic's `flush.ms`. The timer
@@ -159,12 +161,14 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         self._is_flush_armed = bool(timed)
         if timed:
             shortest = min(replica.log.config.flush_ms for replica in timed)
-            turn.after(min(max(shortest // 2, 10), 1000), event)
+            turn.set_timer(min(max(shortest // 2, 10), 1000), event)
 
-    def clean_up(self, message: CleanUp, received: MessageReceived, turn: Turn) -> None:
+    def on_log_cleanup_request(
+        self, message: CleanUp, received: MessageReceived, turn: Turn
+    ) -> None:
         if self._state.is_closing:
             return
-        from kcluster.core.broker.cleanup import clean_up  # noqa: PLC0415 - rarely needed
+        from kcluster.core.broker.log_cleanup import clean_up  # noqa: PLC0415 - rarely needed
 
         response = clean_up(message, self._state, self.compactions, self._delete_old_segments, turn)
         turn.send(received.source, response)
@@ -193,7 +197,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         if event.is_done:
             turn.send(SUPERVISOR, ClockMoved(event.message.number, turn.clock.ahead_ms))
         else:
-            turn.after(CLOCK_JUMP_PAUSE_MS, event)
+            turn.set_timer(CLOCK_JUMP_PAUSE_MS, event)
 
     def _on_retention_due(self, event: RetentionDue, turn: Turn) -> None:
         state = self._state
@@ -210,9 +214,9 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         deleted. Return the logs that are still to be checked.
 
         Only the leader decides which segments are old. Its followers take over its log start
-        (`Replica.update_watermarks`). In Kafka each replica decides for itself. When its segments
-        have other boundaries than the leader's, it may delete records that the leader still has,
-        and consumers miss them when they read from it or when it becomes the leader."""
+        (`Replica.adopt_leader_watermarks`). In Kafka each replica decides for itself. When its
+        segments have other boundaries than the leader's, it may delete records that the leader
+        still has, and consumers miss them when they read from it or when it becomes the leader."""
         state = self._state
         # Without metadata the topics' settings are unknown, and the defaults could delete records
         # that a topic has to keep.
@@ -223,7 +227,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
             if replica is not None and not replica.offline:
                 decides = replica.leader is not None
                 try:
-                    trimmed += bool(replica.log.apply_retention(turn, decides=decides))
+                    trimmed += bool(replica.log.apply_retention(turn, may_advance_start=decides))
                 except CorruptLogError as error:
                     self._context.pending_work.fail_corrupt_log(replica, error)
                     continue
@@ -231,7 +235,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         return rest
 
     def _on_producer_expiry_due(self, event: TaskDue, turn: Turn) -> None:
-        turn.after(self._state.settings.int(PRODUCERS_INTERVAL), event)
+        turn.set_timer(self._state.settings.int(PRODUCERS_INTERVAL), event)
         self._expire_producers(turn)
 
     def _expire_producers(self, turn: Turn) -> None:
@@ -257,12 +261,12 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         _reschedule(turn, event, self._state.settings.int(REMOVE_INTERVAL), has_more=has_more)
 
     def _checkpoint_watermarks(self, event: TaskDue, turn: Turn) -> None:
-        turn.after(self._checkpoint_interval_ms(MARKS_INTERVAL), event)
+        turn.set_timer(self._checkpoint_interval_ms(MARKS_INTERVAL), event)
         self._checkpoints.write_high_watermarks(turn, self._state.replicas.values())
         self._replica_set.rebuild_stale_indexes(turn)
 
     def _checkpoint_recovery_points(self, event: TaskDue, turn: Turn) -> None:
-        turn.after(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), event)
+        turn.set_timer(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), event)
         self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
 
     def _checkpoint_interval_ms(self, setting: str) -> int:
@@ -276,4 +280,4 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
 def _reschedule(turn: Turn, task: Timer, interval_ms: int, *, has_more: bool) -> None:
     """Start the task again after its interval, or after a short pause if it has more to delete or
     abort."""
-    turn.after(min(EXPIRY_PAUSE_MS, interval_ms) if has_more else interval_ms, task)
+    turn.set_timer(min(EXPIRY_PAUSE_MS, interval_ms) if has_more else interval_ms, task)

@@ -32,13 +32,13 @@ from kcluster.core import traces
 from kcluster.core.broker.checkpoints import Checkpoints
 from kcluster.core.broker.state import BrokerState
 from kcluster.core.log import damage
-from kcluster.core.log.partition_log import PartitionLog, Restart
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata, parse_metadata
 from kcluster.core.log.producers import GAPS_FILE
 from kcluster.core.metadata.image import TOPIC_RESOURCE, ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Delete, Rename, Replace, SyncCompleted, Turn
+from kcluster.core.turn import Delete, Rename, ReplaceFile, SyncCompleted, Turn
 from kcluster.errors import CorruptLogError, errno_name
 from kcluster.wire.bus.monitoring import OldestTransaction, ReplicaState
 from kcluster.wire.bus.servers import LogEnd
@@ -80,10 +80,10 @@ class LocalReplicas(msgspec.Struct, eq=False):
 
     # --- start ----------------------------------------------------------------------------
 
-    def recover(self, turn: Turn, restart: Restart) -> None:
+    def recover(self, turn: Turn, restart: RestartKind) -> None:
         """Open all logs on disk. The registration then reports where each of them ends."""
         for problem in self._checkpoints.problems:
-            self.add_notice(turn, problem, traces.WarningKind.FILE_IGNORED)
+            self.report_disk_problem(turn, problem, traces.WarningKind.FILE_IGNORED)
         for name in self._state.files.list(""):
             if name.endswith("-delete"):
                 turn.disk.append(Delete(name, is_unhurried=True))
@@ -102,11 +102,11 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 replica.log.producers.allow_sequence_gaps()
 
     def _recover_replica(
-        self, turn: Turn, restart: Restart, directory: str, tp: TopicPartition, topic_id: bytes
+        self, turn: Turn, restart: RestartKind, directory: str, tp: TopicPartition, topic_id: bytes
     ) -> None:
         def new_log() -> PartitionLog:
             log = self._new_log(tp, directory)
-            if restart is not Restart.CLEAN:
+            if restart is not RestartKind.CLEAN:
                 # A crash may have come before the sync of this file. That also holds for a start
                 # after a power failure, which is repeated if its process crashes early.
                 log.syncs.unsynced_path = f"{directory}/{FILE_NAME}"
@@ -125,7 +125,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
             # Keep the valid part of the log; the rest is fetched from the leader. Until then this
             # replica is treated like one that has lost data in a power failure (C3).
             text = f"{tp} is damaged, so only its valid part is kept: {cause}"
-            self.add_notice(turn, text, traces.WarningKind.LOG_DAMAGED)
+            self.report_disk_problem(turn, text, traces.WarningKind.LOG_DAMAGED)
             self.damaged.add(tp)
             log = new_log()
             try:
@@ -134,12 +134,12 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 offline = f"recovery failed: {worse}"
                 turn.trace(traces.LogOffline(tp.topic, tp.partition, offline))
         for repair in log.repairs:
-            self.add_notice(turn, repair, traces.WarningKind.LOG_REPAIRED)
+            self.report_disk_problem(turn, repair, traces.WarningKind.LOG_REPAIRED)
         replica = Replica(tp, topic_id, log)
         replica.offline = offline
         self._add(replica, directory)
 
-    def add_notice(self, turn: Turn, text: str, kind: str) -> None:
+    def report_disk_problem(self, turn: Turn, text: str, kind: str) -> None:
         """Add a warning of one `WarningKind` to the broker's log file and to its status."""
         turn.trace(traces.Warned(text, kind))
         if len(self.notices) < NOTICES:
@@ -152,9 +152,9 @@ class LocalReplicas(msgspec.Struct, eq=False):
             for segment in stale:
                 path = segment.indexes.offset_path
                 text = f"{path} was rebuilt, because it contradicted the log"
-                self.add_notice(turn, text, traces.WarningKind.LOG_REPAIRED)
+                self.report_disk_problem(turn, text, traces.WarningKind.LOG_REPAIRED)
             if stale:
-                replica.log.checkpoint(turn)
+                replica.log.save_indexes_and_epochs(turn)
 
     def clear_damage_markers(self, turn: Turn) -> None:
         """Remove the files that mark logs as damaged. Call this when the controller knows about the
@@ -176,7 +176,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
             self._state.files,
             self.log_config(tp.topic),
             lower_recovery_point=self._checkpoints.lower_recovery_point,
-            note_log_start=self._checkpoints.mark_start_moved,
+            note_log_start=self._checkpoints.mark_log_start_dirty,
             sync_tokens=self._sync_tokens,
             is_like_kafka=self._state.settings.like_kafka is not None,
         )
@@ -207,8 +207,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
     def remove_stray_replicas(self, turn: Turn, image: ClusterImage) -> list[Replica]:
         """Remove the replicas that this broker should not have according to complete metadata.
 
-        `clear_directories` then deletes those that have evidently moved, and sets the others aside.
-        Returns the removed replicas."""
+        `purge_removed_dirs` then deletes those that have evidently moved, and sets the others
+        aside. Returns the removed replicas."""
         strays = []
         for replica in list(self._state.replicas.values()):
             topic = image.topic_by_id(replica.topic_id)
@@ -228,11 +228,11 @@ class LocalReplicas(msgspec.Struct, eq=False):
     def _rename_as_stray(self, turn: Turn, directory: str, cause: str) -> None:
         self._rename_with_suffix(turn, directory, "stray")
         text = f"{directory} is set aside as stray: {cause}"
-        self.add_notice(turn, text, traces.WarningKind.REPLICA_SET_ASIDE)
+        self.report_disk_problem(turn, text, traces.WarningKind.REPLICA_SET_ASIDE)
 
     # --- creating and deleting ------------------------------------------------------------
 
-    def can_create(self, turn: Turn, tp: TopicPartition) -> bool:
+    def try_free_directory(self, turn: Turn, tp: TopicPartition) -> bool:
         """Whether the name of a new replica's directory is free.
 
         If there is an old directory of that name, this turn renames it, and the result is False
@@ -263,25 +263,25 @@ class LocalReplicas(msgspec.Struct, eq=False):
             self._rename_as_stray(turn, directory, "a new replica needs this name")
 
     def create(self, turn: Turn, tp: TopicPartition, topic_id: bytes) -> Replica:
-        """Create an empty replica. `can_create` must have returned True in this turn."""
+        """Create an empty replica. `try_free_directory` must have returned True in this turn."""
         directory = str(tp)
         log = self._new_log(tp, directory)
         self._checkpoints.reset_partition(turn, tp)
         replica = Replica(tp, topic_id, log)
-        log.open(turn, Restart.CLEAN)
+        log.open(turn, RestartKind.CLEAN)
         # The file is synced together with the first records. Otherwise, creating a thousand
         # partitions would wait for a thousand syncs.
         log.syncs.unsynced_path = f"{directory}/{FILE_NAME}"
-        turn.disk.append(Replace(log.syncs.unsynced_path, format_metadata(topic_id)))
+        turn.disk.append(ReplaceFile(log.syncs.unsynced_path, format_metadata(topic_id)))
         self._add(replica, directory)
         return replica
 
     def delete(self, replica: Replica) -> None:
-        """Remove a replica. `clear_directories` deletes its files later."""
+        """Remove a replica. `purge_removed_dirs` deletes its files later."""
         self._remove(replica)
         self._leaving[replica.log.directory] = ""
 
-    def clear_directories(self, turn: Turn, max_operations: int) -> int:
+    def purge_removed_dirs(self, turn: Turn, max_operations: int) -> int:
         """Rename the directories of removed replicas, and then delete them, with at most
         `max_operations` operations in this call. Return the number of operations. All are renamed
         first, because a rename waits for deletions in the same directory."""
@@ -296,9 +296,9 @@ class LocalReplicas(msgspec.Struct, eq=False):
         return len(directories) + len(discarded)
 
     @property
-    def has_directories_to_clear(self) -> bool:
+    def has_dirs_to_purge(self) -> bool:
         """Whether directories of removed replicas still have to be renamed or deleted by
-        `clear_directories`."""
+        `purge_removed_dirs`."""
         return bool(self._leaving or self._discarded)
 
     def _rename_removed(self, turn: Turn, directory: str) -> None:

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from kcluster.basics.model import SUPERVISOR
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.addresses import leader_endpoints
 from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.core.purgatory import Deadlines, Waiter
@@ -35,10 +35,10 @@ from kcluster.wire.bus.faults import STRUCK_CLIENTS_MAX, FaultStruck
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.codec.message import Message, Struct, encode
 from kcluster.wire.error_responses import (
+    entries_for_partition,
     error_response,
-    has_topics,
+    has_topic_field,
     merge_partition_responses,
-    partitions_in,
     replace_with_error,
     split_request,
     topics_of,
@@ -48,7 +48,7 @@ from kcluster.wire.messages import fetch, produce
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.fetch_sessions import FetchSession, FetchSessions
-    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.peers import PeerProcesses
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Turn
@@ -75,7 +75,7 @@ class FaultDelay(Waiter):
     def expire(self, turn: Turn) -> None:
         self.faults.late.pop(self, None)
         self.then(turn)
-        self.faults.count_finished(self.number)
+        self.faults.count_towards_limit(self.number)
 
 
 class ResponseFault:
@@ -101,7 +101,7 @@ class ResponseFault:
             self._faults.add_current_leaders(call, response)
             return response
         if fault.close:
-            call.close(turn)
+            call.close_connection(turn)
             return None
         if fault.no_answer:
             return None
@@ -121,7 +121,7 @@ class ResponseFault:
 
 class RequestFaults(msgspec.Struct, eq=False):
     _state: BrokerState
-    _peers: Peers
+    _peers: PeerProcesses
     _deadlines: Deadlines
     _random: Random
     _first_batches: RefusedFirstBatches
@@ -164,7 +164,7 @@ class RequestFaults(msgspec.Struct, eq=False):
             fault = self._faults[number]
             self._count_hit(number, call.header.client_id or "")
             if not fault.delay_ms:
-                self.count_finished(number)
+                self.count_towards_limit(number)
         is_before = _is_read_only(call) or not fault.after
         if fault.delay_ms and is_before and not is_late:
             connection.postponed = number
@@ -203,7 +203,7 @@ class RequestFaults(msgspec.Struct, eq=False):
                     self._first_batches.remember(topic, data, turn.now_ms)
         if fault.close or (fault.error and has_no_response):
             # With acks=0, a closed connection tells the client that there was an error.
-            call.close(turn)
+            call.close_connection(turn)
             return rest
         if fault.no_answer:
             return None
@@ -225,7 +225,7 @@ class RequestFaults(msgspec.Struct, eq=False):
         if client_id not in hits.client_ids and len(hits.client_ids) < STRUCK_CLIENTS_MAX:
             hits.client_ids.append(client_id)
 
-    def count_finished(self, fault_number: int) -> None:
+    def count_towards_limit(self, fault_number: int) -> None:
         """Count a request towards the number of requests (`times`) after which its fault ends. A
         delayed request counts only when its delay is over, because the end of the fault would cut
         the delay short."""
@@ -251,7 +251,7 @@ class RequestFaults(msgspec.Struct, eq=False):
             name = topic.name if is_produce else topic.topic
             name = name or self._state.image.topic_names.get(topic.topic_id, "")
             for part in topic.partition_responses if is_produce else topic.partitions:
-                if part.error_code in leadership.MOVED:
+                if part.error_code in replica_lookup.MOVED:
                     index = part.index if is_produce else part.partition_index
                     leader, epoch = self._peers.current_leader(name, index)
                     part.current_leader.leader_id = leader
@@ -302,9 +302,9 @@ class RequestFaults(msgspec.Struct, eq=False):
             return True
         if getattr(request, "topics", ()) is None:
             # Without a list of topics, a request asks for all of them.
-            return fault.partition is None or has_topics(type(request), with_partitions=True)
+            return fault.partition is None or has_topic_field(type(request), with_partitions=True)
         return any(
-            fault.partition is None or partitions_in(topic, fault.partition)
+            fault.partition is None or entries_for_partition(topic, fault.partition)
             for topic in filter(self.topic_filter(fault), topics_of(request))
         )
 
@@ -318,13 +318,13 @@ class RequestFaults(msgspec.Struct, eq=False):
         response."""
         topic = self._state.image.topics.get(fault.topic)
 
-        def is_selected(named: Struct) -> bool:
+        def is_fault_topic(named: Struct) -> bool:
             names = (getattr(named, name, None) for name in ("name", "topic", "topic_name"))
             return fault.topic in names or (
                 topic is not None and getattr(named, "topic_id", None) == topic.id
             )
 
-        return is_selected
+        return is_fault_topic
 
 
 def _targets_partition(fault: RequestFault, topic: str | None, partition: int) -> bool:

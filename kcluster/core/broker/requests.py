@@ -68,18 +68,18 @@ def serve(
         if broker.quotas.is_active:
             metered = broker.quotas.meter_for(header.client_id, connection.user)
             if metered is not None:
-                call.apply_quotas(metered, len(frame))
+                call.start_quota_metering(metered, len(frame))
         api = apis[header.api_key]
         if api.key in (SHARE_FETCH, SHARE_ACKNOWLEDGE):
             max_objects = min(max_objects + LIMITS.acknowledgement_objects, LIMITS.request_objects)
         if api.supports_version(header.api_version):
             message = decode(
-                api.request, frame, header.api_version, position, max_objects=max_objects
+                api.request_class, frame, header.api_version, position, max_objects=max_objects
             )
         else:
             # An ApiVersions request in an unknown version. Its body cannot be decoded, and the
             # response does not depend on it.
-            message = api.request()
+            message = api.request_class()
     except TooManyElementsError as error:
         if max_objects + error.missing <= LIMITS.request_objects:
             return False
@@ -106,7 +106,7 @@ def serve(
             # The handler clears some of its fields.
             repeated_fetch.remember_template(broker, call, frame, message, turn)
         if not connection.has_fetched:
-            may_read = broker.read_filter(call, turn)
+            may_read = broker.topic_read_acl(call, turn)
             broker.fetch_events.report_first_fetch(connection, message, may_read, turn)
     if broker.request_faults is not None and connection.number != OTHER_BROKER:
         passed = broker.request_faults.inject(call, message, frame, turn)

@@ -34,7 +34,7 @@ from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.peers import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.replicas import LocalReplicas
     from kcluster.core.broker.state import BrokerState
@@ -50,19 +50,19 @@ PARTITIONS_PER_TURN: Final = 20
 mostly for its directory and files."""
 
 EARLY_OPENS: Final = 10_000
-"""The maximum number of partitions for which early requests of followers (`EarlyStreamRequest`) are
-kept."""
+"""The maximum number of partitions for which early requests of followers (`EarlyFollowerRequest`)
+are kept."""
 
 EARLY_OPEN_MS: Final = 2000
-"""How long an `EarlyStreamRequest` is kept. The follower repeats its request anyway."""
+"""How long an `EarlyFollowerRequest` is kept. The follower repeats its request anyway."""
 
 
-class EarlyStreamRequest(msgspec.Struct, frozen=True):
+class EarlyFollowerRequest(msgspec.Struct, frozen=True):
     """A follower wants to open a stream, but this broker does not know yet that it leads the
     partition: the new metadata has reached the follower first."""
 
     incarnation: int
-    entry: bus.OpenEntry
+    entry: bus.OpenStreamEntry
     until_ms: int
 
 
@@ -73,7 +73,7 @@ class MetadataApplyDue(Timer, msgspec.Struct):
 class ReplicaRoles(msgspec.Struct, eq=False):
     _state: BrokerState
     _pending_work: PendingWork
-    _peers: Peers
+    _peers: PeerProcesses
     _replica_set: LocalReplicas
     _outgoing: OutgoingStreams
     _incoming: IncomingStreams
@@ -82,7 +82,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
     """Is called when this broker begins or ceases to lead a partition."""
     _deferred: list[tuple[TopicPartition, bytes]] = []
     """Replicas to create as soon as an old directory of the same name is renamed."""
-    _early: dict[PartitionKey, dict[int, EarlyStreamRequest]] = {}
+    _early: dict[PartitionKey, dict[int, EarlyFollowerRequest]] = {}
     """By partition and follower."""
     _changed: dict[PartitionKey, None] = {}
     """Partitions whose newest state is not applied yet, in the order in which they will be."""
@@ -108,16 +108,16 @@ class ReplicaRoles(msgspec.Struct, eq=False):
                 self.end_role(replica, turn)
                 self._replica_set.delete(replica)
         # The newest changes come first, so that they do not wait for the rest of an earlier one.
-        newest = sorted(changes.partitions, key=self._priority_key)
+        newest = sorted(changes.partitions, key=self._nonempty_first_key)
         self._changed = dict.fromkeys([*newest, *self._changed])
 
     def apply_queued_changes(self, turn: Turn) -> None:
         """Apply the queued metadata changes of up to `PARTITIONS_PER_TURN` partitions now, and
         schedule the rest, so that requests are served in between."""
-        self._expire_early_opens(turn)
+        self._expire_early_requests(turn)
         self._apply_next_partitions(turn)
 
-    def _priority_key(self, key: PartitionKey) -> tuple[bool, PartitionKey]:
+    def _nonempty_first_key(self, key: PartitionKey) -> tuple[bool, PartitionKey]:
         """A sort key: partitions with records come first, because clients may wait for their new
         leaders."""
         topic_id, partition = key
@@ -135,10 +135,10 @@ class ReplicaRoles(msgspec.Struct, eq=False):
             self._channel.report_offline_logs(turn, self.is_leader_or_in_isr)
             self._channel.send_heartbeat(turn)
 
-    def apply_all(self, turn: Turn) -> None:
+    def apply_all_queued_changes(self, turn: Turn) -> None:
         """Apply the queued metadata changes of all partitions now. This is done before the logs are
         closed, because the controller expects these replicas to exist after the next start."""
-        while self._changed or self._replica_set.has_directories_to_clear:
+        while self._changed or self._replica_set.has_dirs_to_purge:
             self._room = PARTITIONS_PER_TURN
             self._apply_next_partitions(turn)
 
@@ -151,12 +151,12 @@ class ReplicaRoles(msgspec.Struct, eq=False):
             self._apply_partition(*key, turn)
             self._open_waiting_streams(key, turn)
         self._room -= len(keys)
-        self._room -= replicas.clear_directories(turn, self._room)
+        self._room -= replicas.purge_removed_dirs(turn, self._room)
         if not self._changed:
             self._state.applied_offset = self._state.image.next_offset
-        if (self._changed or replicas.has_directories_to_clear) and not self._is_armed:
+        if (self._changed or replicas.has_dirs_to_purge) and not self._is_armed:
             self._is_armed = True
-            turn.after(0, MetadataApplyDue())
+            turn.set_timer(0, MetadataApplyDue())
 
     def _apply_partition(self, topic_id: bytes, partition: int, turn: Turn) -> None:
         topic = self._state.image.topic_by_id(topic_id)
@@ -170,7 +170,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
                 self.delete_reassigned(replica, turn)
             return
         if replica is None:
-            if not self._replica_set.can_create(turn, tp):
+            if not self._replica_set.try_free_directory(turn, tp):
                 self._deferred.append((tp, topic_id))
                 return
             replica = self._replica_set.create(turn, tp, topic_id)
@@ -200,7 +200,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         self._room = PARTITIONS_PER_TURN
         deferred, self._deferred = self._deferred, []
         for tp, topic_id in deferred:
-            if self._replica_set.can_create(turn, tp):
+            if self._replica_set.try_free_directory(turn, tp):
                 self._apply_partition(topic_id, tp.partition, turn)
                 self._open_waiting_streams((topic_id, tp.partition), turn)
             else:
@@ -215,19 +215,21 @@ class ReplicaRoles(msgspec.Struct, eq=False):
 
     # --- replication ----------------------------------------------------------------------
 
-    def on_follower_open(self, message: bus.Open, received: MessageReceived, turn: Turn) -> None:
+    def open_follower_streams(
+        self, message: bus.Open, received: MessageReceived, turn: Turn
+    ) -> None:
         """Open the replication streams that a follower requests for partitions that this broker
         leads, or refuse them."""
-        refused: list[bus.RefuseEntry] = []
+        refused: list[bus.RefusedStream] = []
         for entry in message.entries:
             error = self._open_stream(received.source, received.source_epoch, entry, turn)
             if error:
-                refused.append(bus.RefuseEntry(entry.stream, error))
+                refused.append(bus.RefusedStream(entry.stream, error))
         if refused:
             turn.send(received.source, bus.Refuse(refused))
 
     def _open_stream(
-        self, source: int, incarnation: int, entry: bus.OpenEntry, turn: Turn
+        self, source: int, incarnation: int, entry: bus.OpenStreamEntry, turn: Turn
     ) -> ErrorCode:
         """Open one replication stream for a follower, and return the error code. When the follower
         knows a newer leader epoch than this broker, its request is kept until the metadata arrives
@@ -237,7 +239,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         if replica is None or entry.leader_epoch > replica.leader_epoch:
             key = entry.topic_id, entry.partition
             if key in self._early or len(self._early) < EARLY_OPENS:
-                early = EarlyStreamRequest(incarnation, entry, turn.now_ms + EARLY_OPEN_MS)
+                early = EarlyFollowerRequest(incarnation, entry, turn.now_ms + EARLY_OPEN_MS)
                 self._early.setdefault(key, {})[source] = early
                 return ErrorCode.NONE
             return ErrorCode.UNKNOWN_LEADER_EPOCH
@@ -247,7 +249,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         if replica.leader is None or source not in replica.leader.followers:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         is_proposed = source in replica.leader.maximal_isr and not replica.is_in_isr_or_elr(source)
-        if is_proposed and replica.follower_lacks_log_start(entry.log_start_offset):
+        if is_proposed and replica.follower_starts_later(entry.log_start_offset):
             # The follower's log begins too late. It must not be emptied and filled again while the
             # controller may be adding it to the ISR. The follower will repeat its request.
             return ErrorCode.REPLICA_NOT_AVAILABLE
@@ -261,11 +263,11 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         for source, open in self._early.pop(key, {}).items():
             error = self._open_stream(source, open.incarnation, open.entry, turn)
             if error:
-                turn.send(source, bus.Refuse([bus.RefuseEntry(open.entry.stream, error)]))
+                turn.send(source, bus.Refuse([bus.RefusedStream(open.entry.stream, error)]))
             elif key in self._early:
                 self._early[key][source] = open
 
-    def _expire_early_opens(self, turn: Turn) -> None:
+    def _expire_early_requests(self, turn: Turn) -> None:
         """Drop the followers' requests to open a stream that have waited for this broker's metadata
         for longer than `EARLY_OPEN_MS`."""
         for key, opens in list(self._early.items()):

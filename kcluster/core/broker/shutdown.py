@@ -23,7 +23,7 @@ import msgspec
 
 from kcluster.core import traces
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN
-from kcluster.core.turn import Replace, Sync, SyncCompleted, Timer, Turn
+from kcluster.core.turn import ReplaceFile, SyncCompleted, SyncFile, Timer, Turn
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
@@ -70,12 +70,12 @@ class Shutdown(msgspec.Struct, eq=False):
             if self.stage is ShutdownStage.SERVING:
                 self.stage = ShutdownStage.LEAVING
                 self._channel.wants_shutdown = True
-                turn.after(LEAVE_MS, ShutdownOverdue(ShutdownStage.LEAVING))
+                turn.set_timer(LEAVE_MS, ShutdownOverdue(ShutdownStage.LEAVING))
             self._channel.send_heartbeat(turn)
             return
         self._close_logs(turn)
 
-    def close_if_allowed(self, turn: Turn) -> None:
+    def close_logs_if_approved(self, turn: Turn) -> None:
         if self.stage is ShutdownStage.LEAVING and self._channel.may_shut_down:
             self._close_logs(turn)
 
@@ -93,10 +93,10 @@ class Shutdown(msgspec.Struct, eq=False):
             self._syncs.clear()
 
     def _close_logs(self, turn: Turn) -> None:
-        self._roles.apply_all(turn)
+        self._roles.apply_all_queued_changes(turn)
         self.stage = ShutdownStage.CLOSING
         self._state.is_closing = True
-        turn.after(CLOSE_MS, ShutdownOverdue(ShutdownStage.CLOSING))
+        turn.set_timer(CLOSE_MS, ShutdownOverdue(ShutdownStage.CLOSING))
         for replica in self._state.replicas.values():
             self._roles.end_role(replica, turn)
             if replica.offline:
@@ -108,7 +108,7 @@ class Shutdown(msgspec.Struct, eq=False):
         self._track_syncs(turn)
 
     def _track_syncs(self, turn: Turn) -> None:
-        self._syncs |= {(sync.path, sync.token) for sync in turn.disk if isinstance(sync, Sync)}
+        self._syncs |= {(sync.path, sync.token) for sync in turn.disk if isinstance(sync, SyncFile)}
 
     def on_synced(self, event: SyncCompleted) -> None:
         self._syncs.discard((event.path, event.token))
@@ -117,7 +117,7 @@ class Shutdown(msgspec.Struct, eq=False):
 
     def advance_stage(self, turn: Turn) -> None:
         """Advance the shutdown to its next stage when the syncs or writes of the current one are
-        done. `BrokerCore.settle` calls this each time the pending disk operations have
+        done. `BrokerCore.after_writes` calls this each time the pending disk operations have
         completed."""
         if self.stage is ShutdownStage.CLOSING:
             self._track_syncs(turn)
@@ -127,6 +127,6 @@ class Shutdown(msgspec.Struct, eq=False):
                 self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
                 if self._is_clean and not any(r.offline for r in self._state.replicas.values()):
                     text = f'{{"version":0,"brokerEpoch":{self._state.broker_epoch}}}'
-                    turn.disk.append(Replace(CLEAN_SHUTDOWN, text.encode(), durable=True))
+                    turn.disk.append(ReplaceFile(CLEAN_SHUTDOWN, text.encode(), durable=True))
         elif self.stage is ShutdownStage.MARKED:
             self.stage = ShutdownStage.COMPLETE

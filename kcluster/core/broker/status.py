@@ -15,8 +15,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.broker import client_usage
 from kcluster.core.metadata import records
 from kcluster.core.replication.replica import Replica
+from kcluster.core.state_watchers import Watchers, WatchersDue
 from kcluster.core.turn import MessageReceived, Turn
-from kcluster.core.watchers import Watchers, WatchersDue
 from kcluster.wire.bus import monitoring
 
 if TYPE_CHECKING:
@@ -80,14 +80,14 @@ class StatusReporter(msgspec.Struct, eq=False):
         payload = records.encode_all(image.records())
         turn.send(received.source, monitoring.Image(message.request, image.next_offset), [payload])
 
-    def watch(self, message: monitoring.Watch, received: MessageReceived, turn: Turn) -> None:
+    def add_watcher(self, message: monitoring.Watch, received: MessageReceived, turn: Turn) -> None:
         if self._watchers.start_or_renew(received.source, message, turn):
             request, number = self._watchers.next_message_number(received.source)
             turn.send(received.source, self._full_status(request, number, turn))
 
     def update_watchers(self, due: WatchersDue, turn: Turn) -> None:
         """Send to all watchers what has changed since the last message, if anything has."""
-        sources = self._watchers.due_watchers(turn)
+        sources = self._watchers.expire_and_list(turn)
         if not sources:
             self._sent.clear()
             return

@@ -28,7 +28,7 @@ from kcluster.wire.messages.add_partitions_to_txn import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.bus_requests import BusRequests
+    from kcluster.core.broker.inter_broker_client import InterBrokerClient
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.transactions import TransactionCoordinator
     from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
@@ -56,7 +56,7 @@ UNCERTAIN = frozenset(
 class TransactionVerifier(msgspec.Struct, eq=False):
     _state: BrokerState
     _transactions: TransactionCoordinator
-    _bus_requests: BusRequests
+    _bus_requests: InterBrokerClient
 
     def is_needed(self, tp: TopicPartition, producer: ProducerIdAndEpoch, *, adds: bool) -> bool:
         """Return whether the transaction coordinator must confirm that the partition is in the
@@ -65,7 +65,7 @@ class TransactionVerifier(msgspec.Struct, eq=False):
         return (
             replica is not None
             and replica.leader is not None
-            and not replica.log.producers.has_transaction(*producer)
+            and not replica.log.producers.has_verified_transaction(*producer)
             and (adds or self._state.settings.bool("transaction.partition.verification.enable"))
         )
 

@@ -72,7 +72,7 @@ class PendingProduce(msgspec.Struct, eq=False):
                 self.size += len(data.records)
 
 
-class TransactionalProduce:
+class TransactionalProduceQueue:
     """All Produce requests of transactions that a broker has not appended yet."""
 
     def __init__(self, state: BrokerState, verification: TransactionVerifier) -> None:
@@ -83,12 +83,14 @@ class TransactionalProduce:
         self._count = 0
         self._bytes = 0
 
-    def serve(self, call: Call, request: ProduceRequest, append: Append, turn: Turn) -> None:
+    def verify_and_append(
+        self, call: Call, request: ProduceRequest, append: Append, turn: Turn
+    ) -> None:
         """Call `append`, now or later, once the request's partitions have been checked to be in the
         producer's transaction. The connection is closed instead if the broker may no longer serve
         clients by then."""
         assert request.transactional_id is not None
-        producers, sequences = self._scan_batches(request)
+        producers, sequences = self._producers_and_sequences(request)
         producer = next(iter(producers), ProducerIdAndEpoch(-1, -1))
         adds = call.header.api_version >= ADDING_VERSION
         arrived = PendingProduce(call, request, append, producer.id, sequences, adds)
@@ -114,7 +116,7 @@ class TransactionalProduce:
                 self._waiting[key] = deque([arrived])
                 self._serve_queue(turn, key)
 
-    def _scan_batches(
+    def _producers_and_sequences(
         self, request: ProduceRequest
     ) -> tuple[set[ProducerIdAndEpoch], dict[TopicPartition, int]]:
         """Return the producers of a request's transactional batches, and the first sequence number
@@ -184,7 +186,7 @@ class TransactionalProduce:
         for waiting in self._waiting[key]:
             waiting.errors |= errors
 
-    def _check_sequences(self, waiting: PendingProduce) -> None:
+    def _require_first_sequence_zero(self, waiting: PendingProduce) -> None:
         """Set OUT_OF_ORDER_SEQUENCE_NUMBER for each partition in which a new producer's first batch
         does not have sequence 0. Version 2 of the transaction protocol requires that, so that no
         later batch overtakes the first (KAFKA-18202)."""
@@ -199,13 +201,13 @@ class TransactionalProduce:
     def _append_request(self, turn: Turn, waiting: PendingProduce) -> None:
         call = waiting.call
         if waiting.adds:
-            self._check_sequences(waiting)
+            self._require_first_sequence_zero(waiting)
         if self._state.may_serve:
             refused = {tp: _verification_error(code, call) for tp, code in waiting.errors.items()}
             waiting.append(turn, refused)
         else:
             # Another broker may lead the partitions by now (INV-19). The client tries again.
-            call.close(turn)
+            call.close_connection(turn)
 
 
 def _verification_error(error: ErrorCode, call: Call) -> ApiError:

@@ -37,8 +37,8 @@ BUSY_MS: Final = 1_000
 
 Respond = Callable[["Turn", ErrorCode, "ProducerIdAndEpoch | None"], None]
 ShardHandler = Callable[["Turn", "TransactionShard", "TransactionalRequest"], None]
-"""(turn, shard, request): tries to carry out the request, and calls `request.on_result` with the
-result. It may raise ApiError instead."""
+"""(turn, shard, request): tries to carry out the request, and calls `request.respond_or_retry`
+with the result. It may raise ApiError instead."""
 
 
 class TransactionalRetryDue(Timer, msgspec.Struct):
@@ -60,7 +60,7 @@ class TransactionalRequest(Waiter):
     _until_ms: int
     _has_responded: bool = False
 
-    def start(self, turn: Turn) -> None:
+    def enqueue(self, turn: Turn) -> None:
         self._queue.append(self)
         if self._queue[0] is self:
             self.serve(turn)
@@ -75,11 +75,14 @@ class TransactionalRequest(Waiter):
         if self._has_responded:
             return
         self._all.deadlines.remove(self)
-        self._all.transactions.serve(
-            turn, self._id, lambda later, shard: self._act(later, shard, self), self.on_result
+        self._all.transactions.run_on_shard(
+            turn,
+            self._id,
+            lambda later, shard: self._act(later, shard, self),
+            self.respond_or_retry,
         )
 
-    def on_result(
+    def respond_or_retry(
         self, turn: Turn, error: ErrorCode, producer: ProducerIdAndEpoch | None = None
     ) -> None:
         shard = self._all.transactions.shard_of(self._id)
@@ -89,7 +92,7 @@ class TransactionalRequest(Waiter):
             self._finish(turn, error, producer)
             return
         self._all.deadlines.add(turn, left_ms, self)
-        shard.when_idle(self._id, lambda later: later.after(0, TransactionalRetryDue(self)))
+        shard.when_idle(self._id, lambda later: later.set_timer(0, TransactionalRetryDue(self)))
 
     def expire(self, turn: Turn) -> None:
         self._finish(turn, ErrorCode.CONCURRENT_TRANSACTIONS, None)
@@ -103,7 +106,7 @@ class TransactionalRequest(Waiter):
             del self._all.by_id[self._id]
         elif is_first:
             # In a turn of its own, because many may wait for the same id.
-            turn.after(0, TransactionalRetryDue(queue[0]))
+            turn.set_timer(0, TransactionalRetryDue(queue[0]))
         self._respond(turn, error, producer)
 
 
@@ -141,4 +144,4 @@ class TransactionalRequests:
         queue = self.by_id.setdefault(id, deque())
         wait_ms = 0 if is_from_client and self.transactions.is_like_kafka else BUSY_MS
         until_ms = turn.now_ms + wait_ms
-        TransactionalRequest(self, id, queue, handler, respond_in_version, until_ms).start(turn)
+        TransactionalRequest(self, id, queue, handler, respond_in_version, until_ms).enqueue(turn)

@@ -20,8 +20,8 @@ from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.forwarding import RequestForwarder
+    from kcluster.core.broker.inter_broker_client import InterBrokerClient
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
     from kcluster.core.broker.state import BrokerState
@@ -33,7 +33,7 @@ ABORTED_PER_TURN: Final = 100
 """How many overdue transactions are aborted in one turn. This takes about 10 ms."""
 
 
-class TransactionEndReporter:
+class TransactionEndLogger:
     """Records an event for each transaction that a producer commits or aborts. Programs may end
     hundreds in a second, which would flood the event journal. So beyond a rate limit, only their
     number is reported."""
@@ -45,8 +45,8 @@ class TransactionEndReporter:
         """How many are not reported yet."""
         self._summed_up_ms = 0
 
-    def add(self, turn: Turn, id: str, partitions: int, is_commit: bool) -> None:
-        if self._rate_limit.allows(turn.now_ms):
+    def record_end(self, turn: Turn, id: str, partitions: int, is_commit: bool) -> None:
+        if self._rate_limit.try_acquire(turn.now_ms):
             kind = traces.TransactionCommitted if is_commit else traces.TransactionAborted
             turn.trace(kind(id, partitions))
         elif is_commit:
@@ -71,13 +71,13 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
         forwards: RequestForwarder,
         deadlines: Deadlines,
         producer_ids: ProducerIds,
-        bus_requests: BusRequests,
+        bus_requests: InterBrokerClient,
     ) -> None:
         super().__init__(state, pending_work, forwards, TRANSACTIONS_TOPIC)
         self._deadlines = deadlines
         self._producer_ids = producer_ids
         self._bus_requests = bus_requests
-        self.ended = TransactionEndReporter()
+        self.ended = TransactionEndLogger()
 
     def _new_shard(self, log: ShardLog) -> TransactionShard:
         from kcluster.core.coordinators.transactions.shard import (  # noqa: PLC0415 - see above
@@ -98,7 +98,7 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
             lambda: state.image,
             self._producer_ids.allocate,
             self._bus_requests.send,
-            self.ended.add,
+            self.ended.record_end,
         )
 
     def topic_definition(self) -> CreatableTopic:
@@ -106,8 +106,8 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
         return self._define_topic(
             settings.int("transaction.state.log.num.partitions"),
             settings.int("transaction.state.log.replication.factor"),
-            min_insync_replicas=settings.text("transaction.state.log.min.isr"),
-            segment_bytes=settings.text("transaction.state.log.segment.bytes"),
+            min_insync_replicas=settings.get_str("transaction.state.log.min.isr"),
+            segment_bytes=settings.get_str("transaction.state.log.segment.bytes"),
             unclean_leader_election_enable="false",
         )
 

@@ -31,7 +31,7 @@ from kcluster.core.controller.decision import MetadataDecision
 from kcluster.core.controller.partitions import PartitionControl
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause
+from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, ControllerCause
 from kcluster.wire.bus.servers import Heartbeat, ProcessState, Register
 
 RUNNING_STATES = ("starting", "running", "paused")
@@ -118,7 +118,7 @@ class BrokerSessions:
                 is_silent=broker.is_fenced,
             )
 
-    def extend_sessions(self, now_ms: int) -> None:
+    def renew_all_sessions(self, now_ms: int) -> None:
         """Give all brokers a full session, because this process was stalled and could not receive
         their heartbeats."""
         for session in self.sessions.values():
@@ -190,10 +190,10 @@ class BrokerSessions:
                 session = self._open_session(decision, known.broker_epoch, message)
             self._renew_session(session, decision.now_ms)
             self.partitions.record_log_ends(id, message.logs)
-            self.partitions.elect_leaders(decision)
+            self.partitions.elect_missing_leaders(decision)
             return
         if known is not None and not known.is_fenced:
-            self.fence(decision, [id], Cause.BROKER_RESTARTED)
+            self.fence(decision, [id], ControllerCause.BROKER_RESTARTED)
         if message.follows_silent_end and id in self._fenced_ms:
             self._fenced_ms[id] -= self.session_timeout_ms
         broker_epoch = decision.next_offset
@@ -244,9 +244,9 @@ class BrokerSessions:
             decision.add_trace(BrokerUnfenced(broker.id, broker.broker_epoch))
             fenced_ms = self._fenced_ms.get(broker.id, self._loaded_ms)
             self._outages_ms[broker.id] = decision.now_ms - fenced_ms
-            self.partitions.elect_leaders(decision)
+            self.partitions.elect_missing_leaders(decision)
 
-    def outage_ms(self, broker_id: int) -> int:
+    def last_outage_ms(self, broker_id: int) -> int:
         """Return how long the broker was down before it was last unfenced. Time before the start of
         this controller does not count."""
         return self._outages_ms.get(broker_id, 0)
@@ -288,7 +288,7 @@ class BrokerSessions:
             if id != session.broker_id and self.image.is_alive(id)
         )
 
-    def ready_for_shutdown(self) -> list[BrokerSession]:
+    def sessions_ready_to_stop(self) -> list[BrokerSession]:
         """Return the sessions of the brokers that may stop now and have not been told so. They are
         told at once, instead of at their next heartbeat."""
         waiting = [s for _, s in sorted(self.sessions.items()) if s.shutdown_offset >= 0]
@@ -320,7 +320,7 @@ class BrokerSessions:
         ]
         for id in expired:
             self.sessions[id].is_silent = True
-        self.fence(decision, expired, Cause.SESSION_EXPIRED)
+        self.fence(decision, expired, ControllerCause.SESSION_EXPIRED)
 
     def next_deadline(self) -> int | None:
         deadlines = [s.deadline_ms for s in self.sessions.values() if not s.is_silent]
@@ -332,9 +332,9 @@ class BrokerSessions:
         self._mark_dead(broker_id, incarnation)
         broker = self.image.brokers.get(broker_id)
         if broker is not None and broker.incarnation <= incarnation:
-            self.fence(decision, [broker_id], Cause.PROCESS_ENDED)
+            self.fence(decision, [broker_id], ControllerCause.PROCESS_ENDED)
 
-    def on_process_states(
+    def fence_exited_brokers(
         self, decision: MetadataDecision, processes: Collection[ProcessState]
     ) -> None:
         """Fence the brokers whose processes have exited, according to the supervisor's list of all
@@ -355,7 +355,7 @@ class BrokerSessions:
                 session = self.sessions.get(process.id)
                 if session is not None:
                     session.is_confirmed = True
-        self.fence(decision, ended, Cause.PROCESS_ENDED)
+        self.fence(decision, ended, ControllerCause.PROCESS_ENDED)
 
     def _mark_dead(self, broker_id: int, incarnation: int) -> None:
         self._dead[broker_id] = max(incarnation, self._dead.get(broker_id, -1))

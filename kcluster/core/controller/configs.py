@@ -12,12 +12,12 @@ from typing import Any
 
 from kcluster.config import Settings, check_topic_config
 from kcluster.config.brokers import synonyms_of
-from kcluster.config.definition import Definition
+from kcluster.config.definition import ConfigKey
 from kcluster.config.dynamic_updates import check_broker_change
 from kcluster.config.groups import check_group_bounds, check_group_config
 from kcluster.config.releases import STORES_MIN_ISR, is_since
 from kcluster.config.topics import MIN_ISR, check_topic_conflicts
-from kcluster.core.controller.decision import invalid_request, store_error_in
+from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import (
@@ -32,7 +32,8 @@ from kcluster.errors import ApiError, ErrorCode
 
 CLUSTER_WIDE_ONLY = (MIN_ISR, "unclean.leader.election.enable")
 """Settings that cannot differ between brokers, because the controller uses them for elections.
-With `--like-kafka`, the release decides that for min.insync.replicas: see `_check_min_isr`."""
+With `--like-kafka`, the release decides that for min.insync.replicas: see
+`_check_min_isr_change`."""
 
 LONGEST_VALUE = 2**15 - 1
 """How many characters a value may have, as in Kafka."""
@@ -70,7 +71,7 @@ def check_resource(context: DecisionContext, resource: int, name: str) -> None:
         raise invalid_request(f"Unknown resource type {resource}")
 
 
-def definition_of(settings: Settings, resource: int, key: str) -> Definition | None:
+def definition_of(settings: Settings, resource: int, key: str) -> ConfigKey | None:
     known = settings.definitions
     definitions = {TOPIC_RESOURCE: known.topics, GROUP_RESOURCE: known.groups}
     return definitions.get(resource, known.brokers).get(key)
@@ -123,7 +124,7 @@ def alter_resources(
     for entry in request.resources:
         resource, name = entry.resource_type, entry.resource_name
         result = result_class(resource_type=resource, resource_name=name, error_message=None)
-        with store_error_in(result):
+        with catch_api_error_into(result):
             if times[resource, name] > 1:
                 raise invalid_request("Each resource must appear at most once.")
             if len({config.name for config in entry.configs}) < len(entry.configs):
@@ -131,7 +132,7 @@ def alter_resources(
             check_resource(context, resource, name)
             changes = changes_of(context, entry)
             if resource == BROKER_RESOURCE:
-                _check_min_isr(context.settings, name, changes)
+                _check_min_isr_change(context.settings, name, changes)
             after = {**context.image.config_overrides(resource, name), **changes}
             overrides = {key: value for key, value in after.items() if value is not None}
             check_config_conflicts(context.settings, resource, overrides)
@@ -141,15 +142,17 @@ def alter_resources(
     return results
 
 
-def has_stored_min_isr(settings: Settings) -> bool:
+def needs_cluster_min_isr(settings: Settings) -> bool:
     """Whether the imitated Kafka release always has a cluster-level min.insync.replicas."""
     return is_since(settings.like_kafka, STORES_MIN_ISR)
 
 
-def _check_min_isr(settings: Settings, broker: str, changes: Mapping[str, str | None]) -> None:
+def _check_min_isr_change(
+    settings: Settings, broker: str, changes: Mapping[str, str | None]
+) -> None:
     """Raise ApiError for a change of min.insync.replicas that eligible leader replicas forbid
     (KIP-966, `ConfigurationControlManager.validateAlterConfig`). `broker` is "" for all brokers."""
-    if MIN_ISR not in changes or not has_stored_min_isr(settings):
+    if MIN_ISR not in changes or not needs_cluster_min_isr(settings):
         return
     if broker:
         problem = f"Broker-level {MIN_ISR} cannot be altered"
@@ -185,7 +188,9 @@ _TOPIC_CONFIG, _DYNAMIC_DEFAULT, _STATIC, _DEFAULT = 1, 3, 4, 5
 """The numbers of config sources in the protocol (KIP-226)."""
 
 
-def effective_configs(settings: Settings, overrides: dict[str, str]) -> list[tuple[str, str, int]]:
+def effective_topic_configs(
+    settings: Settings, overrides: dict[str, str]
+) -> list[tuple[str, str, int]]:
     """Return (name, value, source) for each setting of a topic, sorted by name."""
     configs = []
     for name, definition in sorted(settings.definitions.topics.items()):
@@ -198,5 +203,5 @@ def effective_configs(settings: Settings, overrides: dict[str, str]) -> list[tup
             source = _DYNAMIC_DEFAULT
         elif any(synonym in settings.static for synonym in synonyms_of(definition.synonym)):
             source = _STATIC
-        configs.append((name, settings.topic_text(name, overrides), source))
+        configs.append((name, settings.topic_value(name, overrides), source))
     return configs

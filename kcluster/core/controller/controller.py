@@ -28,13 +28,14 @@ from kcluster.config import Settings
 from kcluster.core.controller.apis import decide_request
 from kcluster.core.controller.brokers import BrokerSession, BrokerSessions
 from kcluster.core.controller.decision import MetadataDecision
-from kcluster.core.controller.outbox import ControllerOutbox, ForwardTimer
+from kcluster.core.controller.outbox import ApplyWaitTimer, ControllerOutbox
 from kcluster.core.controller.partitions import PartitionControl
 from kcluster.core.controller.topics import DecisionContext, check_case_collisions
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import BROKER_RESOURCE, ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
-from kcluster.core.metadata.responses import ResponseCache
+from kcluster.core.metadata.response_cache import ResponseCache
+from kcluster.core.state_watchers import Watchers, WatchersDue
 from kcluster.core.traces import ClockAdvanced, Warned
 from kcluster.core.turn import (
     ConnectionClosed,
@@ -49,7 +50,6 @@ from kcluster.core.turn import (
     Timer,
     Turn,
 )
-from kcluster.core.watchers import Watchers, WatchersDue
 from kcluster.errors import ApiError, DiskError, ErrorCode, errno_name
 from kcluster.wire.apis import ALTER_PARTITION_REASSIGNMENTS, ELECT_LEADERS
 from kcluster.wire.bus import monitoring
@@ -75,11 +75,11 @@ class SessionTimer(Timer):
     """Fires when a broker's session may have expired."""
 
 
-class StartTimer(Timer):
+class StartupWaitTimer(Timer):
     """Fires when the controller should stop waiting for the expected brokers and elect leaders."""
 
 
-class RebalanceTimer(Timer, msgspec.Struct, eq=False):
+class LeaderRebalanceTimer(Timer, msgspec.Struct, eq=False):
     """Fires when preferred leaders should become the leaders again. If `is_periodic`, the next
     periodic timer is started when this one fires."""
 
@@ -148,23 +148,23 @@ class ControllerCore:
             case SessionTimer():
                 self._session_timer_ms = -1
                 self._expire_sessions(turn)
-            case StartTimer():
+            case StartupWaitTimer():
                 self._finish_startup(turn)
-            case ForwardTimer():
+            case ApplyWaitTimer():
                 pass  # `outbox.publish` checks the deadlines at the end of each turn
-            case RebalanceTimer():
+            case LeaderRebalanceTimer():
                 self._rebalance_leaders(turn, event.is_periodic)
             case WatchersDue():
                 self._update_watchers(turn)
             case ProcessStalled():
-                self.brokers.extend_sessions(turn.now_ms)
+                self.brokers.renew_all_sessions(turn.now_ms)
             case Request() | ConnectionClosed() | Timer():
                 pass  # no Kafka clients here
 
-    def settle(self, turn: Turn) -> None:
+    def after_writes(self, turn: Turn) -> None:
         self._load_metadata_once(turn)
         self.log.start_sync(turn)
-        if self.outbox.publish(turn):
+        if self.outbox.send_committed(turn):
             self.log.snapshot_if_due(turn)
         if not self._is_ready and 0 < self.log.committed_offset == self.log.end_offset:
             self._is_ready = True
@@ -203,7 +203,7 @@ class ControllerCore:
             if self.first_users is not None:
                 for record in self.first_users(self.image):
                     decision.add(record)
-        self._schedule_leader_check(turn)
+        self._arm_imbalance_timer(turn)
 
     # --- decide and commit --------------------------------------------------------------------
 
@@ -251,7 +251,7 @@ class ControllerCore:
             case bus.Stop():
                 self.is_stopping = True
             case monitoring.DescribeImage():
-                self.outbox.respond(event.source, monitoring.Image(message.request, -1))
+                self.outbox.queue_response(event.source, monitoring.Image(message.request, -1))
             case monitoring.Watch():
                 if self._watchers.start_or_renew(event.source, message, turn):
                     self._respond_with_image(event.source)
@@ -261,7 +261,7 @@ class ControllerCore:
     def _update_watchers(self, turn: Turn) -> None:
         """Send the metadata to all watchers if it has changed. It is sent completely, because it is
         small and rarely changes."""
-        sources = self._watchers.due_watchers(turn)
+        sources = self._watchers.expire_and_list(turn)
         if self._watched_offset != self.log.committed_offset:
             self._watched_offset = self.log.committed_offset
             for source in sources:
@@ -269,7 +269,7 @@ class ControllerCore:
 
     def _respond_with_image(self, source: int) -> None:
         request, number = self._watchers.next_message_number(source)
-        self.outbox.respond(source, monitoring.Image(request, -1, number))
+        self.outbox.queue_response(source, monitoring.Image(request, -1, number))
 
     def _handle_register(self, event: MessageReceived, message: bus.Register, turn: Turn) -> None:
         incarnation = message.incarnation
@@ -279,13 +279,15 @@ class ControllerCore:
             return
         reason = self.brokers.registration_error(message)
         if reason:
-            self.outbox.respond(event.source, bus.RegisterRefused(incarnation, reason))
+            self.outbox.queue_response(event.source, bus.RegisterRefused(incarnation, reason))
             return
         with self._decision_scope(turn) as decision:
             self.brokers.register(decision, message)
         session = self.brokers.sessions[message.broker_id]
-        self.outbox.respond(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
-        self._advance_startup(turn)
+        self.outbox.queue_response(
+            event.source, bus.Registered(incarnation, session.broker_epoch, -1)
+        )
+        self._maybe_finish_startup(turn)
 
     def _handle_heartbeat(self, event: MessageReceived, message: bus.Heartbeat, turn: Turn) -> None:
         session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
@@ -293,35 +295,39 @@ class ControllerCore:
             unknown = bus.HeartbeatReply(
                 message.broker_epoch, message.nonce, is_fenced=True, unknown_epoch=True
             )
-            self.outbox.respond(event.source, unknown)
+            self.outbox.queue_response(event.source, unknown)
             return
         if self.is_frozen:
             is_fenced = not self.image.is_alive(event.source)
             reply = bus.HeartbeatReply(
                 session.broker_epoch, message.nonce, is_fenced, may_shut_down=message.wants_shutdown
             )
-            self.outbox.respond(event.source, reply)
+            self.outbox.queue_response(event.source, reply)
             return
         with self._decision_scope(turn) as decision:
             self.brokers.handle_heartbeat(decision, session, message)
         lacks_log_ends = session.broker_id in self.partitions.brokers_without_log_ends()
         must_report = lacks_log_ends and self.image.is_alive(session.broker_id)
         self._reply_to_heartbeat(session, must_report)
-        for waiting in self.brokers.ready_for_shutdown():
-            self._reply_to_heartbeat(waiting, must_report=False)
+        for waiting in self.brokers.sessions_ready_to_stop():
+            self._reply_to_heartbeat(waiting, needs_log_ends=False)
         self.outbox.send_missing_metadata(session, turn)
-        self._advance_startup(turn)
+        self._maybe_finish_startup(turn)
 
-    def _reply_to_heartbeat(self, session: BrokerSession, must_report: bool) -> None:
-        """Respond to a broker's heartbeat. With `must_report`, the broker is told to register
+    def _reply_to_heartbeat(self, session: BrokerSession, needs_log_ends: bool) -> None:
+        """Respond to a broker's heartbeat. With `needs_log_ends`, the broker is told to register
         again: it keeps its broker epoch, and reports the ends of its logs."""
         may_shut_down = self.brokers.may_shut_down(session)
         session.was_told_to_stop = may_shut_down
         is_fenced = not self.image.is_alive(session.broker_id)
         reply = bus.HeartbeatReply(
-            session.broker_epoch, session.nonce, is_fenced, may_shut_down, unknown_epoch=must_report
+            session.broker_epoch,
+            session.nonce,
+            is_fenced,
+            may_shut_down,
+            unknown_epoch=needs_log_ends,
         )
-        self.outbox.respond(session.broker_id, reply)
+        self.outbox.queue_response(session.broker_id, reply)
 
     def _alter_partition(
         self, event: MessageReceived, message: bus.AlterPartition, turn: Turn
@@ -330,17 +336,19 @@ class ControllerCore:
         is_stale = session is None or not self.image.is_alive(event.source)
         if session is None or is_stale or self.is_frozen:
             error = ErrorCode.STALE_BROKER_EPOCH if is_stale else ErrorCode.OPERATION_NOT_ATTEMPTED
-            self.outbox.respond(event.source, bus.PartitionAltered(message.request, [], error))
+            self.outbox.queue_response(
+                event.source, bus.PartitionAltered(message.request, [], error)
+            )
             return
         if message.request <= session.last_alter:
             return
         session.last_alter = message.request
         with self._decision_scope(turn) as decision:
             outcomes = self.partitions.alter_isrs(decision, event.source, message.changes)
-        self.outbox.respond(event.source, bus.PartitionAltered(message.request, outcomes))
+        self.outbox.queue_response(event.source, bus.PartitionAltered(message.request, outcomes))
         # Kafka gives leaderships back only at its periodic check.
         if self.partitions.returned and not self.settings.like_kafka:
-            outage_ms = max(map(self.brokers.outage_ms, self.partitions.returned))
+            outage_ms = max(map(self.brokers.last_outage_ms, self.partitions.returned))
             self.partitions.returned.clear()
             self._schedule_leader_return(turn, outage_ms)
 
@@ -350,28 +358,28 @@ class ControllerCore:
         session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         if session is None:
             stale = bus.ProducerIdBlock(message.request, 0, 0, ErrorCode.STALE_BROKER_EPOCH)
-            self.outbox.respond(event.source, stale)
+            self.outbox.queue_response(event.source, stale)
             return
         first = self.image.next_producer_id
         with self._decision_scope(turn) as decision:
             decision.add(r.ProducerIdsAllocated(first + r.PRODUCER_ID_BLOCK))
         block = bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
-        self.outbox.respond(event.source, block)
+        self.outbox.queue_response(event.source, block)
 
     def _handle_forwarded(self, event: MessageReceived, message: bus.Forward, turn: Turn) -> None:
         number = message.correlation
         responses = self.image.responses.get(event.source, ResponseCache())
-        if responses.has_ended(event.source_epoch, number):
+        if responses.is_stale_request(event.source_epoch, number):
             return
         response = responses.response(event.source_epoch, number)
         if response is not None:
             # The broker repeats the request, so the response may have been lost.
-            self.outbox.respond(event.source, bus.Forwarded(number), [response])
+            self.outbox.queue_response(event.source, bus.Forwarded(number), [response])
             return
         if self.is_frozen and message.api_key in (ELECT_LEADERS, ALTER_PARTITION_REASSIGNMENTS):
             # There are no elections while the cluster stops (REP-8).
             refused = bus.Forwarded(number, ErrorCode.OPERATION_NOT_ATTEMPTED)
-            self.outbox.respond(event.source, refused)
+            self.outbox.queue_response(event.source, refused)
             return
         decision = self._new_decision(turn)
         context = DecisionContext(
@@ -387,7 +395,7 @@ class ControllerCore:
         try:
             response = decide_request(context, message.api_key, message.api_version, body)
         except ApiError as error:
-            self.outbox.respond(event.source, bus.Forwarded(number, error.code))
+            self.outbox.queue_response(event.source, bus.Forwarded(number, error.code))
             return
         responded = r.RequestAnswered(
             event.source, event.source_epoch, number, message.first_open, response
@@ -398,7 +406,7 @@ class ControllerCore:
             # Without a change, a later incarnation of the controller may decide anew.
             self.image.replay(responded)
         self._append_decision(turn, decision)
-        self.outbox.respond(event.source, bus.Forwarded(number), [response])
+        self.outbox.queue_response(event.source, bus.Forwarded(number), [response])
 
     def _on_log_dir_failed(
         self, event: MessageReceived, message: bus.LogDirFailed, turn: Turn
@@ -419,9 +427,9 @@ class ControllerCore:
         if self.is_frozen:
             return
         with self._decision_scope(turn) as decision:
-            self.brokers.on_process_states(decision, message.processes)
+            self.brokers.fence_exited_brokers(decision, message.processes)
         if any(session.is_confirmed for session in self.brokers.sessions.values()):
-            self._advance_startup(turn)
+            self._maybe_finish_startup(turn)
 
     def _move_clock(self, event: MessageReceived, message: MoveClock, turn: Turn) -> None:
         """Record a jump of the cluster's clock in the metadata. The controller itself keeps the
@@ -431,11 +439,13 @@ class ControllerCore:
             with self._decision_scope(turn) as decision:
                 decision.add(r.ClockAdvanced(turn.real_ms, by_ms))
                 decision.add_trace(ClockAdvanced(by_ms, message.ahead_ms))
-        self.outbox.respond(event.source, ClockMoved(message.number, self.image.clock.ahead_ms))
+        self.outbox.queue_response(
+            event.source, ClockMoved(message.number, self.image.clock.ahead_ms)
+        )
 
     # --- time -----------------------------------------------------------------------------------
 
-    def _advance_startup(self, turn: Turn) -> None:
+    def _maybe_finish_startup(self, turn: Turn) -> None:
         """Finish the cluster's startup if all expected brokers have registered. Otherwise start the
         timer that limits the wait for them, unless it is running already."""
         if not self.partitions.is_starting:
@@ -444,7 +454,7 @@ class ControllerCore:
             self._finish_startup(turn)
         elif not self._has_start_timer:
             self._has_start_timer = True
-            turn.after(START_WAIT_MS, StartTimer())
+            turn.set_timer(START_WAIT_MS, StartupWaitTimer())
 
     def _finish_startup(self, turn: Turn) -> None:
         if self.partitions.is_starting and not self.is_frozen:
@@ -461,26 +471,26 @@ class ControllerCore:
         deadline = self.brokers.next_deadline()
         if deadline is not None and self._session_timer_ms < 0 and not self.is_frozen:
             self._session_timer_ms = deadline
-            turn.after(max(deadline - turn.now_ms, 0), SessionTimer())
+            turn.set_timer(max(deadline - turn.now_ms, 0), SessionTimer())
 
-    def _schedule_leader_check(self, turn: Turn) -> None:
+    def _arm_imbalance_timer(self, turn: Turn) -> None:
         seconds = self.settings.int("leader.imbalance.check.interval.seconds")
-        turn.after(seconds * 1000, RebalanceTimer(True))
+        turn.set_timer(seconds * 1000, LeaderRebalanceTimer(True))
 
     def _schedule_leader_return(self, turn: Turn, outage_ms: int) -> None:
         wait_ms = max(LEADERS_RETURN_FACTOR * outage_ms, LEADERS_RETURN_LEAST_MS)
         wait_ms = min(wait_ms, LEADERS_RETURN_MOST_MS)
         due_ms = turn.now_ms + wait_ms
         if self._rebalance_ms is None:
-            turn.after(wait_ms, RebalanceTimer(False))
+            turn.set_timer(wait_ms, LeaderRebalanceTimer(False))
         self._rebalance_ms = max(due_ms, self._rebalance_ms or due_ms)
 
     def _rebalance_leaders(self, turn: Turn, is_periodic: bool) -> None:
         if is_periodic:
-            self._schedule_leader_check(turn)
+            self._arm_imbalance_timer(turn)
         elif self._rebalance_ms is not None and turn.now_ms < self._rebalance_ms:
             # Another preferred leader has come back since, and needs more time.
-            turn.after(self._rebalance_ms - turn.now_ms, RebalanceTimer(False))
+            turn.set_timer(self._rebalance_ms - turn.now_ms, LeaderRebalanceTimer(False))
             return
         else:
             self._rebalance_ms = None

@@ -45,7 +45,7 @@ class MetadataDecision:
 
 
 @contextmanager
-def store_error_in(result: Any) -> Iterator[None]:
+def catch_api_error_into(result: Any) -> Iterator[None]:
     """Catch an ApiError of the block, and set `error_code` and `error_message` of `result`, which
     is a response or one of its items."""
     try:

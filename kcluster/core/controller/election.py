@@ -1,7 +1,7 @@
 """Computes the next state of a partition: its ISR, eligible leader replicas (ELR), and leader.
 
-Every change of a partition goes through the pure function `next_state`. It takes the wanted ISR,
-and determines the new state in this order:
+Every change of a partition goes through the pure function `next_partition_state`. It takes the
+wanted ISR, and determines the new state in this order:
 
     0  Reassignment: it is completed if possible (see `reassignment.py`).
     1  ISR: the wanted one, in the order of the assignment.
@@ -65,7 +65,7 @@ class ElectionResult(msgspec.Struct, frozen=True):
     """Whether this completes a reassignment."""
 
 
-def next_state(
+def next_partition_state(
     state: PartitionChanged,
     isr: Collection[int],
     rules: ElectionRules,
@@ -84,7 +84,7 @@ def next_state(
     assignment = assignment or reassignment.assignment_of(state)
     wanted = [id for id in assignment.replicas if id in isr and id not in untrusted]
     completed = None
-    target = assignment.target
+    target = assignment.target_replicas
     if state.leader in target or (
         rules.elects and any(rules.can_lead(id) for id in wanted if id in target)
     ):
@@ -175,7 +175,7 @@ def _elect_leader(
             return id, "elr"
     if rules.allows_unclean:
         # Replicas that a reassignment adds come last, because they may have no records yet.
-        for id in (state.last_known_leader, *assignment.original, *assignment.adding):
+        for id in (state.last_known_leader, *assignment.original_replicas, *assignment.adding):
             if id in assignment.replicas and rules.can_lead(id):
                 return id, "unclean"
     if not elr:

@@ -38,12 +38,12 @@ RESEND_AFTER_MS = 100
 still be under way otherwise."""
 
 
-class ForwardTimer(Timer):
+class ApplyWaitTimer(Timer):
     """Fires when a response may have waited `FORWARD_WAIT_MS` for the brokers to apply its
     change."""
 
 
-class PendingResponse(msgspec.Struct):
+class UncommittedResponse(msgspec.Struct):
     """A response that is sent when the metadata log is committed up to `offset` (exclusive)."""
 
     offset: int
@@ -55,7 +55,7 @@ class PendingResponse(msgspec.Struct):
 class UnappliedResponse(msgspec.Struct):
     """A response whose records are committed, but not yet applied by all brokers."""
 
-    pending: PendingResponse
+    pending: UncommittedResponse
     deadline_ms: int
 
 
@@ -64,23 +64,25 @@ class ControllerOutbox:
         self.log = log
         self.image = image
         self.brokers = brokers
-        self.pending: deque[PendingResponse] = deque()
+        self.pending: deque[UncommittedResponse] = deque()
         """The responses that wait for a commit, in ascending order of `offset`."""
         self._unapplied: deque[UnappliedResponse] = deque()
         self._published_offset = log.end_offset
         """The end of the changes that were sent to the brokers. After a start, brokers are assumed
         to have the loaded metadata; their heartbeats show if they do not."""
 
-    def respond(self, target: int, message: bus.Message, payload: Sequence[Buffer] = ()) -> None:
+    def queue_response(
+        self, target: int, message: bus.Message, payload: Sequence[Buffer] = ()
+    ) -> None:
         """Queue a message, to be sent when all metadata records appended so far are committed.
 
         If the disk does not respond and too many messages wait, this one is dropped. Senders repeat
         their requests when they receive no response.
         """
         if len(self.pending) < LIMITS.purgatory_requests:
-            self.pending.append(PendingResponse(self.log.end_offset, target, message, payload))
+            self.pending.append(UncommittedResponse(self.log.end_offset, target, message, payload))
 
-    def publish(self, turn: Turn) -> bool:
+    def send_committed(self, turn: Turn) -> bool:
         """Send newly committed metadata to the brokers, and then the responses that need not wait
         any longer. Returns whether more records are committed than at the last call."""
         committed = self.log.committed_offset
@@ -92,7 +94,7 @@ class ControllerOutbox:
                     self._send_delta(session, session.sent, turn)
         while self.pending and self.pending[0].offset <= committed:
             self._release_response(self.pending.popleft(), turn)
-        self._release_applied(turn)
+        self._send_applied_responses(turn)
         return is_more
 
     def send_missing_metadata(self, session: BrokerSession, turn: Turn) -> None:
@@ -102,7 +104,7 @@ class ControllerOutbox:
         if turn.now_ms - session.sent_ms >= RESEND_AFTER_MS or session.sent < session.applied:
             self._send_delta(session, session.applied, turn)
 
-    def _release_response(self, pending: PendingResponse, turn: Turn) -> None:
+    def _release_response(self, pending: UncommittedResponse, turn: Turn) -> None:
         message = pending.message
         match message:
             case bus.Registered():
@@ -114,11 +116,11 @@ class ControllerOutbox:
                 turn.send(pending.target, image, [r.encode_all(self.log.image.records())])
             case bus.Forwarded() | ClockMoved() if len(self._unapplied) < LIMITS.purgatory_requests:
                 self._unapplied.append(UnappliedResponse(pending, turn.now_ms + FORWARD_WAIT_MS))
-                turn.after(FORWARD_WAIT_MS, ForwardTimer())
+                turn.set_timer(FORWARD_WAIT_MS, ApplyWaitTimer())
             case _:
                 turn.send(pending.target, message, pending.payload)
 
-    def _release_applied(self, turn: Turn) -> None:
+    def _send_applied_responses(self, turn: Turn) -> None:
         """Send the responses whose changes all unfenced brokers have applied, and those that have
         waited long enough, in order."""
         if not self._unapplied:

@@ -30,12 +30,12 @@ from kcluster.config.releases import STORES_MIN_ISR, is_before
 from kcluster.config.topics import MIN_ISR
 from kcluster.core.controller import unclean_recovery
 from kcluster.core.controller.decision import MetadataDecision
-from kcluster.core.controller.election import ElectionResult, ElectionRules, next_state
+from kcluster.core.controller.election import ElectionResult, ElectionRules, next_partition_state
 from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.traces import (
-    Cause,
+    ControllerCause,
     Elected,
     IsrExpanded,
     IsrRefused,
@@ -100,7 +100,7 @@ class PartitionControl:
         Like Kafka before 4.1, single brokers can have their own value. The lowest one counts,
         because a leader with that value commits records that an ELR would lack."""
         overrides = self._topic_overrides(topic)
-        value = int(self.settings.topic_text(MIN_ISR, overrides))
+        value = int(self.settings.topic_value(MIN_ISR, overrides))
         if MIN_ISR not in overrides and is_before(self.settings.like_kafka, STORES_MIN_ISR):
             for broker_id in self.image.brokers:
                 configs = self.image.config_overrides(BROKER_RESOURCE, str(broker_id))
@@ -109,7 +109,7 @@ class PartitionControl:
 
     def allows_unclean(self, topic: TopicImage) -> bool:
         overrides = self._topic_overrides(topic)
-        text = self.settings.topic_text("unclean.leader.election.enable", overrides)
+        text = self.settings.topic_value("unclean.leader.election.enable", overrides)
         return text.lower() == "true"
 
     def can_lead(self, broker_id: int, key: PartitionKey) -> bool:
@@ -163,7 +163,12 @@ class PartitionControl:
         for topic, state in self._partition_states():
             if broker_id in (*state.isr, *state.elr) and _partition_key(state) not in undamaged:
                 self._update_partition(
-                    decision, topic, state, state.isr, Cause.RECORDS_LOST, untrusted=(broker_id,)
+                    decision,
+                    topic,
+                    state,
+                    state.isr,
+                    ControllerCause.RECORDS_LOST,
+                    untrusted=(broker_id,),
                 )
 
     def finish_startup(self, decision: MetadataDecision) -> None:
@@ -173,16 +178,20 @@ class PartitionControl:
         for topic, state in self._partition_states():
             isr = [id for id in state.isr if self.image.is_alive(id)]
             if len(isr) < len(state.isr) or state.leader == NO_LEADER or state.is_reassigning:
-                self._update_partition(decision, topic, state, isr, Cause.NOT_BACK_IN_TIME)
+                self._update_partition(
+                    decision, topic, state, isr, ControllerCause.NOT_BACK_IN_TIME
+                )
 
-    def elect_leaders(self, decision: MetadataDecision) -> None:
+    def elect_missing_leaders(self, decision: MetadataDecision) -> None:
         """Elect leaders for partitions without one, and complete the reassignments that can be
         completed now."""
         if self.is_starting:
             return
         for topic, state in self._partition_states():
             if state.leader == NO_LEADER or state.is_reassigning:
-                self._update_partition(decision, topic, state, state.isr, Cause.CANDIDATE_RETURNED)
+                self._update_partition(
+                    decision, topic, state, state.isr, ControllerCause.CANDIDATE_RETURNED
+                )
 
     def move_leaderships(self, decision: MetadataDecision, broker_id: int) -> None:
         """For a controlled shutdown, remove the broker as leader and from the ISR of each partition
@@ -193,7 +202,9 @@ class PartitionControl:
             others = [id for id in state.isr if id != broker_id]
             key = _partition_key(state)
             if broker_id in state.isr and any(self.can_lead(id, key) for id in others):
-                self._update_partition(decision, topic, state, others, Cause.SHUTTING_DOWN)
+                self._update_partition(
+                    decision, topic, state, others, ControllerCause.SHUTTING_DOWN
+                )
 
     def on_log_dir_failed(
         self, decision: MetadataDecision, broker_id: int, partitions: Iterable[PartitionKey]
@@ -203,7 +214,7 @@ class PartitionControl:
         for topic, state in self._partition_states():
             if (topic.id, state.partition) in failed:
                 isr = [id for id in state.isr if id != broker_id]
-                self._update_partition(decision, topic, state, isr, Cause.LOG_FAILED)
+                self._update_partition(decision, topic, state, isr, ControllerCause.LOG_FAILED)
 
     def on_configs_changed(
         self, decision: MetadataDecision, topics: Collection[str] | None
@@ -212,7 +223,9 @@ class PartitionControl:
         unclean.leader.election.enable may have changed. This can clear an ELR, or allow an
         election."""
         for topic, state in self._partition_states(topics):
-            self._update_partition(decision, topic, state, state.isr, Cause.CONFIG_CHANGED)
+            self._update_partition(
+                decision, topic, state, state.isr, ControllerCause.CONFIG_CHANGED
+            )
 
     def rebalance_leaders(self, decision: MetadataDecision, *, coordinators_too: bool) -> None:
         """Make preferred leaders that are in sync the leaders again. Group coordinators are moved
@@ -226,7 +239,12 @@ class PartitionControl:
             preferred = state.replicas[0]
             if state.leader not in (preferred, NO_LEADER) and preferred in state.isr:
                 self._update_partition(
-                    decision, topic, state, state.isr, Cause.REBALANCED, preferred=preferred
+                    decision,
+                    topic,
+                    state,
+                    state.isr,
+                    ControllerCause.REBALANCED,
+                    preferred=preferred,
                 )
 
     def elect_on_request(
@@ -246,7 +264,7 @@ class PartitionControl:
             raise ApiError(ErrorCode.ELECTION_NOT_NEEDED, why)
         if not self.is_starting:
             self._update_partition(
-                decision, topic, state, state.isr, Cause.REQUESTED,
+                decision, topic, state, state.isr, ControllerCause.REQUESTED,
                 preferred=preferred, is_unclean=is_unclean,
             )  # fmt: skip
         leader = topic.partitions[partition].leader
@@ -267,7 +285,7 @@ class PartitionControl:
     ) -> None:
         """Replace the replicas of a partition. Those that are removed also leave the ISR."""
         self._update_partition(
-            decision, topic, state, state.isr, Cause.REASSIGNED, assignment=assignment
+            decision, topic, state, state.isr, ControllerCause.REASSIGNED, assignment=assignment
         )
 
     # --- ISR changes that leaders propose -------------------------------------------------
@@ -293,7 +311,12 @@ class PartitionControl:
             decision.add_trace(IsrRefused(topic.name, change.partition, error.name))
         elif change.isr != state.isr:
             self._update_partition(
-                decision, topic, state, change.isr, Cause.FELL_BEHIND, leader_min_isr=change.min_isr
+                decision,
+                topic,
+                state,
+                change.isr,
+                ControllerCause.FELL_BEHIND,
+                leader_min_isr=change.min_isr,
             )
             state = topic.partitions[change.partition]
             if state.leader != broker_id:
@@ -331,11 +354,11 @@ class PartitionControl:
         ):
             return ErrorCode.INVALID_REQUEST
         for id, broker_epoch in zip(members, change.isr_broker_epochs, strict=True):
-            if not self._may_be_in_sync(state, id, broker_epoch):
+            if not self._is_isr_eligible(state, id, broker_epoch):
                 return ErrorCode.INELIGIBLE_REPLICA
         return ErrorCode.NONE
 
-    def _may_be_in_sync(self, state: PartitionChanged, id: int, broker_epoch: int) -> bool:
+    def _is_isr_eligible(self, state: PartitionChanged, id: int, broker_epoch: int) -> bool:
         """Whether a replica may be in the ISR. Its broker must not be fenced, and it must not join
         while it shuts down (KIP-841). It must be the incarnation that has caught up according to
         the leader, and not a later one (KIP-903)."""
@@ -381,7 +404,9 @@ class PartitionControl:
             min_isr=min_isr,
             allows_unclean=is_unclean or self.allows_unclean(topic),
             can_lead=lambda broker_id: self.can_lead(broker_id, key),
-            recover_unclean=lambda distrusted: self._recover_unclean(topic, state, distrusted),
+            recover_unclean=lambda distrusted: self._choose_unclean_leader(
+                topic, state, distrusted
+            ),
             elects=not self.is_starting,
         )
 
@@ -400,7 +425,7 @@ class PartitionControl:
         leader_min_isr: int | None = None,
         assignment: ReplicaAssignment | None = None,
     ) -> None:
-        outcome = next_state(
+        outcome = next_partition_state(
             state,
             isr,
             self._election_rules(
@@ -414,18 +439,18 @@ class PartitionControl:
         if outcome is not None:
             decision.add(outcome.state)
             for id in set(state.replicas).difference(outcome.state.replicas):
-                self._forget_replica(id, _partition_key(state))
+                self._forget_replica_log(id, _partition_key(state))
             if _needs_unclean_recovery(outcome.state):
                 self._lost.add(_partition_key(outcome.state))
             tp = TopicPartition(topic.name, state.partition)
             decision.traces += _partition_traces(tp, state, outcome, cause)
 
-    def _forget_replica(self, broker_id: int, key: PartitionKey) -> None:
+    def _forget_replica_log(self, broker_id: int, key: PartitionKey) -> None:
         """Forget the log of a removed replica. If the broker gets one again, it has a new log."""
         self._offline.get(broker_id, set()).discard(key)
         self._reports.get(broker_id, {}).pop(key, None)
 
-    def _recover_unclean(
+    def _choose_unclean_leader(
         self, topic: TopicImage, state: PartitionChanged, distrusted: Collection[int]
     ) -> int:
         """Choose a leader among replicas that have all lost data (see `unclean_recovery.py`).
@@ -446,7 +471,7 @@ class PartitionControl:
             for id in state.replicas
             if id in self._reports and self._can_lead_soon(id, key)
         }
-        flush = self.settings.topic_text("flush.messages", self._topic_overrides(topic))
+        flush = self.settings.topic_value("flush.messages", self._topic_overrides(topic))
         chosen = unclean_recovery.choose_leader(
             logs,
             can_lead={id for id in logs if self.can_lead(id, key)},
@@ -478,7 +503,7 @@ def _partition_traces(
     after = outcome.state
     leader, leader_epoch = after.leader, after.leader_epoch
     if outcome.has_completed:
-        cause = Cause.REASSIGNED
+        cause = ControllerCause.REASSIGNED
         gone = sorted({*before.replicas} - {*after.replicas})
         yield ReassignmentCompleted(*tp, after.replicas, gone, leader, leader_epoch)
     elif after.is_reassigning and (before.target != after.target or not before.is_reassigning):

@@ -60,7 +60,7 @@ def place_replicas(
     start = random.randrange(len(live))
     ring = live[start:] + live[:start]
     placer = _ReplicaPlacer(image, ring, existing, load or BrokerLoad.of_cluster(image))
-    return placer.assignments(partitions, replication_factor)
+    return placer.place_partitions(partitions, replication_factor)
 
 
 def initial_isr(image: ClusterImage, replicas: Sequence[int]) -> list[int]:
@@ -125,7 +125,7 @@ class _ReplicaPlacer:
         """The load of the whole cluster. Like that of the topic, it includes the partitions that
         were placed already."""
 
-    def assignments(self, partitions: int, replication_factor: int) -> list[list[int]]:
+    def place_partitions(self, partitions: int, replication_factor: int) -> list[list[int]]:
         placed = []
         for index in range(partitions):
             replicas = self._place_partition(replication_factor, self.shift + index)

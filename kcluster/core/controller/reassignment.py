@@ -39,12 +39,12 @@ class ReplicaAssignment(msgspec.Struct, frozen=True):
     removing: list[int]
 
     @property
-    def target(self) -> list[int]:
+    def target_replicas(self) -> list[int]:
         """The replicas after the reassignment."""
         return [id for id in self.replicas if id not in self.removing]
 
     @property
-    def original(self) -> list[int]:
+    def original_replicas(self) -> list[int]:
         """The replicas before the reassignment. Their original order is not known any more."""
         return [id for id in self.replicas if id not in self.adding]
 
@@ -56,7 +56,7 @@ def assignment_of(state: PartitionChanged) -> ReplicaAssignment:
 def begin_reassignment(state: PartitionChanged, target: Sequence[int]) -> ReplicaAssignment:
     """Return the assignment during a reassignment to `target`: the wanted replicas in their order,
     then those to remove."""
-    original = assignment_of(state).original
+    original = assignment_of(state).original_replicas
     removing = sorted(set(state.replicas) - set(target))
     adding = sorted(set(target) - set(original))
     return ReplicaAssignment([*target, *removing], adding, removing)
@@ -69,7 +69,7 @@ def try_complete(
     there is none. `min_isr` is min.insync.replicas."""
     if not (assignment.adding or assignment.removing):
         return None
-    target = assignment.target
+    target = assignment.target_replicas
     staying = [id for id in isr if id in target]
     awaited = assignment.adding
     if len(awaited) < len(assignment.removing):
@@ -81,7 +81,7 @@ def try_complete(
 
 def is_cancel_unsafe(state: PartitionChanged, min_isr: int) -> bool:
     """Whether a cancellation could remove the only complete copy of committed records."""
-    original = assignment_of(state).original
+    original = assignment_of(state).original_replicas
     trusted = {*state.isr, *state.elr, *state.last_known_elr}
     staying = [id for id in state.isr if id in original]
     return not trusted.isdisjoint(state.adding) and len(staying) < min(min_isr, len(original))

@@ -101,7 +101,7 @@ def check_case_collisions(image: ClusterImage) -> None:
             )
 
 
-def check_partition_budget(image: ClusterImage, added: int) -> None:
+def check_partition_limit(image: ClusterImage, added: int) -> None:
     present = image.partition_count
     if present + added > LIMITS.cluster_partitions:
         raise ApiError(
@@ -140,7 +140,7 @@ def add_topic(
     """Add the records of a new topic. The arguments must have been checked."""
     decision = context.decision
     has_ids = name in INTERNAL_TOPICS
-    placement = r.GroupPlacement.ABSOLUTE_HASH if has_ids else r.GroupPlacement.MASKED_HASH
+    placement = r.GroupHashScheme.ABSOLUTE_HASH if has_ids else r.GroupHashScheme.MASKED_HASH
     decision.add(r.TopicCreated(name, topic_id, placement))
     context.names_by_metric_name[metric_name(name)] = name
     if context.ignores_case:

@@ -69,7 +69,7 @@ class ShardLog(LoadableLog, Protocol):
     @property
     def high_watermark(self) -> int: ...
 
-    def check_producer(self, producer: ProducerIdAndEpoch) -> None:
+    def check_producer_epoch(self, producer: ProducerIdAndEpoch) -> None:
         """Raise ApiError unless this producer may append to its transaction."""
         ...
 
@@ -102,7 +102,7 @@ class RequestAwaitingLoad(Waiter):
         self.serve(turn)
 
 
-class CommitTimeout(Waiter):
+class PendingCommit(Waiter):
     """Limits how long a response waits until its records are committed."""
 
     done: OnAppended | None
@@ -150,13 +150,13 @@ class Shard(ABC):
         served after this."""
 
     @abstractmethod
-    def discard(self, turn: Turn) -> None:
+    def discard_state(self, turn: Turn) -> None:
         """Discard the state, because it could not be loaded, or because this broker no longer leads
         the partition. Requests that wait for a decision get NOT_COORDINATOR."""
 
     # --- loading and closing --------------------------------------------------------------
 
-    def load(self, turn: Turn) -> bool:
+    def load_next_part(self, turn: Turn) -> bool:
         """Load the next part of the coordinator's state from its log. Returns whether there is
         more. Raises CorruptLogError when the log is damaged."""
         if self.phase is not ShardPhase.LOADING or self._loading is None:
@@ -185,7 +185,7 @@ class Shard(ABC):
     def _fail_loading(self, turn: Turn, problem: str) -> None:
         self.phase = ShardPhase.FAILED
         self._loading = None
-        self.discard(turn)
+        self.discard_state(turn)
         what = f"the coordinator's state in {self.log.tp} cannot be loaded"
         turn.trace(traces.Warned(f"{what}, so its requests are refused: {problem}"))
         self._serve_waiting(turn)
@@ -194,12 +194,12 @@ class Shard(ABC):
         """Close the shard, because this broker no longer leads the partition. Waiting requests get
         NOT_COORDINATOR."""
         self.phase = ShardPhase.CLOSED
-        self.discard(turn)
+        self.discard_state(turn)
         self._serve_waiting(turn)
 
     # --- requests -------------------------------------------------------------------------
 
-    def serve(
+    def serve_when_loaded(
         self,
         turn: Turn,
         handle: Callable[[Turn, Self], None],
@@ -267,7 +267,7 @@ class Shard(ABC):
             )
         try:
             if producer is not None:
-                self.log.check_producer(producer)
+                self.log.check_producer_epoch(producer)
             base_offset = self.log.append(turn, batch)
         except ApiError as error:
             raise ApiError(_ERRORS.get(error.code, error.code), error.message) from error
@@ -281,7 +281,7 @@ class Shard(ABC):
         if end_offset <= self.log.high_watermark:
             done(turn, ErrorCode.NONE)
             return
-        waiter = CommitTimeout(done)
+        waiter = PendingCommit(done)
         self.deadlines.add(turn, self.commit_timeout_ms, waiter)
 
         def on_committed(later: Turn, error: ErrorCode) -> None:

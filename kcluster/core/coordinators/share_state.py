@@ -79,7 +79,7 @@ class ShareStateShard(Shard):
     def on_loaded(self, turn: Turn, took_ms: int) -> None:
         """Do nothing, because the states need no timers."""
 
-    def discard(self, turn: Turn) -> None:
+    def discard_state(self, turn: Turn) -> None:
         self.states.clear()
 
     # --- commands -------------------------------------------------------------------------
@@ -100,10 +100,10 @@ class ShareStateShard(Shard):
             except ApiError as error:
                 results.append(ShareCommandResult(error.code))
 
-        def on_committed(later: Turn, error: ErrorCode) -> None:
+        def deliver_results(later: Turn, error: ErrorCode) -> None:
             done(later, [ShareCommandResult(error)] * len(results) if error else results)
 
-        self.when_committed(turn, self.log.log_end_offset, on_committed)
+        self.when_committed(turn, self.log.log_end_offset, deliver_results)
 
     def _execute_command(self, turn: Turn, command: Command) -> ShareSnapshotValue | None:
         key = command.key
@@ -124,7 +124,7 @@ class ShareStateShard(Shard):
         if stored is None:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
         if isinstance(command, Write):
-            check_write(stored, command.snapshot)
+            reject_stale_snapshot(stored, command.snapshot)
             self._store_snapshot(turn, key, command.snapshot)
             return None
         if isinstance(command, Read):
@@ -194,7 +194,7 @@ def _state_version(snapshot: ShareSnapshotValue) -> DecisionPosition:
     return snapshot.state_epoch, snapshot.decision_offset
 
 
-def check_write(stored: ShareSnapshotValue, snapshot: ShareSnapshotValue) -> None:
+def reject_stale_snapshot(stored: ShareSnapshotValue, snapshot: ShareSnapshotValue) -> None:
     """Raise ApiError if `snapshot` is outdated compared with the `stored` one."""
     if _state_version(snapshot) != _state_version(stored):
         raise ApiError(ErrorCode.FENCED_STATE_EPOCH)

@@ -11,12 +11,12 @@ files:
     unfinished_transactions             which transactions are open
     transaction_index                   which transactions were aborted
     validation, follower_validation, scan   checks of batches: produced, replicated, on disk
-    syncs                               what is durable, and the syncs that are under way
+    fsyncs                              what is durable, and the syncs that are under way
     reading, timestamps                 read batches by offset; find records by timestamp
     truncation, retention               remove the last batches; delete the first segments
-    ages                                when records were written, by the cluster's clock
+    write_times                         when records were written, by the cluster's clock
     compaction/                         keep the last record of each key
     recovery/                           open a log after a restart, and repair it
-    restart, damage                     how the last process ended; marks of damaged logs
+    restart_kind, damage                how the last process ended; marks of damaged logs
     checkpoints, partition_metadata     Kafka's small files beside the segments
 """

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.core.turn import Delete, Files, Replace, Turn
+from kcluster.core.turn import Delete, Files, ReplaceFile, Turn
 from kcluster.wire.records.batch_header import Field, size_of
-from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC, check_crc
+from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC, has_valid_crc
 
 FILE_NAME: Final = "partition.damage"
 
@@ -35,7 +35,7 @@ CAUSE_BYTES: Final = 1000
 
 def mark_damaged(turn: Turn, directory: str, cause: str) -> None:
     data = cause.encode("utf-8", "backslashreplace")[:CAUSE_BYTES]
-    turn.disk.append(Replace(f"{directory}/{FILE_NAME}", data, durable=True))
+    turn.disk.append(ReplaceFile(f"{directory}/{FILE_NAME}", data, durable=True))
 
 
 def clear_damage_mark(turn: Turn, directory: str) -> None:
@@ -50,7 +50,7 @@ def read_damage_cause(files: Files, directory: str) -> str | None:
     return files.read(path, 0, CAUSE_BYTES).decode("utf-8", "replace")
 
 
-def is_torn(files: Files, path: str, position: int, end: int, base_offset: int) -> bool:
+def is_torn_write(files: Files, path: str, position: int, end: int, base_offset: int) -> bool:
     """Whether the bytes from `position` to `end` may be an unfinished write: an incomplete batch
     without valid batches after it. A valid batch at `position` would have `base_offset`."""
     header = files.read(path, position, HEADER_BYTES)
@@ -85,7 +85,7 @@ def find_batch_after(files: Files, path: str, position: int, end: int, base_offs
                 and header[Field.LAST_OFFSET_DELTA] >= 0
             ):
                 batch = files.read(path, at + start, size)
-                if len(batch) == size and check_crc(batch, 0, size):
+                if len(batch) == size and has_valid_crc(batch, 0, size):
                     return at + start
             magic_at = chunk.find(MAGIC, magic_at + 1)
         at += max(len(chunk) - HEADER_BYTES + 1, 1)

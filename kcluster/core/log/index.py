@@ -50,12 +50,12 @@ class OffsetIndex:
         self.offsets.append(relative_offset)
         self.positions.append(position)
 
-    def floor(self, relative_offset: int) -> int:
+    def floor_slot(self, relative_offset: int) -> int:
         """Return the number of the last entry at or below `relative_offset`, or -1 if there is
         none."""
         return bisect_right(self.offsets, relative_offset) - 1
 
-    def floor_position(self, position: int) -> int:
+    def slot_for_position(self, position: int) -> int:
         """Return the number of the last entry whose batch begins at or before `position`, or -1 if
         there is none."""
         return bisect_right(self.positions, position) - 1
@@ -65,13 +65,13 @@ class OffsetIndex:
         first = bisect_left(self.positions, position)
         return list(zip(self.offsets[first:], self.positions[first:], strict=True))
 
-    def truncate(self, size: int) -> None:
-        """Keep the entries of batches that begin before the byte position `size`."""
-        keep = bisect_left(self.positions, size)
+    def truncate(self, position: int) -> None:
+        """Keep the entries of batches that begin before the byte position `position`."""
+        keep = bisect_left(self.positions, position)
         del self.offsets[keep:]
         del self.positions[keep:]
 
-    def encode(self) -> bytes:
+    def encode_file(self) -> bytes:
         columns = array("I", bytes(OFFSET_ENTRY_BYTES * len(self.offsets)))
         columns[0::2] = self.offsets
         columns[1::2] = self.positions
@@ -81,8 +81,8 @@ class OffsetIndex:
 
     @classmethod
     def decode(cls, data: bytes) -> OffsetIndex | None:
-        """Parse an offset index file. Returns None if `data` cannot be the result of `encode`; the
-        index must then be rebuilt."""
+        """Parse an offset index file. Returns None if `data` cannot be the result of `encode_file`;
+        the index must then be rebuilt."""
         if len(data) % OFFSET_ENTRY_BYTES:
             return None
         columns = array("I", data)
@@ -114,7 +114,7 @@ class TimeIndex:
             timestamps.append(timestamp)
             self.offsets.append(relative_offset)
 
-    def floor(self, timestamp: int) -> int:
+    def slot_before(self, timestamp: int) -> int:
         """Return the number of the last entry below `timestamp`, or -1 if there is none. All
         records up to its offset are older."""
         return bisect_left(self.timestamps, timestamp) - 1
@@ -125,7 +125,7 @@ class TimeIndex:
         del self.timestamps[keep:]
         del self.offsets[keep:]
 
-    def encode(self, timestamp: int = NO_TIMESTAMP, relative_offset: int = 0) -> bytes:
+    def encode_file(self, timestamp: int = NO_TIMESTAMP, relative_offset: int = 0) -> bytes:
         """Return the content of the time index file. An entry for the segment's largest `timestamp`
         is added, as Kafka does for sealed segments."""
         longs, ints = array("q", self.timestamps), array("I", self.offsets)
@@ -144,7 +144,7 @@ class TimeIndex:
 
     @classmethod
     def decode(cls, data: bytes) -> TimeIndex | None:
-        """Parse a time index file. Returns None if `data` cannot be the result of `encode`."""
+        """Parse a time index file. Returns None if `data` cannot be the result of `encode_file`."""
         if len(data) % TIME_ENTRY_BYTES:
             return None
         columns = array("I", data)

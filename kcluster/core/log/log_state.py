@@ -18,14 +18,14 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core import traces
+from kcluster.core.log.fsyncs import FsyncTracker
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.producer_snapshots import ProducerSnapshots
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
 from kcluster.core.log.segments import Segments
-from kcluster.core.log.syncs import LogSyncs
-from kcluster.core.turn import Append, Buffer, Files, Replace, SyncCompleted, Turn
+from kcluster.core.turn import AppendToFile, Buffer, Files, ReplaceFile, SyncCompleted, Turn
 from kcluster.wire.records.batch_header import Field, Header
 from kcluster.wire.records.batches import CONTROL
 from kcluster.wire.records.markers import read_marker
@@ -35,7 +35,7 @@ class StagedAppend(msgspec.Struct):
     """A write to a segment that is queued but has not returned yet, and where the log ends after
     it."""
 
-    append: Append
+    append: AppendToFile
     segment: Segment
     end_position: int
     end_offset: int
@@ -47,7 +47,7 @@ class UnfinishedSwap(Protocol):
 
     def cancel(self, turn: Turn) -> None: ...
 
-    def synced(self, event: SyncCompleted) -> bool: ...
+    def on_synced(self, event: SyncCompleted) -> bool: ...
 
 
 class LogWatcher(Protocol):
@@ -111,7 +111,7 @@ class LogState:
         self.losses = 0
         """How often segments were removed or truncated. It invalidates a running compaction."""
         self._staged: list[StagedAppend] = []  # unfinished appends of this turn, in order
-        self.syncs = LogSyncs(self, sync_tokens or count(1))
+        self.syncs = FsyncTracker(self, sync_tokens or count(1))
 
     def __repr__(self) -> str:
         return f"PartitionLog({self.tp}, {self.log_start_offset}..{self.log_end_offset})"
@@ -180,16 +180,16 @@ class LogState:
             sealed.indexes.write(turn)
             sealed.aborted.write(turn)
             self.syncs.sync_segment(turn, sealed)
-        self.take_snapshot(turn)
+        self.snapshot_producers(turn)
         segment = self.new_segment(turn, self.log_end_offset)
         self.chain.add(segment)
         self.note_log_start(self)
         if creates_file:
-            turn.disk.append(Replace(segment.path, b""))
+            turn.disk.append(ReplaceFile(segment.path, b""))
         turn.trace(traces.SegmentRolled(*self.tp, segment.base_offset))
         return segment
 
-    def take_snapshot(self, turn: Turn) -> None:
+    def snapshot_producers(self, turn: Turn) -> None:
         """Write the producers' state at the log end. Recovery and truncation start from it."""
         self.snapshots.write(turn, self.log_end_offset, self.producers)
 
@@ -212,7 +212,7 @@ class LogState:
         many syncs. `flush` makes the file durable before the records. If it is lost before that,
         recovery rebuilds it from the records, which it reads anyway."""
         path = f"{self.directory}/{EPOCHS_FILE}"
-        turn.disk.append(Replace(path, self.epochs.encode(), durable))
+        turn.disk.append(ReplaceFile(path, self.epochs.encode(), durable))
         if durable:
             self.epochs.is_dirty = False
 

@@ -13,22 +13,22 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.core.log import ages, reading, retention, timestamps, truncation
+from kcluster.core.log import reading, retention, timestamps, truncation, write_times
 from kcluster.core.log.follower_validation import check_pushed_batches
 from kcluster.core.log.log_state import LogState, StagedAppend
 from kcluster.core.log.producers import SEQUENCE_MASK
 from kcluster.core.log.reading import ReadResult
 from kcluster.core.log.recovery.recovery import LogRecovery
-from kcluster.core.log.restart import Restart
+from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.validation import validate_batch
-from kcluster.core.turn import Append, Buffer, Turn
+from kcluster.core.turn import AppendToFile, Buffer, Turn
 from kcluster.errors import ApiError, ErrorCode, errno_name
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 from kcluster.wire.records.batches import HEADER, TRANSACTIONAL, patch_header
 from kcluster.wire.records.markers import read_marker
 
-__all__ = ["LogAppendInfo", "PartitionLog", "ReadResult", "Restart"]
+__all__ = ["LogAppendInfo", "PartitionLog", "ReadResult", "RestartKind"]
 
 
 class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
@@ -50,7 +50,7 @@ class PartitionLog(LogState):
     def open(
         self,
         turn: Turn,
-        restart: Restart,
+        restart: RestartKind,
         *,
         recovery_point: int = 0,
         log_start_offset: int = -1,
@@ -70,13 +70,13 @@ class PartitionLog(LogState):
         have ended, `flushed_end` is the recovery point for the checkpoint."""
         if self.failure:
             return
-        self.checkpoint(turn)
+        self.save_indexes_and_epochs(turn)
         self.chain.active.aborted.write(turn)
         if self.log_end_offset not in self.snapshots.offsets and len(self.producers):
-            self.take_snapshot(turn)
+            self.snapshot_producers(turn)
         self.syncs.flush(turn)
 
-    def checkpoint(self, turn: Turn) -> None:
+    def save_indexes_and_epochs(self, turn: Turn) -> None:
         """Write the indexes of the active segment, and of those whose index files are damaged."""
         if self.failure:
             return
@@ -192,7 +192,7 @@ class PartitionLog(LogState):
         size = len(batch)
         segment = self.chain.active
         if segment.should_roll(size, last_offset, max_timestamp, turn, self.config) or (
-            turn.clock.ahead_ms and ages.is_segment_time_over(self, turn, max_timestamp)
+            turn.clock.ahead_ms and write_times.has_segment_ms_passed(self, turn, max_timestamp)
         ):
             segment = self.roll(turn, creates_file=False)
         is_other_epoch = leader_epoch != self.epochs.latest
@@ -201,8 +201,8 @@ class PartitionLog(LogState):
             # now follows a leader with records of an older epoch.
             self.save_epochs(turn)
         self.last_epoch = leader_epoch
-        append = turn.append(segment.path, segment.size, self, batch)
-        segment.add(last_offset, size, max_timestamp)
+        append = turn.append_to_file(segment.path, segment.size, self, batch)
+        segment.track_batch(last_offset, size, max_timestamp)
         self.log_end_offset = last_offset + 1
         staged = self._staged
         if staged and staged[-1].append is append:
@@ -213,7 +213,7 @@ class PartitionLog(LogState):
 
     # --- the end of an append -------------------------------------------------------------
 
-    def on_written(self, turn: Turn, append: Append) -> None:
+    def on_written(self, turn: Turn, append: AppendToFile) -> None:
         staged = self._staged
         if not staged or staged[0].append is not append:
             # An earlier append has failed, and this one was emptied.
@@ -223,7 +223,7 @@ class PartitionLog(LogState):
         done.segment.trim_position_cache()
         self.written_end = done.end_offset
 
-    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None:
         staged = self._staged
         if not staged or staged[0].append is not append:
             return
@@ -252,7 +252,7 @@ class PartitionLog(LogState):
 
     def expire_producers(self, turn: Turn) -> int:
         since_ms = turn.wall_ms - self.config.producer_id_expiration_ms + 1
-        return self.producers.expire(ages.timestamp_at(self, turn, since_ms))
+        return self.producers.expire(write_times.to_record_timestamp(self, turn, since_ms))
 
     @property
     def last_stable_offset(self) -> int:

@@ -24,9 +24,11 @@ def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
 
     Aborted transactions are added to the indexes of their segments. If segments from offset `upto`
     on lack theirs, only snapshots up to there are used."""
-    log.producers = _newest_snapshot(log, min(log.log_end_offset, upto))
+    log.producers = _load_newest_snapshot(log, min(log.log_end_offset, upto))
     offset = log.producers.end_offset
-    for header, batch in _written_batches(log, offset, min(log.written_end, log.log_end_offset)):
+    for header, batch in _written_producer_batches(
+        log, offset, min(log.written_end, log.log_end_offset)
+    ):
         log.replay_producer(header, batch)
     for header, staged in _staged_batches(log):
         has_producer = header[Field.PRODUCER_ID] >= 0
@@ -37,8 +39,8 @@ def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
 def producers_at(log: LogState, offset: int) -> ProducerStates:
     """Return the state that the producers had when the log ended at `offset`, which is not above
     the written end. Raises CorruptLogError."""
-    producers = _newest_snapshot(log, offset)
-    for header, batch in _written_batches(log, producers.end_offset, offset):
+    producers = _load_newest_snapshot(log, offset)
+    for header, batch in _written_producer_batches(log, producers.end_offset, offset):
         if not header[Field.ATTRIBUTES] & CONTROL:
             producers.update(header, header[Field.BASE_OFFSET], header[Field.MAX_TIMESTAMP])
         elif (marker := read_marker(batch)) is not None:
@@ -46,7 +48,7 @@ def producers_at(log: LogState, offset: int) -> ProducerStates:
     return producers
 
 
-def _newest_snapshot(log: LogState, upto: int) -> ProducerStates:
+def _load_newest_snapshot(log: LogState, upto: int) -> ProducerStates:
     """Return the producers' state in the newest readable snapshot up to offset `upto`; its
     `end_offset` is that of the snapshot. Without one, the state is empty and ends where the first
     segment begins."""
@@ -63,7 +65,7 @@ def _newest_snapshot(log: LogState, upto: int) -> ProducerStates:
     return producers
 
 
-def _written_batches(
+def _written_producer_batches(
     log: LogState, offset: int, end_offset: int
 ) -> Iterator[tuple[Header, Buffer]]:
     """Yield (header, bytes) of the batches in [`offset`, `end_offset`) that have a producer id. The

@@ -11,7 +11,7 @@ from bisect import insort
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.scan import read_file
 from kcluster.core.log.segment import SNAPSHOT, file_name
-from kcluster.core.turn import Delete, Files, Replace, Turn
+from kcluster.core.turn import Delete, Files, ReplaceFile, Turn
 from kcluster.errors import CorruptLogError
 
 
@@ -27,7 +27,7 @@ class ProducerSnapshots:
         """The offsets at which there are snapshots, ascending."""
 
     @property
-    def newest(self) -> int:
+    def newest_offset(self) -> int:
         """The offset of the newest snapshot; -1 for none."""
         return self.offsets[-1] if self.offsets else -1
 
@@ -37,7 +37,7 @@ class ProducerSnapshots:
     def write(
         self, turn: Turn, offset: int, producers: ProducerStates, *, durable: bool = False
     ) -> None:
-        turn.disk.append(Replace(self.path(offset), producers.encode(), durable))
+        turn.disk.append(ReplaceFile(self.path(offset), producers.encode(), durable))
         if offset not in self.offsets:
             insort(self.offsets, offset)
 
@@ -57,7 +57,7 @@ class ProducerSnapshots:
             return None
         path = self.path(offset)
         for operation in reversed(turn.disk):
-            if isinstance(operation, Replace) and operation.path == path:
+            if isinstance(operation, ReplaceFile) and operation.path == path:
                 return ProducerStates.decode(bytes(operation.data))
         return self.read(offset)
 
@@ -67,13 +67,13 @@ class ProducerSnapshots:
 
     def delete_above(self, turn: Turn, end_offset: int) -> None:
         """Delete the snapshots that describe truncated records."""
-        while self.newest > end_offset:
-            self.delete(turn, self.newest)
+        while self.newest_offset > end_offset:
+            self.delete(turn, self.newest_offset)
 
     def delete_below(self, turn: Turn, offset: int) -> None:
-        turn.disk.extend(Delete(path) for path in self.drop_below(offset))
+        turn.disk.extend(Delete(path) for path in self.forget_below(offset))
 
-    def drop_below(self, offset: int) -> list[str]:
+    def forget_below(self, offset: int) -> list[str]:
         """Forget the snapshots below `offset`. Returns their files, which the caller deletes."""
         dropped = [old for old in self.offsets if old < offset]
         del self.offsets[: len(dropped)]

@@ -152,7 +152,7 @@ class ProducerStates:
         repeated one, and None if it is the next one of its producer. Otherwise raises ApiError."""
         known = self._producers.get(producer_id)
         if known is None:
-            self._check_producer_limit()
+            self._check_open_txn_limit()
             # The producer's records may have been deleted by retention, so accept any sequence.
             return None
         epoch = known.epoch
@@ -179,11 +179,11 @@ class ProducerStates:
         are not repeated, so their sequences do not matter. Raises ApiError."""
         known = self._producers.get(producer_id)
         if known is None:
-            self._check_producer_limit()
+            self._check_open_txn_limit()
         elif producer_epoch < known.epoch:
             raise _stale_epoch_error(producer_id, producer_epoch, known.epoch)
 
-    def _check_producer_limit(self) -> None:
+    def _check_open_txn_limit(self) -> None:
         """Raise ApiError when a new producer has to wait until a transaction ends."""
         if len(self.transactions.open) >= self._limit:
             # No other producer may be forgotten to make room. Clients try again after this error,
@@ -236,7 +236,7 @@ class ProducerStates:
         if oldest is not None:
             del self._producers[oldest]
 
-    def reaches_offset(self, offset: int) -> bool:
+    def has_batch_at_or_after(self, offset: int) -> bool:
         """Whether a batch or marker in this state contains `offset` or lies after it."""
         return self.end_offset > offset
 
@@ -255,7 +255,7 @@ class ProducerStates:
 
     # --- transactions ---------------------------------------------------------------------
 
-    def has_transaction(self, producer_id: int, producer_epoch: int) -> bool:
+    def has_verified_transaction(self, producer_id: int, producer_epoch: int) -> bool:
         """Whether the transaction coordinator knows that this log is in the current transaction of
         the producer, so that a batch may be appended to it (TXN-6)."""
         transactions = self.transactions
@@ -349,7 +349,7 @@ class ProducerStates:
                     first_offset,
                 )
         body = struct.pack(">i", len(entries) // _ENTRY.size) + entries
-        body += self.transactions.encode_ended()
+        body += self.transactions.encode_unreplicated()
         return struct.pack(">hI", SNAPSHOT_VERSION, crc32.iscsi(body)) + body
 
     @classmethod
@@ -379,5 +379,5 @@ class ProducerStates:
                 known.batches.append((first, last, end - delta, end, timestamp))
                 producers.end_offset = max(producers.end_offset, end + 1)
         transactions.open = dict(sorted(transactions.open.items(), key=lambda item: item[1]))
-        transactions.decode_ended(data[entries_end:])
+        transactions.load_unreplicated(data[entries_end:])
         return producers

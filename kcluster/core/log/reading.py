@@ -77,7 +77,7 @@ def locate_batches(
         if segment.base_offset >= upto:
             break
         start, base_offset = segment.find_batch(max(offset, segment.base_offset))
-        end, end_offset = _read_limit(segment, upto)
+        end, end_offset = _batch_boundary_before(segment, upto)
         if end <= start:
             break
         if skips_empty and not spans and start < segment.empties_end:
@@ -85,8 +85,8 @@ def locate_batches(
             behind, behind_offset = _skip_empty_batches(segment, start, end)
             if behind > start:
                 has_skipped = True
-                if not segment.is_checked(start, behind):
-                    segment.check_batches(start, behind, base_offset, log.epochs)
+                if not segment.is_range_verified(start, behind):
+                    segment.verify_batches(start, behind, base_offset, log.epochs)
                 start, base_offset = behind, behind_offset
             if start == end:
                 if end_offset < segment.end_offset:
@@ -94,11 +94,11 @@ def locate_batches(
                 continue
         budget = max_bytes - total
         if end - start > budget:
-            end, end_offset = segment.find_boundary(start, start + max(budget, 0))
+            end, end_offset = segment.last_batch_boundary(start, start + max(budget, 0))
             if end - start > budget and (spans or not at_least_one):
                 break
-        if not segment.is_checked(start, end):
-            segment.check_batches(start, end, base_offset, log.epochs)
+        if not segment.is_range_verified(start, end):
+            segment.verify_batches(start, end, base_offset, log.epochs)
         if not spans:
             first_offset = base_offset
         spans.append(FileSpan(segment.path, start, end - start))
@@ -122,7 +122,7 @@ def _skip_empty_batches(segment: Segment, start: int, end: int) -> tuple[int, in
     return end, -1
 
 
-def _read_limit(segment: Segment, upto: int) -> tuple[int, int]:
+def _batch_boundary_before(segment: Segment, upto: int) -> tuple[int, int]:
     """Return (position, offset) of the last batch boundary at or before the offset `upto`."""
     if upto >= segment.end_offset:
         return segment.written_size, segment.end_offset
@@ -180,7 +180,7 @@ def verify_segment(log: LogState, base_offset: int) -> None:
         if segment.base_offset == base_offset and segment.unchecked_size:
             end = min(segment.unchecked_size, segment.written_size)
             try:
-                segment.check_batches(0, end, base_offset, log.epochs)
+                segment.verify_batches(0, end, base_offset, log.epochs)
             except CorruptLogError as error:
                 log.mark_failed(str(error), is_damage=True)
                 raise

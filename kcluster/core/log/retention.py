@@ -6,7 +6,7 @@ with the next regular check (`apply_retention`). The log start never passes the 
 because another replica may not have the uncommitted records.
 
     log start moves --> segments leave the log --> log start is on disk --> files are renamed
-                                                    (`Checkpoints`)          (`delete_files`)
+                                                    (`Checkpoints`)       (`delete_dropped_files`)
 
 This order matters if the broker is killed in between. If a log lacks its first segments, and the
 checkpointed log start does not explain it, the log counts as damaged.
@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kcluster.core import traces
-from kcluster.core.log import ages
+from kcluster.core.log import write_times
 from kcluster.core.log.producer_replay import producers_at
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import DELETED, Segment
@@ -61,13 +61,15 @@ def accept_missing_first_segments(log: LogState) -> None:
     log.note_log_start(log)
 
 
-def apply_retention(log: LogState, turn: Turn, *, decides: bool = True) -> list[int]:
+def apply_retention(log: LogState, turn: Turn, *, may_advance_start: bool = True) -> list[int]:
     """Delete the segments below the log start offset, and return their base offsets. With
-    `decides`, first move the log start past the records that are too old or exceed the size
-    limit."""
+    `may_advance_start`, first move the log start past the records that are too old or exceed the
+    size limit."""
     if log.failure:
         return []
-    causes = _retention_causes(log, turn) if decides and log.config.applies_retention else []
+    causes = (
+        _deletion_reasons(log, turn) if may_advance_start and log.config.applies_retention else []
+    )
     if causes:
         end_offset = log.chain.items[len(causes) - 1].end_offset
         _set_log_start(log, turn, max(log.log_start_offset, end_offset))
@@ -98,18 +100,18 @@ def _drop_below_start(log: LogState, turn: Turn, causes: Sequence[str] = ()) -> 
     return bases
 
 
-def delete_files(log: LogState, turn: Turn) -> None:
+def delete_dropped_files(log: LogState, turn: Turn) -> None:
     """Delete the files of removed segments. Call this only when the new log start is on disk, or is
     written earlier in this turn."""
     if log.dropped_files:
         paths, log.dropped_files = log.dropped_files, []
         for path in paths:
-            turn.rename(path, path + DELETED)
+            turn.rename_file(path, path + DELETED)
         due = FileDeletionDue(tuple(path + DELETED for path in paths))
-        turn.after(log.config.file_delete_delay_ms, due)
+        turn.set_timer(log.config.file_delete_delay_ms, due)
 
 
-def _retention_causes(log: LogState, turn: Turn) -> list[str]:
+def _deletion_reasons(log: LogState, turn: Turn) -> list[str]:
     """Return why each of the oldest segments must be deleted: one reason for each, oldest first."""
     causes: list[str] = []
     excess = log.size_bytes - log.config.retention_bytes
@@ -128,7 +130,7 @@ def _retention_causes(log: LogState, turn: Turn) -> list[str]:
 
 def _is_expired(log: LogState, segment: Segment, turn: Turn) -> bool:
     retention_ms = log.config.retention_ms
-    return 0 <= retention_ms < turn.wall_ms - ages.last_write_ms(log, turn, segment)
+    return 0 <= retention_ms < turn.wall_ms - write_times.last_write_ms(log, turn, segment)
 
 
 def _set_log_start(log: LogState, turn: Turn, offset: int) -> None:
@@ -142,7 +144,7 @@ def _set_log_start(log: LogState, turn: Turn, offset: int) -> None:
 def _drop_oldest_segment(log: LogState, turn: Turn, cause: str) -> None:
     segment = log.chain.drop_first()
     # The snapshots go last: if a crash or a power failure leaves the segment, it still needs them.
-    log.dropped_files += [*segment.paths(), *log.snapshots.drop_below(segment.end_offset)]
+    log.dropped_files += [*segment.paths(), *log.snapshots.forget_below(segment.end_offset)]
     # Later segments may be synced already, and no further sync would raise `flushed_end`.
     log.syncs.update_flushed_end(max(log.syncs.flushed_end, segment.end_offset))
     turn.trace(traces.SegmentDeleted(*log.tp, segment.base_offset, segment.size, cause))

@@ -14,7 +14,13 @@ from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.turn import Files
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field, Header
-from kcluster.wire.records.batches import HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC, check_crc
+from kcluster.wire.records.batches import (
+    HEADER,
+    HEADER_BYTES,
+    LENGTH_OVERHEAD,
+    MAGIC,
+    has_valid_crc,
+)
 
 CHECK_BYTES: Final = 1 << 20
 """How much is read from the file at a time."""
@@ -60,7 +66,7 @@ def checked_batches(
         header: Header = unpack_from(chunk, at)
         if header[Field.MAGIC_BYTE] != MAGIC or size < HEADER_BYTES or at + size > len(chunk):
             raise CorruptLogError(f"{path}: there is no complete batch at {position}")
-        if not check_crc(chunk, at, size):
+        if not has_valid_crc(chunk, at, size):
             raise CorruptLogError(f"{path}: wrong CRC of the batch at {position}")
         offset, epoch = header[Field.BASE_OFFSET], header[Field.LEADER_EPOCH]
         last_offset = offset + header[Field.LAST_OFFSET_DELTA]

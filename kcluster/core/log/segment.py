@@ -102,7 +102,7 @@ class Segment:
 
     # --- appending ------------------------------------------------------------------------
 
-    def add(self, last_offset: int, size: int, max_timestamp: int) -> None:
+    def track_batch(self, last_offset: int, size: int, max_timestamp: int) -> None:
         """Update the segment's size, end offset and indexes for a new batch of `size` bytes. The
         caller writes the batch to the file."""
         position = self.size
@@ -118,7 +118,7 @@ class Segment:
         self, size: int, last_offset: int, max_timestamp: int, turn: Turn, config: LogConfig
     ) -> bool:
         """Whether a batch of `size` bytes belongs in a new segment (`shouldRoll` in Kafka). Moves
-        of the cluster's clock do not count here: see `ages.is_segment_time_over`."""
+        of the cluster's clock do not count here: see `write_times.has_segment_ms_passed`."""
         if not self.size:
             return False
         if (
@@ -228,11 +228,11 @@ class Segment:
                 return position, header[Field.BASE_OFFSET]
         return end, self.end_offset
 
-    def find_boundary(self, start: int, end: int) -> tuple[int, int]:
+    def last_batch_boundary(self, start: int, end: int) -> tuple[int, int]:
         """Return (position, offset) of the last batch boundary between the file positions `start`
         (exclusive) and `end` (inclusive). If the first batch reaches beyond `end`, return the end
         of that batch."""
-        walk = self.indexes.position_before(end, start)
+        walk = self.indexes.last_indexed_position(end, start)
         for position, header in self.headers(walk, self.written_size):
             if position + size_of(header) > end:
                 if position > start:
@@ -262,7 +262,7 @@ class Segment:
 
     # --- checking -------------------------------------------------------------------------
 
-    def is_checked(self, start: int, end: int) -> bool:
+    def is_range_verified(self, start: int, end: int) -> bool:
         """Whether the batches in the bytes [start, end) have been checked for damage, or need no
         such check."""
         end = min(end, self.unchecked_size)
@@ -271,7 +271,7 @@ class Segment:
         number = bisect_right(self._checked, (start, self.unchecked_size)) - 1
         return number >= 0 and self._checked[number][1] >= end
 
-    def check_batches(self, start: int, end: int, base_offset: int, epochs: LeaderEpochs) -> None:
+    def verify_batches(self, start: int, end: int, base_offset: int, epochs: LeaderEpochs) -> None:
         """Check the batches in the bytes [start, end); the first has `base_offset`. Raises
         CorruptLogError."""
         for _ in checked_batches(self.files, self.path, (start, end), base_offset, epochs):

@@ -21,7 +21,7 @@ from kcluster.core.log.index import (
     TimeIndex,
 )
 from kcluster.core.log.scan import read_file
-from kcluster.core.turn import Delete, Replace, Turn
+from kcluster.core.turn import Delete, ReplaceFile, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
 from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC
@@ -83,14 +83,14 @@ class SegmentIndexes:
     # --- the indexes in memory ------------------------------------------------------------
 
     @property
-    def offsets(self) -> OffsetIndex:
+    def offset_index(self) -> OffsetIndex:
         if self._offsets is None:
             self._load()
         assert self._offsets is not None
         return self._offsets
 
     @property
-    def times(self) -> TimeIndex:
+    def time_index(self) -> TimeIndex:
         if self._times is None:
             self._load()
         assert self._times is not None
@@ -109,7 +109,7 @@ class SegmentIndexes:
         self._bytes_since_entry += size
 
     def _add_entries(self, last_offset: int, position: int) -> None:
-        base_offset, offsets, times = self._segment.base_offset, self.offsets, self.times
+        base_offset, offsets, times = self._segment.base_offset, self.offset_index, self.time_index
         offsets.append(last_offset - base_offset, position)
         times.append_if_later(self.max_timestamp, self.max_timestamp_offset - base_offset)
         self._bytes_since_entry = 0
@@ -126,8 +126,8 @@ class SegmentIndexes:
     def truncate(self, size: int, end_offset: int) -> None:
         """Remove the entries of the batches from position `size` on. Call this before the segment
         is truncated, and then `restore_append_state` if `max_timestamp_offset` was removed."""
-        self.offsets.truncate(size)
-        self.times.truncate(end_offset - self._segment.base_offset)
+        self.offset_index.truncate(size)
+        self.time_index.truncate(end_offset - self._segment.base_offset)
 
     def largest_timestamp(self) -> tuple[int, int]:
         """Return (largest timestamp, last offset of its batch), or (-1, base offset) without
@@ -141,21 +141,21 @@ class SegmentIndexes:
     def position_for(self, offset: int) -> int:
         """Return the position of the last indexed and written batch that ends at or before
         `offset`, or 0 if there is none."""
-        index = self.offsets
+        index = self.offset_index
         # The index may already have entries of batches that are not written yet.
-        last_written = index.floor_position(self._segment.written_size - 1)
-        number = min(index.floor(offset - self._segment.base_offset), last_written)
+        last_written = index.slot_for_position(self._segment.written_size - 1)
+        number = min(index.floor_slot(offset - self._segment.base_offset), last_written)
         if number < 0:
             return 0
         if not self._verify_offset_entry(number):
             return self.position_for(offset)
         return index.positions[number]
 
-    def position_before(self, end: int, start: int) -> int:
+    def last_indexed_position(self, end: int, start: int) -> int:
         """Return the position of the last indexed batch that begins in (`start`, `end`], which are
         positions, or `start` for none."""
-        index = self.offsets
-        number = index.floor_position(end)
+        index = self.offset_index
+        number = index.slot_for_position(end)
         if number < 0 or index.positions[number] <= start:
             return start
         position = index.positions[number]
@@ -163,21 +163,21 @@ class SegmentIndexes:
             # This process has written the batch, or the entry matches it. The caller reads its
             # header in any case.
             return position
-        return self.position_before(end, start)
+        return self.last_indexed_position(end, start)
 
-    def search_start_for(self, timestamp: int) -> int:
+    def search_start_offset(self, timestamp: int) -> int:
         """Return an offset below which all records are older than `timestamp`."""
-        number = self.times.floor(timestamp)
+        number = self.time_index.slot_before(timestamp)
         if number < 0:
             return self._segment.base_offset
         if not self._verify_time_entry(number):
-            return self.search_start_for(timestamp)
-        return self._segment.base_offset + self.times.offsets[number]
+            return self.search_start_offset(timestamp)
+        return self._segment.base_offset + self.time_index.offsets[number]
 
     def _verify_offset_entry(self, number: int) -> bool:
         """Return whether an entry of the offset index matches the log. If not, rebuild both
         indexes."""
-        segment, index = self._segment, self.offsets
+        segment, index = self._segment, self.offset_index
         position, offset = index.positions[number], segment.base_offset + index.offsets[number]
         data = segment.files.read(segment.path, position, HEADER_BYTES)
         if len(data) == HEADER_BYTES:
@@ -192,7 +192,7 @@ class SegmentIndexes:
     def _verify_time_entry(self, number: int) -> bool:
         """Return whether an entry of the time index matches the log. If not, rebuild both indexes.
         Retention relies on these entries, and damage must not delete records."""
-        segment, index = self._segment, self.times
+        segment, index = self._segment, self.time_index
         timestamp, offset = index.timestamps[number], segment.base_offset + index.offsets[number]
         position, _ = segment.find_batch(offset)
         if position >= segment.unchecked_size:
@@ -251,17 +251,17 @@ class SegmentIndexes:
         if latest_offset >= end_offset and latest > self.max_timestamp:
             self.max_timestamp, self.max_timestamp_offset = latest, latest_offset
         for relative_offset, position in staged:
-            self.offsets.append(relative_offset, position)
+            self.offset_index.append(relative_offset, position)
             self._bytes_since_entry = segment.size - position
-        self._update_is_full(self.offsets, self.times)
+        self._update_is_full(self.offset_index, self.time_index)
 
     def restore_append_state(self, end_position: int) -> None:
         """Recompute the segment's first and largest timestamp, and the bytes since its last index
         entry, which `add` needs. They come from the indexes and the batches after their last
         entries. Batches from position `end_position` on are not read."""
         segment = self._segment
-        self._update_is_full(self.offsets, self.times)
-        offsets, times = self.offsets, self.times
+        self._update_is_full(self.offset_index, self.time_index)
+        offsets, times = self.offset_index, self.time_index
         self.max_timestamp = times.timestamps[-1] if times else NO_TIMESTAMP
         self.max_timestamp_offset = segment.base_offset + (times.offsets[-1] if times else 0)
         start = offsets.positions[-1] if offsets else 0
@@ -282,12 +282,14 @@ class SegmentIndexes:
     def encode(self) -> tuple[bytes, bytes]:
         """Return the contents of the offset index file and of the time index file."""
         relative = self.max_timestamp_offset - self._segment.base_offset
-        return self.offsets.encode(), self.times.encode(self.max_timestamp, relative)
+        return self.offset_index.encode_file(), self.time_index.encode_file(
+            self.max_timestamp, relative
+        )
 
     def write(self, turn: Turn) -> None:
         offsets, times = self.encode()
-        turn.disk.append(Replace(self.offset_path, offsets))
-        turn.disk.append(Replace(self.time_path, times))
+        turn.disk.append(ReplaceFile(self.offset_path, offsets))
+        turn.disk.append(ReplaceFile(self.time_path, times))
         self.has_files = True
         self.is_stale = False
 

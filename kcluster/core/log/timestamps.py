@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.core.log.segment import Segment
 from kcluster.errors import CorruptLogError, RemoteProtocolError
-from kcluster.wire.records import skim
+from kcluster.wire.records import record_summaries
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
 from kcluster.wire.records.compression import TooLargeError
 
@@ -28,7 +28,7 @@ def offset_for_timestamp(log: LogState, timestamp: int) -> tuple[int, int, int] 
             continue
         if segment.indexes.largest_timestamp()[0] < timestamp:
             continue
-        first_offset = max(segment.indexes.search_start_for(timestamp), log.log_start_offset)
+        first_offset = max(segment.indexes.search_start_offset(timestamp), log.log_start_offset)
         start, _ = segment.find_batch(first_offset)
         for position, header in segment.headers(start, segment.written_size):
             if header[Field.MAX_TIMESTAMP] < timestamp or not header[Field.RECORD_COUNT]:
@@ -101,15 +101,15 @@ def _record_timestamps(
     batch with a correct CRC. That record and all later ones of its batch are left out."""
     size = size_of(header)
     end = position + size
-    if not segment.is_checked(position, end):
+    if not segment.is_range_verified(position, end):
         try:
-            segment.check_batches(position, end, header[Field.BASE_OFFSET], log.epochs)
+            segment.verify_batches(position, end, header[Field.BASE_OFFSET], log.epochs)
         except CorruptLogError as error:
             log.mark_failed(str(error), is_damage=True)
             raise
     data = log.files.read(segment.path, position, size)
     with suppress(RemoteProtocolError):
         try:
-            yield from skim.record_timestamps(header, data)
+            yield from record_summaries.record_timestamps(header, data)
         except TooLargeError:
             yield max(header[Field.BASE_OFFSET], log.log_start_offset), header[Field.MAX_TIMESTAMP]

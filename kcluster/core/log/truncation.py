@@ -6,7 +6,7 @@ deleted before an earlier one is truncated, and indexes before the log file they
 A power failure may bring back records that were truncated. That is harmless as long as no other
 records were written in their place. Otherwise the files of one log would have records of two
 histories, and the leader epochs would not show it. So each truncation starts a sync, and a follower
-opens no new stream to its leader before that has ended (`LogSyncs.of_truncation`). A new leader
+opens no new stream to its leader before that has ended (`FsyncTracker.of_truncation`). A new leader
 does not wait.
 """
 
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
-from kcluster.core.turn import Delete, Replace, Truncate, Turn
+from kcluster.core.turn import Delete, ReplaceFile, Truncate, Turn
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
@@ -46,7 +46,7 @@ def truncate_to(log: LogState, turn: Turn, offset: int) -> None:
     log.written_end = min(log.written_end, end_offset)
     log.syncs.on_truncated(min(log.syncs.flushed_end, end_offset))
     log.truncate_staged_appends(segment)
-    _adjust_to_log_end(log, turn)
+    _truncate_epochs_and_producers(log, turn)
     log.syncs.sync_truncation(turn)
 
 
@@ -62,7 +62,7 @@ def truncate_fully(
     turn.disk.extend(Delete(path) for path in log.dropped_files)
     log.dropped_files.clear()
     # An empty file whose name preserves the start offset for the next restart.
-    turn.disk.append(Replace(segment.path, b""))
+    turn.disk.append(ReplaceFile(segment.path, b""))
     log.chain = type(log.chain)(segment)
     log.log_start_offset = log.log_end_offset = log.first_dirty_offset = start_offset
     log.written_end = start_offset
@@ -91,7 +91,7 @@ def undo_failed_write(log: LogState, turn: Turn) -> None:
     _truncate_segment(turn, active, active.written_size, end_offset)
     log.log_end_offset = end_offset
     log.high_watermark = min(log.high_watermark, end_offset)
-    _adjust_to_log_end(log, turn)
+    _truncate_epochs_and_producers(log, turn)
 
 
 def _find_truncation_point(log: LogState, segment: Segment, offset: int) -> tuple[int, int]:
@@ -107,10 +107,12 @@ def _truncate_segment(turn: Turn, segment: Segment, position: int, end_offset: i
         segment.indexes.delete(turn)
     segment.aborted.delete(turn)
     # An empty file is created instead of truncated, because it may not exist yet.
-    turn.disk.append(Truncate(segment.path, position) if position else Replace(segment.path, b""))
+    turn.disk.append(
+        Truncate(segment.path, position) if position else ReplaceFile(segment.path, b"")
+    )
 
 
-def _adjust_to_log_end(log: LogState, turn: Turn) -> None:
+def _truncate_epochs_and_producers(log: LogState, turn: Turn) -> None:
     """Adjust epochs, snapshots and producers to the new log end."""
     end_offset = log.log_end_offset
     log.first_dirty_offset = min(log.first_dirty_offset, end_offset)
@@ -119,7 +121,7 @@ def _adjust_to_log_end(log: LogState, turn: Turn) -> None:
     has_records = end_offset > log.log_start_offset
     log.last_epoch = log.epochs.epoch_of(end_offset - 1) if has_records else -1
     log.snapshots.delete_above(turn, end_offset)
-    if log.producers.reaches_offset(end_offset):
+    if log.producers.has_batch_at_or_after(end_offset):
         rebuild_producers(log)
 
 

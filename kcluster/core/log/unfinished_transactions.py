@@ -76,25 +76,25 @@ class UnfinishedTransactions:
             while ended and ended[-1][0] >= first_offset:
                 ended.pop()
             ended.append((first_offset, marker_offset))
-            self._forget_committed(high_watermark)
+            self._drop_replicated(high_watermark)
         return first_offset, next(iter(self.open.values()), -1)
 
     def first_unstable_offset(self, high_watermark: int) -> int:
         """Return the first offset of all transactions that are not over, but at most
         `high_watermark`."""
-        self._forget_committed(high_watermark)
+        self._drop_replicated(high_watermark)
         first = next(iter(self.open.values()), high_watermark)
         return min(first, self.ended[0][0] if self.ended else first, high_watermark)
 
-    def _forget_committed(self, high_watermark: int) -> None:
+    def _drop_replicated(self, high_watermark: int) -> None:
         ended = self.ended
         while ended and ended[0][1] < high_watermark:
             ended.popleft()
 
-    def encode_ended(self) -> bytes:
+    def encode_unreplicated(self) -> bytes:
         """Encode the transactions whose markers may not be committed yet. This part of a producer
         snapshot is usually empty, and Kafka does not have it."""
         return b"".join(_ENDED.pack(*ended) for ended in self.ended)
 
-    def decode_ended(self, data: bytes) -> None:
+    def load_unreplicated(self, data: bytes) -> None:
         self.ended.extend(_ENDED.iter_unpack(data))

@@ -51,7 +51,7 @@ from kcluster.wire.records.batches import (
     set_max_timestamp,
 )
 from kcluster.wire.records.compression import DecompressionError, TooLargeError
-from kcluster.wire.records.skim import skim_records
+from kcluster.wire.records.record_summaries import skim_records
 
 ZSTD: Final = 4
 NO_PRODUCER: Final = -1
@@ -140,7 +140,7 @@ def _check_records(
         # The log sets the timestamps of this topic.
         return header
     # Clients have the real time. Records from before a jump are older than their timestamps say.
-    earliest = turn.clock.real_ms(turn.wall_ms - config.timestamp_before_max_ms)
+    earliest = turn.clock.to_real_ms(turn.wall_ms - config.timestamp_before_max_ms)
     latest = turn.real_ms + config.timestamp_after_max_ms
     largest = NO_TIMESTAMP
     refused: list[tuple[int, str]] = []

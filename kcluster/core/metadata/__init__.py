@@ -6,7 +6,7 @@ Begin with `records.py`, the changes that are stored, and `image.py`, which repl
     segments           the files of the log, and how it recognizes damage
     snapshot           the file format of a snapshot
     restore            lets the metadata continue after `kcluster snapshot restore`
-    responses          the controller's responses to requests that brokers may repeat
+    response_cache     the controller's responses to requests that brokers may repeat
     features, quotas   the supported features; which quota applies to a client
     acls               keeps the ACLs, and decides what they allow
     credentials        what is kept of a user's password

@@ -121,17 +121,19 @@ class Acls:
             if not sizes[len(acl.name)]:
                 del sizes[len(acl.name)]
 
-    def matching(self, asked: AclFilter) -> list[Acl]:
+    def matching(self, acl_filter: AclFilter) -> list[Acl]:
         """Return the ACLs that match a filter, sorted by resource."""
         candidates: Iterable[Acl] = self._all
         if (
-            asked.name is not None
-            and asked.resource != Resource.ANY
-            and asked.pattern in (Pattern.LITERAL, Pattern.PREFIXED)
+            acl_filter.name is not None
+            and acl_filter.resource != Resource.ANY
+            and acl_filter.pattern in (Pattern.LITERAL, Pattern.PREFIXED)
         ):
             # Most filters are about one name, and a request may have many of them.
-            candidates = self._by_name.get((asked.resource, asked.pattern, asked.name), ())
-        return sorted(acl for acl in candidates if asked.matches(acl))
+            candidates = self._by_name.get(
+                (acl_filter.resource, acl_filter.pattern, acl_filter.name), ()
+            )
+        return sorted(acl for acl in candidates if acl_filter.matches(acl))
 
     def for_resource(self, resource: Resource, name: str) -> list[Acl]:
         """Return the ACLs that apply to one resource, those with its whole name first."""
@@ -225,15 +227,17 @@ class Authorizer:
         )
 
 
-def _is_fully_denied(allowed: Acl, denied: Iterable[Acl]) -> bool:
+def _is_fully_denied(allow_acl: Acl, deny_acls: Iterable[Acl]) -> bool:
     """Whether one of the denying ACLs applies to everything that the other one allows."""
-    if allowed.is_about_all:
-        return any(acl.is_about_all for acl in denied)
-    for acl in denied:
+    if allow_acl.is_about_all:
+        return any(acl.is_about_all for acl in deny_acls)
+    for acl in deny_acls:
         if acl.pattern == Pattern.PREFIXED:
-            if allowed.name.startswith(acl.name):
+            if allow_acl.name.startswith(acl.name):
                 return True
-        elif acl.is_about_all or (allowed.pattern == Pattern.LITERAL and acl.name == allowed.name):
+        elif acl.is_about_all or (
+            allow_acl.pattern == Pattern.LITERAL and acl.name == allow_acl.name
+        ):
             return True
     return False
 

@@ -17,7 +17,7 @@ class ScramMechanism(IntEnum):
     SHA_512 = 2
 
     @property
-    def title(self) -> str:
+    def sasl_name(self) -> str:
         """The name of the SASL mechanism, such as SCRAM-SHA-256."""
         return f"SCRAM-{self.name.replace('_', '-')}"
 

@@ -18,7 +18,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.quotas import Entity
-from kcluster.core.metadata.responses import ResponseCache
+from kcluster.core.metadata.response_cache import ResponseCache
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -41,7 +41,7 @@ class TopicImage(msgspec.Struct):
     id: bytes
     partitions: dict[int, r.PartitionChanged] = msgspec.field(default_factory=dict)
     """The state of each partition by its index; the indexes are 0 to n-1."""
-    group_placement: r.GroupPlacement = r.GroupPlacement.MASKED_HASH
+    group_placement: r.GroupHashScheme = r.GroupHashScheme.MASKED_HASH
 
 
 TOPIC_RESOURCE = 2
@@ -158,7 +158,7 @@ class ClusterImage:
             case r.ProducersFenced():
                 self.fenced_producer_ids_end = record.end_producer_id
             case r.ClockAdvanced():
-                self.clock = self.clock.advanced(record.at_ms, record.by_ms)
+                self.clock = self.clock.with_jump(record.at_ms, record.by_ms)
             case r.FeatureChanged():
                 # Level 0 is kept too: without an entry, a feature has its default level.
                 self.features[record.name] = record.level

@@ -39,7 +39,16 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata import segments, snapshot
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import Warned, WarningKind
-from kcluster.core.turn import Append, Delete, Files, Replace, Sync, SyncCompleted, Truncate, Turn
+from kcluster.core.turn import (
+    AppendToFile,
+    Delete,
+    Files,
+    ReplaceFile,
+    SyncCompleted,
+    SyncFile,
+    Truncate,
+    Turn,
+)
 from kcluster.errors import CorruptLogError, DiskError
 
 DIRECTORY = "__cluster_metadata-0"
@@ -82,7 +91,7 @@ class MetadataLog(msgspec.Struct, eq=False):
     """The committed offset after the running syncs have ended."""
 
     @property
-    def _committed_path(self) -> str:
+    def _committed_offset_path(self) -> str:
         return f"{self.directory}/{COMMITTED_FILE}"
 
     # --- append and commit ----------------------------------------------------------------
@@ -98,17 +107,17 @@ class MetadataLog(msgspec.Struct, eq=False):
         batch = segments.encode_batch(
             records, self.end_offset, self.leader_epoch, self.committed_offset, turn.wall_ms
         )
-        turn.append(self._segment_path(self._segments[-1]), self._size, self, batch)
+        turn.append_to_file(self._segment_path(self._segments[-1]), self._size, self, batch)
         self._size += len(batch)
         self.end_offset += len(records)
         self._tail.extend(records)
 
-    def on_written(self, turn: Turn, append: Append) -> None:
-        if append.path == self._committed_path:
+    def on_written(self, turn: Turn, append: AppendToFile) -> None:
+        if append.path == self._committed_offset_path:
             return
         self._unsynced[append.path] = None
 
-    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None:
         raise DiskError(errno, append.path, "append to the metadata log")
 
     def start_sync(self, turn: Turn) -> None:
@@ -119,7 +128,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         self._sync_target = self.end_offset
         self._syncs_under_way = len(self._unsynced)
         for path in self._unsynced:
-            turn.disk.append(Sync(path, self._sync_target))
+            turn.disk.append(SyncFile(path, self._sync_target))
         self._unsynced = {}
 
     def on_synced(self, turn: Turn, event: SyncCompleted) -> None:
@@ -135,7 +144,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         self.committed_offset = self.image.next_offset = self._sync_target
         offset = self.committed_offset.to_bytes(8, "big")
         content = _COMMITTED.pack(self.committed_offset, crc32.iscsi(offset))
-        turn.append(self._committed_path, 0, self, content)
+        turn.append_to_file(self._committed_offset_path, 0, self, content)
         while self.committed_offset - self._tail_offset > self.tail_records:
             self._tail.popleft()
             self._tail_offset += 1
@@ -156,7 +165,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         if self.committed_offset - self.snapshot_offset < self.snapshot_records:
             return
         path = f"{self.directory}/{snapshot.file_name(self.committed_offset)}"
-        turn.disk.append(Replace(path, snapshot.encode_snapshot(self.image), durable=True))
+        turn.disk.append(ReplaceFile(path, snapshot.encode_snapshot(self.image), durable=True))
         # Operations are carried out in order, and a failure ends the process. So nothing is
         # deleted before the snapshot is on disk.
         if self._previous_snapshot:
@@ -230,13 +239,13 @@ class MetadataLog(msgspec.Struct, eq=False):
 
     def _read_committed_offset(self, turn: Turn) -> int:
         """Read the committed offset from its file. Returns 0 if the file is missing or damaged."""
-        data = self.files.read(self._committed_path, 0, _COMMITTED.size)
+        data = self.files.read(self._committed_offset_path, 0, _COMMITTED.size)
         if len(data) == _COMMITTED.size:
             offset, crc = _COMMITTED.unpack(data)
             if crc32.iscsi(data[:8]) == crc:
                 return int(offset)
-        if self.files.size(self._committed_path) >= 0:
-            text = f"{self._committed_path} is not used: its {len(data)} bytes are damaged"
+        if self.files.size(self._committed_offset_path) >= 0:
+            text = f"{self._committed_offset_path} is not used: its {len(data)} bytes are damaged"
             turn.trace(Warned(text, WarningKind.FILE_IGNORED))
         return 0
 

@@ -66,7 +66,7 @@ class BrokerUnregistered(msgspec.Struct, frozen=True, tag=True):
     broker_epoch: int
 
 
-class GroupPlacement(IntEnum):
+class GroupHashScheme(IntEnum):
     """How the partition of an id is computed from the hash of the id: that of a group in
     `__consumer_offsets`, or a transactional id in `__transaction_state`."""
 
@@ -79,7 +79,7 @@ class GroupPlacement(IntEnum):
 class TopicCreated(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     topic: str
     topic_id: bytes
-    group_placement: GroupPlacement = GroupPlacement.MASKED_HASH
+    group_placement: GroupHashScheme = GroupHashScheme.MASKED_HASH
     """Used only for the topics of coordinators. It never changes while the topic exists."""
 
 
@@ -195,7 +195,7 @@ class FeatureChanged(msgspec.Struct, frozen=True, tag=True):
 
 class RequestAnswered(msgspec.Struct, frozen=True, tag=True):
     """The response to a forwarded request that has changed the metadata. It is the last record of
-    the decision. `responses.py` says what it is for, and what the fields mean."""
+    the decision. `response_cache.py` says what it is for, and what the fields mean."""
 
     broker_id: int
     incarnation: int

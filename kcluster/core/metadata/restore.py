@@ -30,11 +30,11 @@ from kcluster.core.turn import Files, Turn
 from kcluster.errors import CorruptLogError
 
 
-def restored_files(saved: Files, present: Files) -> dict[str, bytes]:
+def build_restored_log(saved: Files, present: Files) -> dict[str, bytes]:
     """Return the files, by path, of a metadata log that has the metadata of the log in `saved` and
     continues after the one in `present`. Raises CorruptLogError when the saved log is damaged."""
     image = MetadataLog(saved, 0).load(Turn())
-    offset = max(image.next_offset, _unused_offset(present))
+    offset = max(image.next_offset, _offset_beyond_log(present))
     image.next_offset = offset + 1
     image.next_producer_id = image.next_offset * PRODUCER_ID_BLOCK
     image.fenced_producer_ids_end = image.next_producer_id
@@ -51,7 +51,7 @@ def restored_files(saved: Files, present: Files) -> dict[str, bytes]:
     }
 
 
-def _unused_offset(files: Files) -> int:
+def _offset_beyond_log(files: Files) -> int:
     """Return an offset that no record of this metadata log has reached. It may be higher than
     necessary when the log is damaged."""
     try:

@@ -33,7 +33,7 @@ from kcluster.wire.records.batches import (
     BatchHeader,
     Record,
     build_batch,
-    check_crc,
+    has_valid_crc,
     read_header,
     read_records,
 )
@@ -77,11 +77,11 @@ def read_segment(
     records: list[r.Record] = []
     position = 0
     while position < len(data):
-        batch = _batch_at(data, position)
+        batch = _valid_header_at(data, position)
         if batch is None or batch.base_offset != base_offset + len(records):
             bad_offset = base_offset + len(records)
             is_known = not is_last or bad_offset < committed
-            if is_known or _is_committed(data, position, bad_offset):
+            if is_known or _later_batch_proves_commit(data, position, bad_offset):
                 raise CorruptLogError(
                     f"{path}: the metadata log is damaged at offset {bad_offset} (byte "
                     f"{position}), in records that were committed"
@@ -107,7 +107,7 @@ def _decode_batch(path: str, data: bytes, position: int) -> list[r.Record]:
         ) from error
 
 
-def _batch_at(data: bytes, position: int) -> BatchHeader | None:
+def _valid_header_at(data: bytes, position: int) -> BatchHeader | None:
     """Return the header of the batch at `position`, if the batch is complete and its CRC is
     correct."""
     if len(data) - position < HEADER_BYTES:
@@ -115,13 +115,13 @@ def _batch_at(data: bytes, position: int) -> BatchHeader | None:
     header = read_header(data, position)
     if header.magic != 2 or not HEADER_BYTES <= header.size <= len(data) - position:
         return None
-    return header if check_crc(data, position, header.size) else None
+    return header if has_valid_crc(data, position, header.size) else None
 
 
-def _is_committed(data: bytes, position: int, offset: int) -> bool:
+def _later_batch_proves_commit(data: bytes, position: int, offset: int) -> bool:
     """Whether a batch after `position` says that `offset` was committed when it was written. Also
     true if a later batch has a correct CRC but cannot be read, because it might say so."""
-    for later in _batches_after(data, position):
+    for later in _batch_positions_after(data, position):
         try:
             first = read_records(data, later)[0]
         except RemoteProtocolError:
@@ -134,13 +134,13 @@ def _is_committed(data: bytes, position: int, offset: int) -> bool:
     return False
 
 
-def _batches_after(data: bytes, position: int) -> Iterator[int]:
+def _batch_positions_after(data: bytes, position: int) -> Iterator[int]:
     """Yield the positions of all valid batches after `position`. Every byte that could be the magic
     byte of a batch is tried, and the CRC decides."""
     magic = data.find(b"\x02", position + 17)
     while magic != -1:
         at = magic - 16
-        batch = _batch_at(data, at)
+        batch = _valid_header_at(data, at)
         if batch is not None and batch.record_count > 0:
             yield at
             magic = data.find(b"\x02", at + batch.size + 16)

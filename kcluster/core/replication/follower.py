@@ -34,9 +34,9 @@ from kcluster.wire.bus.servers import (
     AckEntry,
     DivergeEntry,
     Open,
-    OpenEntry,
+    OpenStreamEntry,
     PushEntry,
-    RefuseEntry,
+    RefusedStream,
 )
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ ENTRIES_PER_OPEN: Final = 1000
 """Maximum number of partitions in one `Open` message."""
 
 
-class OpenRetryDue(Timer, msgspec.Struct):
+class StreamRetryDue(Timer, msgspec.Struct):
     """Timer event: send `Open` again for streams that were refused or got no response."""
 
 
@@ -97,14 +97,14 @@ class IncomingStreams:
         assert state is not None and state.leader >= 0
         self.to_open[replica] = None
 
-    def abandon(self, replica: Replica, turn: Turn) -> None:
+    def report_log_failure(self, replica: Replica, turn: Turn) -> None:
         """Tell the leader that this follower stops replicating a partition because its log has
         failed. The leader would otherwise wait for it as long as it counts as caught up."""
         state = replica.follower
         if state is not None and state.stream:
             turn.send(state.leader, Ack([AckEntry(state.stream, ABANDONED, -1, -1)]))
 
-    def forget(self, replica: Replica) -> None:
+    def stop_following(self, replica: Replica) -> None:
         """Stop following the replica's leader."""
         state = replica.follower
         if state is not None:
@@ -183,7 +183,7 @@ class IncomingStreams:
         if data is not None and entry.base_offset == log.log_end_offset:
             try:
                 if log.log_end_offset == log.log_start_offset:
-                    replica.align_empty_log(turn, data)
+                    replica.start_empty_log_at_batch(turn, data)
                 log.append_as_follower(turn, data)
                 self._taken(replica)
             except CorruptLogError as error:
@@ -215,11 +215,11 @@ class IncomingStreams:
                 replica.log.mark_failed(str(error), is_damage=True)
                 self._taken(replica)
                 continue
-            # `send_pending` opens the stream after the disk operations of this turn, so after the
-            # truncate.
+            # `send_acks_and_opens` opens the stream after the disk operations of this turn, so
+            # after the truncate.
             self._reopen(replica, turn, 0 if was_cut else self._backoff_ms)
 
-    def on_refuse(self, source: int, entries: Sequence[RefuseEntry], turn: Turn) -> None:
+    def on_refuse(self, source: int, entries: Sequence[RefusedStream], turn: Turn) -> None:
         for entry in entries:
             replica = self._replicas.get(entry.stream)
             if replica is None or replica.follower is None or replica.follower.leader != source:
@@ -238,7 +238,7 @@ class IncomingStreams:
             state.needs_ack = True
             self.to_ack[replica] = None
 
-    def send_pending(self, turn: Turn) -> None:
+    def send_acks_and_opens(self, turn: Turn) -> None:
         """Send all due acknowledgements and `Open` messages, after the writes of this turn."""
         if self.to_ack:
             self._send_acks(turn)
@@ -252,7 +252,7 @@ class IncomingStreams:
             if state is None or not state.needs_ack or replica.offline or not state.stream:
                 continue
             state.needs_ack = False
-            position = replica.update_watermarks(turn)
+            position = replica.adopt_leader_watermarks(turn)
             high_watermark, log_start = state.leader_high_watermark, state.leader_log_start
             entry = AckEntry(state.stream, position, high_watermark, log_start)
             acks.setdefault(state.leader, []).append(entry)
@@ -261,13 +261,13 @@ class IncomingStreams:
             turn.send(leader, Ack(entries))
 
     def _send_opens(self, turn: Turn) -> None:
-        opens: dict[int, list[OpenEntry]] = {}
+        opens: dict[int, list[OpenStreamEntry]] = {}
         to_open, self.to_open = self.to_open, {}
         for replica in to_open:
             state = replica.follower
             if state is None or state.leader < 0 or replica.offline:
                 continue
-            if replica.log.syncs.of_truncation or not replica.may_acknowledge_all(turn):
+            if replica.log.syncs.of_truncation or not replica.ensure_flushed_for_ack(turn):
                 # The leader relies on the position in `Open`. So wait until everything is synced
                 # (flush.messages=1), and until truncated records cannot reappear after a crash.
                 self.to_open[replica] = None
@@ -284,7 +284,7 @@ class IncomingStreams:
             log = replica.log
             partition = replica.topic_id, replica.tp.partition
             position = log.log_end_offset, log.last_epoch, log.log_start_offset
-            entry = OpenEntry(*partition, state.stream, replica.leader_epoch, *position)
+            entry = OpenStreamEntry(*partition, state.stream, replica.leader_epoch, *position)
             opens.setdefault(state.leader, []).append(entry)
         for leader, entries in opens.items():
             for first in range(0, len(entries), ENTRIES_PER_OPEN):
@@ -326,4 +326,4 @@ class IncomingStreams:
     def _start_retry_timer(self, turn: Turn) -> None:
         if self._unsettled and not self._is_armed:
             self._is_armed = True
-            turn.after(min(self._backoff_ms, OPEN_RETRY_MS) // 2 + 1, OpenRetryDue())
+            turn.set_timer(min(self._backoff_ms, OPEN_RETRY_MS) // 2 + 1, StreamRetryDue())

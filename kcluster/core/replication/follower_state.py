@@ -36,7 +36,7 @@ class FollowerState(msgspec.Struct, eq=False):
     fetches: dict[FetchWaiter, None] = {}
     """Consumers that read from this follower and wait for new records (KIP-392)."""
 
-    def resign(self) -> list[FetchWaiter]:
+    def take_waiting_fetches(self) -> list[FetchWaiter]:
         """Stop following. Returns the fetches that wait here, which must be woken."""
         waiters = list(self.fetches)
         self.fetches.clear()

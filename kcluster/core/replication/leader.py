@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from kcluster.core.purgatory import OffsetQueue
+from kcluster.core.purgatory import OffsetWaitQueue
 from kcluster.core.replication.progress import NEVER, FollowerProgress
 from kcluster.core.turn import Buffer
 from kcluster.errors import ErrorCode
@@ -59,7 +59,7 @@ REFUSED_PAUSE_MS: Final = 500
 class BrokerMembership(Protocol):
     """What a leader needs to know about other brokers. All values come from one image."""
 
-    def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
+    def isr_eligible_epoch(self, broker_id: int, incarnation: int) -> int:
         """Return the broker epoch if the broker may join an ISR, otherwise -1. It may if its
         process with the number `incarnation` is registered, unfenced and not shutting down
         (KIP-841, KIP-903)."""
@@ -103,7 +103,7 @@ class LeaderState:
         self.epoch_start_offset = log.log_end_offset
         self.position = log.acknowledgeable_end
         """Exclusive end of the records that this leader counts for itself and pushes.
-        `update_position` sets it to the log's `acknowledgeable_end` at the end of a turn."""
+        `set_own_end_offset` sets it to the log's `acknowledgeable_end` at the end of a turn."""
         self.followers = {
             id: FollowerProgress(id, caught_up_ms=now_ms if id in self.isr else NEVER)
             for id in self.replicas
@@ -114,11 +114,11 @@ class LeaderState:
         earlier records get them from here, without reading the file."""
         self.tail_base = -1
         self._is_tail_joined = False
-        self.waiting_for_commit = OffsetQueue()
+        self.waiting_for_commit = OffsetWaitQueue()
         """Produce requests with acks=all. They wait for the high watermark."""
-        self.waiting_for_write = OffsetQueue()
+        self.waiting_for_write = OffsetWaitQueue()
         """Produce requests with acks=1. They wait for this leader's own position."""
-        self.deletions = OffsetQueue()
+        self.deletions = OffsetWaitQueue()
         """DeleteRecords requests. They wait for the low watermark."""
         self.fetches: dict[FetchWaiter, None] = {}
         self.pause_until_ms = 0
@@ -182,7 +182,7 @@ class LeaderState:
 
     # --- positions and the high watermark -------------------------------------------------
 
-    def update_position(self, position: int, now_ms: int) -> None:
+    def set_own_end_offset(self, position: int, now_ms: int) -> None:
         """Set the leader's own position, the end offset of the records that it has stored, after it
         has risen. Followers at the old position count as caught up until now."""
         before = self.position
@@ -210,7 +210,7 @@ class LeaderState:
                 or (
                     follower.stream is not None
                     and follower.is_caught_up(self.position, now_ms, lag_max_ms)
-                    and members.eligible_epoch(id, follower.incarnation) >= 0
+                    and members.isr_eligible_epoch(id, follower.incarnation) >= 0
                 )
             ):
                 high_watermark = follower.log_end
@@ -220,15 +220,15 @@ class LeaderState:
         self.log.set_high_watermark(high_watermark)
         return True
 
-    def is_held_back_by_others(self, acknowledged: FollowerProgress) -> bool:
+    def waits_for_other_follower(self, acked_by: FollowerProgress) -> bool:
         """Return whether another follower holds the high watermark back, so that the
-        acknowledgement of the follower `acknowledged` needs no further processing. It is False
+        acknowledgement of the follower `acked_by` needs no further processing. It is False
         while DeleteRecords requests wait, or a replica is outside the ISR."""
         if self.deletions.entries or len(self.maximal_isr) < len(self.replicas):
             return False
         high_watermark = self.log.high_watermark
         for follower in self.followers.values():
-            if follower.log_end <= high_watermark and follower is not acknowledged:
+            if follower.log_end <= high_watermark and follower is not acked_by:
                 return True
         return False
 
@@ -239,7 +239,7 @@ class LeaderState:
         for id, follower in self.followers.items():
             if is_alive(id):
                 stream = follower.stream
-                lowest = min(lowest, stream.log_start_offset if stream is not None else -1)
+                lowest = min(lowest, stream.follower_log_start if stream is not None else -1)
         return lowest
 
     # --- the ISR --------------------------------------------------------------------------
@@ -267,7 +267,7 @@ class LeaderState:
     ) -> bool:
         if self.proposal is not None or now_ms < self.pause_until_ms:
             return False
-        epoch = members.eligible_epoch(follower.broker_id, follower.incarnation)
+        epoch = members.isr_eligible_epoch(follower.broker_id, follower.incarnation)
         if epoch < 0:
             # INV-10: the position must come from the incarnation that is registered.
             return False
@@ -290,7 +290,7 @@ class LeaderState:
         self.maximal_isr = frozenset((*self.isr, *isr))
         return True
 
-    def isr_change_to_send(self, now_ms: int) -> IsrChange | None:
+    def poll_isr_change(self, now_ms: int) -> IsrChange | None:
         """Return the proposed ISR change for an AlterPartition request if it is new or its response
         is overdue, otherwise None."""
         proposal = self.proposal

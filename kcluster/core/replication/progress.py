@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 if TYPE_CHECKING:
-    from kcluster.core.replication.stream import PushStream
+    from kcluster.core.replication.push_stream import PushStream
 
 NEVER: Final = -(1 << 62)
 """A time in ms that is earlier than all others."""

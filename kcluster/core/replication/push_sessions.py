@@ -32,7 +32,7 @@ import msgspec
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.replication.leader import JOINED_BYTES, LeaderState
-from kcluster.core.replication.stream import FollowerBroker, PushStream
+from kcluster.core.replication.push_stream import FollowerBroker, PushStream
 from kcluster.core.replication.throttle import Throttles
 from kcluster.core.turn import Buffer, Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
@@ -41,13 +41,13 @@ from kcluster.wire.bus.servers import (
     AckEntry,
     Diverge,
     DivergeEntry,
-    OpenEntry,
+    OpenStreamEntry,
     Push,
     PushEntry,
     Refuse,
-    RefuseEntry,
+    RefusedStream,
 )
-from kcluster.wire.records.walk import has_empty_batch_before, trim_empty_batch
+from kcluster.wire.records.batch_rewriting import is_empty_batch_before, trim_empty_batch
 
 if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog
@@ -58,7 +58,7 @@ PROBE_MS: Final = 500
 """How long the last push of a stream may be unacknowledged before the leader sends a probe."""
 
 
-class PushWatermarks(Timer, msgspec.Struct):
+class WatermarksDue(Timer, msgspec.Struct):
     """The timer for pushing changed high watermarks or log start offsets to followers when there
     were no new records to send them with."""
 
@@ -93,7 +93,8 @@ class OutgoingStreams:
 
     # --- opening and closing --------------------------------------------------------------
 
-    def open(self, source: int, incarnation: int, entry: OpenEntry, replica: Replica, turn: Turn
+    def open(
+        self, source: int, incarnation: int, entry: OpenStreamEntry, replica: Replica, turn: Turn
              ) -> None:  # fmt: skip
         """Open the stream that a follower has requested at its position. Tell the follower where to
         truncate if the logs differ, otherwise begin to push.
@@ -115,10 +116,10 @@ class OutgoingStreams:
             self.close(progress.stream)
         peer = self._get_or_create_peer(source, incarnation)
         diverges = self._find_divergence(replica, entry)
-        lacks_start = replica.follower_lacks_log_start(entry.log_start_offset)
+        lacks_start = replica.follower_starts_later(entry.log_start_offset)
         if lacks_start and not replica.is_in_isr_or_elr(source):
             # It lacks earlier records, and is in neither the ISR nor the ELR: let it start over.
-            diverges = _restart_at_log_start(entry.stream, replica.log)
+            diverges = _diverge_to_log_start(entry.stream, replica.log)
         if diverges is not None:
             turn.send(source, Diverge([diverges]))
             return
@@ -128,21 +129,21 @@ class OutgoingStreams:
         peer.streams[entry.stream] = stream
         self._enqueue(stream)
 
-    def _find_divergence(self, replica: Replica, entry: OpenEntry) -> DivergeEntry | None:
+    def _find_divergence(self, replica: Replica, entry: OpenStreamEntry) -> DivergeEntry | None:
         """Where the follower must truncate; None when its log is a prefix of this one."""
         log = replica.log
         log_end = entry.log_end_offset
         if log_end < log.log_start_offset:
             # REP-4: the records after its end were deleted here, so it begins at our log start.
-            return _restart_at_log_start(entry.stream, log)
+            return _diverge_to_log_start(entry.stream, log)
         if entry.last_epoch < 0:
             # An empty log differs from ours only if it lies beyond our end.
             is_ahead = log_end > log.log_end_offset
-            return _restart_at_log_start(entry.stream, log) if is_ahead else None
+            return _diverge_to_log_start(entry.stream, log) if is_ahead else None
         # REP-2 (KIP-279): find the largest epoch not above the follower's last, and its end here.
         epoch, end_offset = log.end_offset_for_epoch(entry.last_epoch)
         if epoch < 0:
-            return _restart_at_log_start(entry.stream, log)
+            return _diverge_to_log_start(entry.stream, log)
         if epoch < entry.last_epoch or end_offset < log_end:
             return DivergeEntry(entry.stream, epoch, end_offset)
         return None
@@ -170,7 +171,7 @@ class OutgoingStreams:
         if stream.progress.stream is stream:
             stream.progress.stream = None
 
-    def close_all(self, leader: LeaderState) -> None:
+    def close_partition(self, leader: LeaderState) -> None:
         """Close all streams of one partition."""
         for progress in leader.followers.values():
             if progress.stream is not None:
@@ -192,12 +193,12 @@ class OutgoingStreams:
         high watermark or ISR may change as a result."""
         peer = self.peers.get(source)
         moved: list[Replica] = []
-        unknown: list[RefuseEntry] = []
+        unknown: list[RefusedStream] = []
         for entry in entries:
             stream = peer.streams.get(entry.stream) if peer is not None else None
             if stream is None or stream.peer.incarnation != incarnation:
                 # REP-3. Tell the follower, which may still use a stream that was closed here.
-                unknown.append(RefuseEntry(entry.stream, ErrorCode.NOT_LEADER_OR_FOLLOWER))
+                unknown.append(RefusedStream(entry.stream, ErrorCode.NOT_LEADER_OR_FOLLOWER))
                 continue
             if entry.log_end_offset == ABANDONED:
                 self.close(stream)
@@ -205,7 +206,7 @@ class OutgoingStreams:
                 continue
             if entry.log_end_offset > stream.pushed_end:
                 self.close(stream)
-                unknown.append(RefuseEntry(entry.stream, ErrorCode.OFFSET_OUT_OF_RANGE))
+                unknown.append(RefusedStream(entry.stream, ErrorCode.OFFSET_OUT_OF_RANGE))
                 continue
             stream.acked_high_watermark = max(stream.acked_high_watermark, entry.high_watermark)
             stream.acked_log_start = max(stream.acked_log_start, entry.log_start_offset)
@@ -218,7 +219,7 @@ class OutgoingStreams:
             in_flight = stream.in_flight
             while in_flight and in_flight[0][0] <= entry.log_end_offset:
                 stream.peer.unacknowledged_bytes -= in_flight.popleft()[1]
-            if not leader.is_held_back_by_others(progress):
+            if not leader.waits_for_other_follower(progress):
                 moved.append(stream.replica)
         if unknown:
             turn.send(source, Refuse(unknown))
@@ -243,24 +244,24 @@ class OutgoingStreams:
                 is_urgent = self._are_followers_read or stream.sent_log_start != log_start
                 if is_urgent and not self._is_armed:
                     self._is_armed = True
-                    turn.after(URGENT_MS, PushWatermarks())
+                    turn.set_timer(URGENT_MS, WatermarksDue())
 
     def on_watermarks_due(self) -> None:
         self._is_armed = False
-        self._push_watermarks()
+        self._queue_watermark_pushes()
 
-    def _push_watermarks(self) -> None:
+    def _queue_watermark_pushes(self) -> None:
         for stream in self._unsent_watermarks:
             if stream.has_unsent_watermarks:
                 stream.needs_push = True
                 self._enqueue(stream)
         self._unsent_watermarks.clear()
 
-    def send_probes(self, now_ms: int) -> None:
+    def queue_empty_pushes(self, now_ms: int) -> None:
         """Queue pushes without records: for followers that lack the current high watermark or log
         start offset, and as a probe for those that have not acknowledged their last push within
         `PROBE_MS`."""
-        self._push_watermarks()
+        self._queue_watermark_pushes()
         for peer in self.peers.values():
             for stream in peer.streams.values():
                 if now_ms - stream.pushed_ms >= PROBE_MS and not stream.is_fully_acknowledged:
@@ -274,8 +275,8 @@ class OutgoingStreams:
 
     def push(self, peer: FollowerBroker, turn: Turn) -> None:
         """Send a follower broker the batches and watermarks of its queued streams, in at most one
-        message and within the flow control and throttling limits. `BrokerCore.settle` calls this
-        for each follower broker with queued streams."""
+        message and within the flow control and throttling limits. `BrokerCore.after_writes` calls
+        this for each follower broker with queued streams."""
         entries: list[PushEntry] = []
         frames: list[Buffer] = []
         size = 0
@@ -287,7 +288,7 @@ class OutgoingStreams:
             for limit in limits:
                 credit = min(credit, limit.available_bytes(turn.now_ms))
                 if credit <= 0:
-                    self._wait_for_throttle(turn, limit.wait_ms())
+                    self._arm_throttle_timer(turn, limit.wait_ms())
             if credit <= 0 and not stream.needs_push:
                 queue.rotate(-1)
                 continue
@@ -307,11 +308,11 @@ class OutgoingStreams:
             except ApiError:
                 # Its position is below the log start now: it begins there (REP-4).
                 self.close(stream)
-                restart = _restart_at_log_start(stream.id, stream.replica.log)
+                restart = _diverge_to_log_start(stream.id, stream.replica.log)
                 turn.send(peer.broker_id, Diverge([restart]))
                 continue
             if len(frames) == before and stream.needs_push:
-                entries.append(self._push_entry(stream, stream.pushed_end, 0))
+                entries.append(self._build_push_entry(stream, stream.pushed_end, 0))
             stream.needs_push = False
             stream.pushed_ms = turn.now_ms
             if stream.pushed_end < stream.leader.position:
@@ -321,17 +322,17 @@ class OutgoingStreams:
                 frames = [b"".join(frames)]
             turn.send(peer.broker_id, Push(entries), frames)
 
-    def _wait_for_throttle(self, turn: Turn, wait_ms: int) -> None:
+    def _arm_throttle_timer(self, turn: Turn, wait_ms: int) -> None:
         if not self._is_throttle_armed:
             self._is_throttle_armed = True
-            turn.after(wait_ms, ThrottleDue())
+            turn.set_timer(wait_ms, ThrottleDue())
 
     def on_throttle_due(self) -> None:
         """Record that the throttle timer has fired, so that a new one can be started. The throttled
-        streams are pushed afterwards by `BrokerCore.settle`, as usual."""
+        streams are pushed afterwards by `BrokerCore.after_writes`, as usual."""
         self._is_throttle_armed = False
 
-    def _push_entry(self, stream: PushStream, base_offset: int, size: int) -> PushEntry:
+    def _build_push_entry(self, stream: PushStream, base_offset: int, size: int) -> PushEntry:
         log = stream.replica.log
         high_watermark, log_start = log.high_watermark, log.log_start_offset
         stream.sent_high_watermark = high_watermark
@@ -360,7 +361,7 @@ class OutgoingStreams:
             stream.pushed_end, min(self._max_read_bytes, credit), leader.position
         )
         if data:
-            if has_empty_batch_before(data, stream.pushed_end):
+            if is_empty_batch_before(data, stream.pushed_end):
                 # Compaction has merged batches, and the follower has the first part of this one.
                 data = trim_empty_batch(data, stream.pushed_end)
             self._add_to_push(stream, end, data, entries, frames)
@@ -375,14 +376,14 @@ class OutgoingStreams:
         frames: list[Buffer],
     ) -> None:
         size = len(buffer)
-        entries.append(self._push_entry(stream, stream.pushed_end, size))
+        entries.append(self._build_push_entry(stream, stream.pushed_end, size))
         frames.append(buffer)
         stream.pushed_end = end
         stream.in_flight.append((end, size))
         stream.peer.unacknowledged_bytes += size
 
 
-def _restart_at_log_start(stream: int, log: PartitionLog) -> DivergeEntry:
+def _diverge_to_log_start(stream: int, log: PartitionLog) -> DivergeEntry:
     """Build the entry that tells a follower to discard its log and start again at this log's start
     offset. It includes the state of the producers, which the follower cannot derive from the
     earlier batches."""

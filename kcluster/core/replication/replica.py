@@ -41,15 +41,15 @@ class IncomingStreamControl(Protocol):
 
     def follow(self, replica: Replica) -> None: ...
 
-    def forget(self, replica: Replica) -> None: ...
+    def stop_following(self, replica: Replica) -> None: ...
 
-    def abandon(self, replica: Replica, turn: Turn) -> None: ...
+    def report_log_failure(self, replica: Replica, turn: Turn) -> None: ...
 
 
 class OutgoingStreamControl(Protocol):
     """What a replica uses of `OutgoingStreams`."""
 
-    def close_all(self, leader: LeaderState) -> None: ...
+    def close_partition(self, leader: LeaderState) -> None: ...
 
 
 class Replica(msgspec.Struct, eq=False):
@@ -68,7 +68,7 @@ class Replica(msgspec.Struct, eq=False):
     offline: str = ""
     """The reason why the replica is offline; empty when it is not."""
     is_dirty: bool = False
-    """Whether `BrokerCore.settle` has to process this replica at the end of the turn."""
+    """Whether `BrokerCore.after_writes` has to process this replica at the end of the turn."""
 
     def __repr__(self) -> str:
         return f"Replica({self.tp})"
@@ -80,7 +80,7 @@ class Replica(msgspec.Struct, eq=False):
         """Whether this broker is in the ISR, according to the metadata."""
         return self.state is not None and self.me in self.state.isr
 
-    def may_acknowledge_all(self, turn: Turn) -> bool:
+    def ensure_flushed_for_ack(self, turn: Turn) -> bool:
         """Return whether all records of the log are stored safely enough to be acknowledged to the
         leader. If not, start a flush."""
         if self.log.acknowledgeable_end == self.log.log_end_offset:
@@ -100,7 +100,7 @@ class Replica(msgspec.Struct, eq=False):
     ) -> bool:
         """Apply the partition's new metadata: become its leader or follower in a new leader epoch,
         or update the leader's ISR. Return whether the role or the ISR has changed, so that
-        `BrokerCore.settle` has to process the replica."""
+        `BrokerCore.after_writes` has to process the replica."""
         self.state = state
         self.me = me
         self.log.wake_watchers()  # A follower that is out of sync sends its consumers back.
@@ -169,14 +169,14 @@ class Replica(msgspec.Struct, eq=False):
         fail with `error`, and waiting fetches are woken."""
         self.log.wake_watchers()
         if self.follower is not None:
-            incoming.forget(self)
+            incoming.stop_following(self)
             follower, self.follower = self.follower, None
-            for waiter in follower.resign():
+            for waiter in follower.take_waiting_fetches():
                 waiter.wake()
         leader = self.leader
         if leader is not None:
             self.leader = None
-            outgoing.close_all(leader)
+            outgoing.close_partition(leader)
             leader.waiting_for_write.fail_all(turn, error)
             leader.waiting_for_commit.fail_all(turn, error)
             leader.deletions.fail_all(turn, error)
@@ -195,13 +195,13 @@ class Replica(msgspec.Struct, eq=False):
         if self.offline:
             return
         self.offline = cause
-        incoming.abandon(self, turn)
+        incoming.report_log_failure(self, turn)
         self.end_role(turn, incoming, outgoing, ErrorCode.KAFKA_STORAGE_ERROR)
         turn.trace(traces.LogOffline(*self.tp, cause))
 
     # --- as a leader ----------------------------------------------------------------------
 
-    def follower_lacks_log_start(self, log_start_offset: int) -> bool:
+    def follower_starts_later(self, log_start_offset: int) -> bool:
         """For a leader: whether a follower's log, which begins at `log_start_offset`, lacks earlier
         records that this log has. A power failure may destroy a log's first segment and leave the
         second, which looks the same as if retention had deleted the first."""
@@ -248,7 +248,7 @@ class Replica(msgspec.Struct, eq=False):
         log.set_high_watermark(bounded)
         return True
 
-    def align_empty_log(self, turn: Turn, pushed: Buffer) -> None:
+    def start_empty_log_at_batch(self, turn: Turn, pushed: Buffer) -> None:
         """Let the log, which is empty, begin at the batch that contains the leader's log start
         offset. That offset may lie within a batch, because DeleteRecords deletes single records
         (KIP-107), but only whole batches are pushed.
@@ -263,7 +263,7 @@ class Replica(msgspec.Struct, eq=False):
             log.truncate_fully(turn, base_offset, log.producers.state_below(base_offset))
             log.set_high_watermark(base_offset)
 
-    def update_watermarks(self, turn: Turn) -> int:
+    def adopt_leader_watermarks(self, turn: Turn) -> int:
         """Adopt the leader's high watermark and log start offset, as far as this follower's log
         reaches.
 

@@ -1,9 +1,10 @@
 """Clients authenticate with SASL. Each mechanism is a state machine without any I/O.
 
-    token of the client --> exchange.evaluate --> Challenge, AuthSuccess, AuthFailure or SlowCheck
+    token of the client --> exchange.evaluate --> Challenge, AuthSuccess, AuthFailure
+                                                  or SlowCredentialCheck
 
 exchange    these results
 scram       SCRAM-SHA-256 and SCRAM-SHA-512
 plain       PLAIN
-oauth       OAUTHBEARER; `tokens` reads its tokens, and `keys` checks who has signed them
+oauth       OAUTHBEARER; `tokens` reads its tokens, and `jwt_keys` checks who has signed them
 """

@@ -36,7 +36,7 @@ class AuthFailure(msgspec.Struct, frozen=True):
     """What the client is told; empty for what Kafka says in most cases."""
 
 
-class SlowCheck(Protocol):
+class SlowCredentialCheck(Protocol):
     """A check of credentials that takes long, so that it has to run outside the broker's event
     loop."""
 
@@ -45,7 +45,7 @@ class SlowCheck(Protocol):
         thread."""
 
 
-StepResult = Challenge | AuthSuccess | AuthFailure | SlowCheck
+StepResult = Challenge | AuthSuccess | AuthFailure | SlowCredentialCheck
 
 
 class SaslServer(Protocol):

@@ -15,8 +15,8 @@ import re
 from typing import Final
 
 from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge
-from kcluster.core.sasl.keys import InvalidToken
-from kcluster.core.sasl.tokens import TokenRules, read_token
+from kcluster.core.sasl.jwt_keys import InvalidToken
+from kcluster.core.sasl.tokens import TokenRules, validate_token
 
 _FIRST: Final = re.compile(
     r"n,(?:a=(?P<authorized>(?:[\x01-+\--<>-\x7f]|=2C|=3D)+))?,\x01"
@@ -48,7 +48,7 @@ class OauthExchange:
         if bearer is None:
             return AuthFailure("the first message has no token")
         try:
-            user, ends_ms = read_token(bearer["token"], self._rules, self._now_ms)
+            user, ends_ms = validate_token(bearer["token"], self._rules, self._now_ms)
         except InvalidToken as error:
             self._refused = AuthFailure(str(error), text=INVALID.decode())
             return Challenge(INVALID)

@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from kcluster.config.values import BLANKS, LONG_MAX
-from kcluster.core.sasl.keys import InvalidToken, JsonWebKey, check_signature, from_base64
+from kcluster.core.sasl.jwt_keys import InvalidToken, JsonWebKey, check_signature, from_base64
 
 LATEST_END_MS: Final = 1 << 42
 """A time in the year 2109. Later ends are moved to it, because Java's clients count the length of
@@ -41,7 +41,7 @@ class TokenRules(msgspec.Struct, frozen=True):
     """By how much the clocks may differ."""
 
 
-def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
+def validate_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
     """Validate a JSON web token. Return its user, and the real time in ms at which it expires.
     Raises InvalidToken."""
     parts = token.split(".")
@@ -54,7 +54,7 @@ def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
             raise InvalidToken("it is not signed, see sasl.oauthbearer.unsigned.tokens.enable")
         if parts[2]:
             raise InvalidToken("it has a signature, and says that it has none")
-        user, ends_ms = _read_unsigned(claims, rules.user_claim, now_ms)
+        user, ends_ms = _validate_unsigned(claims, rules.user_claim, now_ms)
     else:
         if header.get("crit"):
             raise InvalidToken("its header has extensions")
@@ -65,7 +65,7 @@ def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
         check_signature(content, signature, str(algorithm), header.get("kid"), rules.keys)
         for part in parts[:2]:
             _decode_json_part(part, has_unique_names=True)
-        user, ends_ms = _read_signed(claims, rules, now_ms)
+        user, ends_ms = _validate_signed(claims, rules, now_ms)
     return user, min(ends_ms, LATEST_END_MS)
 
 
@@ -74,7 +74,7 @@ def user_of_token(token: str, user_claim: str) -> str:
     return str(_decode_json_part(token.split(".")[1])[user_claim]).strip(BLANKS)
 
 
-def _read_unsigned(claims: dict[str, Any], user_claim: str, now_ms: int) -> tuple[str, int]:
+def _validate_unsigned(claims: dict[str, Any], user_claim: str, now_ms: int) -> tuple[str, int]:
     """Validate the claims of an unsigned token, and return its user and its expiry time in ms.
     Kafka allows no clock skew here, and ignores `nbf`, `iss` and `aud`."""
     ends_ms, issued_ms = _claim_time_ms(claims, "exp"), _claim_time_ms(claims, "iat")
@@ -94,7 +94,7 @@ def _read_unsigned(claims: dict[str, Any], user_claim: str, now_ms: int) -> tupl
     return user, ends_ms
 
 
-def _read_signed(claims: dict[str, Any], rules: TokenRules, now_ms: int) -> tuple[str, int]:
+def _validate_signed(claims: dict[str, Any], rules: TokenRules, now_ms: int) -> tuple[str, int]:
     ends_ms = _check_times(claims, rules.skew_ms, now_ms)
     if rules.issuer and claims.get("iss") != rules.issuer:
         raise InvalidToken("it has another issuer (iss)")
@@ -156,7 +156,7 @@ def _check_scopes(claim: object, name: str) -> None:
         raise InvalidToken(f"it has the same scope twice ({name})")
 
 
-def _check_unique_names(members: list[tuple[str, object]]) -> None:
+def _check_unique_json_keys(members: list[tuple[str, object]]) -> None:
     if len(dict(members)) < len(members):
         raise InvalidToken("its JSON has the same name twice in one object")
 
@@ -174,7 +174,7 @@ def _decode_json_part(part: str, *, has_unique_names: bool = False) -> dict[str,
     data = from_base64(part)
     try:
         if has_unique_names:  # msgspec does not notice a repeated name
-            json.loads(data, object_pairs_hook=_check_unique_names)
+            json.loads(data, object_pairs_hook=_check_unique_json_keys)
         return msgspec.json.decode(data, type=dict[str, Any])
     except (msgspec.MsgspecError, ValueError, RecursionError):
         raise InvalidToken("it is not a JSON web token") from None

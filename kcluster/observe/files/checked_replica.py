@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.turn import Volume
+from kcluster.core.turn import VolumeInfo
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of
 
 
@@ -79,8 +79,8 @@ class ReadOnlyFiles:
         except (FileNotFoundError, NotADirectoryError):
             return []
 
-    def volume(self) -> Volume:
-        return Volume(str(self._root), -1, -1)
+    def volume(self) -> VolumeInfo:
+        return VolumeInfo(str(self._root), -1, -1)
 
 
 class CheckedReplica(msgspec.Struct):

@@ -249,7 +249,7 @@ def _dump_damage_marker(data: bytes) -> Iterator[Entry]:
     yield Remark("the log in this directory is damaged; the broker checks it at its next start")
 
 
-def _dump_committed_offset(data: bytes) -> Iterator[Entry]:
+def _dump_metadata_commit_file(data: bytes) -> Iterator[Entry]:
     if len(data) != _COMMITTED.size:
         yield Flaw(0, f"the file has {len(data)} bytes instead of {_COMMITTED.size}")
         return
@@ -267,7 +267,7 @@ _BY_NAME: Final[dict[str, tuple[str, Callable[[bytes], Iterator[Entry]]]]] = {
     checkpoints.FIRST_DIRTY: ("first dirty offsets", _dump_offset_checkpoint),
     partition_metadata.FILE_NAME: ("topic id", _dump_partition_metadata),
     damage.FILE_NAME: ("a mark of damage", _dump_damage_marker),
-    COMMITTED_FILE: ("committed offset", _dump_committed_offset),
+    COMMITTED_FILE: ("committed offset", _dump_metadata_commit_file),
 }
 _BY_SUFFIX: Final[dict[str, tuple[str, Callable[[Path], Iterator[Entry]]]]] = {
     LOG: ("log", dump_log),

@@ -27,7 +27,7 @@ from kcluster.core.log.segment import LOG
 from kcluster.core.metadata import metadata_log, records, segments
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
-from kcluster.observe.files.record_json import content_field, header_list
+from kcluster.observe.files.record_json import header_list, text_or_base64_field
 from kcluster.observe.files.verify_log import base_offsets
 from kcluster.wire.records import group_records, transaction_records
 from kcluster.wire.records.batches import (
@@ -35,7 +35,7 @@ from kcluster.wire.records.batches import (
     MAGIC,
     BatchHeader,
     Record,
-    check_crc,
+    has_valid_crc,
     read_header,
     read_records,
 )
@@ -114,7 +114,7 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[DumpedBatch 
             return
         except CorruptLogError as error:
             what = str(error).removeprefix(f"{name}: ")
-        if not later and damage.is_torn(files, name, position, size, expected):
+        if not later and damage.is_torn_write(files, name, position, size, expected):
             yield Remark(
                 f"the {size - position} bytes from byte {position} on are an unfinished write: the"
                 " broker was killed, or is writing now"
@@ -123,7 +123,7 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[DumpedBatch 
         bad = _read_plausible_header(files, name, position, size)
         if bad is not None:
             data = files.read(name, position, bad.size)
-            is_crc_ok = len(data) == bad.size and check_crc(data, 0, bad.size)
+            is_crc_ok = len(data) == bad.size and has_valid_crc(data, 0, bad.size)
             if is_crc_ok and with_records:
                 yield from _dump_batch_with_records(position, bad, data, topic)
             else:
@@ -211,7 +211,7 @@ def record_to_json(record: Record, topic: str, *, is_control: bool = False) -> d
     if topic == metadata_log.DIRECTORY.rpartition("-")[0]:
         return fields | _decode_metadata_record(record)
     is_plain = is_control and topic == OFFSETS_TOPIC
-    fields |= _decode_key_and_value(record, None if is_plain else topic)
+    fields |= _decode_if_internal(record, None if is_plain else topic)
     if record.headers:
         fields["headers"] = header_list(record.headers)
     return fields
@@ -230,7 +230,7 @@ def _decode_metadata_record(record: Record) -> dict[str, Any]:
     try:
         decoded = records.decode(record.value or b"")
     except msgspec.DecodeError as error:
-        return {**content_field("value", record.value), "problem": str(error)}
+        return {**text_or_base64_field("value", record.value), "problem": str(error)}
     fields: dict[str, Any] = {"metadata": metadata_to_json(decoded)}
     if isinstance(decoded, records.TopicCreated | records.TopicDeleted | records.PartitionChanged):
         fields["metadata"]["topic_id"] = topic_id_text(decoded.topic_id)
@@ -240,10 +240,10 @@ def _decode_metadata_record(record: Record) -> dict[str, Any]:
     return fields
 
 
-def _decode_key_and_value(record: Record, topic: str | None) -> dict[str, Any]:
+def _decode_if_internal(record: Record, topic: str | None) -> dict[str, Any]:
     """Decode a record of an internal topic. Other records, and those that cannot be decoded, are
     shown as they are."""
-    plain = content_field("key", record.key) | content_field("value", record.value)
+    plain = text_or_base64_field("key", record.key) | text_or_base64_field("value", record.value)
     if topic not in _DECODERS or record.key is None:
         return plain
     try:
@@ -259,7 +259,7 @@ def _decode_transaction_record(key: bytes, value: bytes | None) -> dict[str, Any
     if value is None:
         return {"transactional_id": id, "value": None}
     content = transaction_records.decode_value(value)
-    state = State(content.transaction_status).title
+    state = State(content.transaction_status).kafka_name
     return {"transactional_id": id, "state": state, "value": msgspec.to_builtins(content)}
 
 

@@ -31,7 +31,7 @@ def escape_for_terminal(content: bytes) -> bytes:
     return _CONTROLS.sub(escape_character, content.decode(errors="backslashreplace")).encode()
 
 
-def content_field(name: str, content: bytes | None) -> dict[str, str | None]:
+def text_or_base64_field(name: str, content: bytes | None) -> dict[str, str | None]:
     """Return a JSON field for a key or value: {name: text}, or {name_base64: ...} if the bytes are
     not UTF-8."""
     if content is None:
@@ -44,7 +44,7 @@ def content_field(name: str, content: bytes | None) -> dict[str, str | None]:
 
 def header_list(headers: Sequence[tuple[str, bytes | None]]) -> list[dict[str, str | None]]:
     """A list with one object for each header, because names may repeat and their order matters."""
-    return [{"name": name, **content_field("value", value)} for name, value in headers]
+    return [{"name": name, **text_or_base64_field("value", value)} for name, value in headers]
 
 
 def format_json_line(consumed: ConsumerRecord, decoded: Mapping[str, bytes] | None = None) -> bytes:
@@ -56,8 +56,8 @@ def format_json_line(consumed: ConsumerRecord, decoded: Mapping[str, bytes] | No
         "partition": consumed.tp.partition,
         "offset": record.offset,
         "timestamp": record.timestamp,
-        **content_field("key", record.key),
-        **content_field("value", record.value),
+        **text_or_base64_field("key", record.key),
+        **text_or_base64_field("value", record.value),
     }
     if count := getattr(consumed, "delivery_count", 0):
         line["delivery_count"] = count

@@ -15,9 +15,9 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
-from kcluster.core.log.ages import INTERNAL
 from kcluster.core.log.index import OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES
 from kcluster.core.log.segment import INDEX, LOG, TIME_INDEX, file_name
+from kcluster.core.log.write_times import INTERNAL
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
@@ -72,7 +72,7 @@ def data_dir(directory: Path, broker: int) -> Path:
     return directory / ("coordinator" if broker == COORDINATOR else f"broker-{broker}")
 
 
-def read_clock(directory: Path) -> ClusterClock:
+def read_cluster_clock(directory: Path) -> ClusterClock:
     """Read from the metadata log how far the cluster's clock was moved ahead, and return that
     clock. Return the real-time clock if the metadata cannot be read."""
     try:
@@ -99,7 +99,7 @@ def read_segments(
         if size < 0:
             continue
         totals = _SegmentTotals(REAL_TIME if tp.topic in INTERNAL else clock)
-        problem = _read_headers(files, path, size, totals.add)
+        problem = _read_batch_headers(files, path, size, totals.add)
         last_timestamp = totals.last_timestamp if totals.last_timestamp >= 0 else None
         age_ms = max(0, real_ms + clock.ahead_ms - totals.last_time_ms)
         yield SegmentFile(
@@ -150,13 +150,13 @@ class _SegmentTotals(msgspec.Struct):
         time_ms = header.max_timestamp
         self.last_timestamp = max(self.last_timestamp, time_ms)
         if not header.is_log_append_time:
-            time_ms = self.clock.cluster_ms(time_ms)
+            time_ms = self.clock.to_cluster_ms(time_ms)
         self.last_time_ms = max(self.last_time_ms, time_ms)
         if self.epochs[-1:] != [header.leader_epoch]:
             self.epochs.append(header.leader_epoch)
 
 
-def _read_headers(
+def _read_batch_headers(
     files: ReadOnlyFiles, path: str, size: int, add: Callable[[BatchHeader], None]
 ) -> str:
     """Pass the header of each batch to `add`. Returns why the file cannot be read to its end, or an

@@ -24,11 +24,11 @@ def flatten_table(
             yield (*path, name), value
 
 
-def value_text(value: Any) -> str:
+def value_as_option_text(value: Any) -> str:
     """Format a TOML value as a command-line option or a Kafka config: lists with commas, booleans
     in lower case."""
     if isinstance(value, list):
-        return ",".join(map(value_text, value))
+        return ",".join(map(value_as_option_text, value))
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
@@ -44,12 +44,12 @@ def locate_key(file: Path, keys: Sequence[str | int]) -> str:
 
     lines = decode_file(file.read_bytes(), str(file)).split("\n")
 
-    def matched_depth(count: int) -> int:
-        """Return how many of `keys` the first `count` lines contain. A multi-line value that begins
-        in these lines is read to its end."""
+    def key_depth_in_first_lines(line_count: int) -> int:
+        """Return how many of `keys` the first `line_count` lines contain. A multi-line value that
+        begins in these lines is read to its end."""
         depth = 0
         value: Any = {}
-        for end in range(count, min(count + VALUE_LINES_MAX, len(lines)) + 1):
+        for end in range(line_count, min(line_count + VALUE_LINES_MAX, len(lines)) + 1):
             with contextlib.suppress(tomllib.TOMLDecodeError):
                 value = tomllib.loads("\n".join([*lines[:end], ""]))
                 break
@@ -59,5 +59,7 @@ def locate_key(file: Path, keys: Sequence[str | int]) -> str:
                 depth += 1
         return depth
 
-    line = bisect.bisect_left(range(len(lines) + 1), matched_depth(len(lines)), key=matched_depth)
+    line = bisect.bisect_left(
+        range(len(lines) + 1), key_depth_in_first_lines(len(lines)), key=key_depth_in_first_lines
+    )
     return f"{file.name if file.parent == Path.cwd() else file}, line {line}"

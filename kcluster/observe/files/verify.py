@@ -88,7 +88,7 @@ class ClusterToVerify(msgspec.Struct):
         """Whether this broker compacts the topic, by a setting of the topic or by its default."""
         settings, overrides = Settings(self.options), self.image.config_overrides
         settings.dynamic = overrides(BROKER_RESOURCE, "") | overrides(BROKER_RESOURCE, str(broker))
-        return "compact" in settings.topic_text("cleanup.policy", overrides(TOPIC_RESOURCE, topic))
+        return "compact" in settings.topic_value("cleanup.policy", overrides(TOPIC_RESOURCE, topic))
 
 
 class _PartitionResult(NamedTuple):
@@ -109,7 +109,7 @@ def verify_cluster(
 ) -> VerifyReport:
     """Check a cluster. `progress` is called with (partition, checked bytes, all bytes)."""
     report = VerifyReport(SCHEMA, cluster.name, cluster.replica_states is not None)
-    _check_coordinator(cluster, report)
+    _check_metadata_log(cluster, report)
     stored = _check_checkpoints(cluster, report)
     partitions = {
         TopicPartition(name, index): (topic, state)
@@ -287,7 +287,7 @@ def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int
 # --- metadata log and checkpoints ---------------------------------------------------------
 
 
-def _check_coordinator(cluster: ClusterToVerify, report: VerifyReport) -> None:
+def _check_metadata_log(cluster: ClusterToVerify, report: VerifyReport) -> None:
     turn = Turn()
     try:
         MetadataLog(ReadOnlyFiles(cluster.directory / "coordinator"), 0).load(turn)

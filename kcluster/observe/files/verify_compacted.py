@@ -36,11 +36,11 @@ class CompactedLog:
     def __init__(self, replica: CheckedReplica, high_watermark: int) -> None:
         self.replica = replica
         self.batches = 0
-        """Number of batches that `check` has read."""
+        """Number of batches that `iter_checked_records` has read."""
         self._high_watermark = high_watermark
         self._files = ReadOnlyFiles(replica.data_dir)
 
-    def check(self) -> Iterator[tuple[int, int, Record]]:
+    def iter_checked_records(self) -> Iterator[tuple[int, int, Record]]:
         """Yields (offset, broker, record) in order, and adds damage to the replica."""
         broker = self.replica.broker
         for batch in check_log(self.replica):
@@ -48,7 +48,7 @@ class CompactedLog:
             for record in self._comparable_records(self.replica, batch):
                 yield record.offset, broker, record
 
-    def last_offsets(self, hashes: set[int]) -> dict[bytes | None, int]:
+    def last_offset_by_key(self, hashes: set[int]) -> dict[bytes | None, int]:
         """Offset of the last record of each key that has one of these hashes, without keys whose
         last record is a tombstone."""
         last: dict[bytes | None, int] = {}
@@ -102,7 +102,7 @@ def find_differences(logs: Sequence[CompactedLog]) -> Differences:
     compared = [log for log in logs if log.replica.is_in_sync]
     for log in logs:
         if not log.replica.is_in_sync:
-            for _ in log.check():
+            for _ in log.iter_checked_records():
                 pass
     differing: Differences = {}
     doubtful: set[int] = set()
@@ -119,7 +119,10 @@ def find_differences(logs: Sequence[CompactedLog]) -> Differences:
             doubtful.add(hash(first.key))
     if not doubtful:
         return differing
-    last = {broker: log.last_offsets(doubtful) for broker, log in _undamaged_logs(compared).items()}
+    last = {
+        broker: log.last_offset_by_key(doubtful)
+        for broker, log in _undamaged_logs(compared).items()
+    }
     starts = {log.replica.broker: log.replica.start for log in compared}
     for one, other in permutations(last, 2):
         start = max(starts[one], starts[other])
@@ -139,6 +142,6 @@ def _undamaged_logs(logs: Iterable[CompactedLog]) -> dict[int, CompactedLog]:
 
 def _merge_by_offset(logs: Iterable[CompactedLog]) -> Iterator[tuple[int, dict[int, Record]]]:
     """Yields each offset in order, with the record of each broker that has one there."""
-    merged = heapq.merge(*(log.check() for log in logs))
+    merged = heapq.merge(*(log.iter_checked_records() for log in logs))
     for offset, same in groupby(merged, itemgetter(0)):
         yield offset, {broker: record for _, broker, record in same}

@@ -41,7 +41,7 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
         return
     if damage.FILE_NAME in names:
         replica.add_note(directory, "marked as damaged; its broker checks it at the next start")
-    _check_small_files(replica, files, names)
+    _check_id_and_snapshots(replica, files, names)
     epochs = _read_leader_epochs(replica, files, names)
     bases = base_offsets(names, LOG)
     while len(bases) > 1 and bases[1] <= replica.start:
@@ -120,7 +120,7 @@ def _check_segment(
     except CorruptLogError as error:
         what = str(error).removeprefix(f"{path}: ")
         may_be_torn = is_last and not replica.is_running
-        if may_be_torn and damage.is_torn(files, path, position, size, expected):
+        if may_be_torn and damage.is_torn_write(files, path, position, size, expected):
             torn = f"the {size - position} bytes from byte {position} on are an unfinished write"
             replica.add_note(path, f"{torn}; the next start of the broker removes them")
         else:
@@ -160,7 +160,9 @@ def _read_indexes(
     )
 
 
-def _check_small_files(replica: CheckedReplica, files: ReadOnlyFiles, names: list[str]) -> None:
+def _check_id_and_snapshots(
+    replica: CheckedReplica, files: ReadOnlyFiles, names: list[str]
+) -> None:
     directory = str(replica.tp)
     path = f"{directory}/{METADATA_FILE}"
     try:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.errors import CheckFailed, CorruptLogError, UsageError
-from kcluster.observe.build_status import read_image, request_broker_reports
+from kcluster.observe.build_status import request_broker_reports, request_metadata_image
 from kcluster.observe.files.verify import ClusterToVerify, ReplicaStates, read_metadata
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect, lock_holder_pid, recorded_cluster
@@ -16,14 +16,14 @@ def load_verify_target(name: str) -> ClusterToVerify:
     brokers = [broker.id for broker in recorded.brokers]
     if lock_holder_pid(directory) is not None:
         control, servers = connect(name), BusClient()
-        image = read_image(servers, control.states())
+        image = request_metadata_image(servers, control.process_states())
         if image is None:
             raise UsageError(f"no process of cluster {name} responds",
                              "its metadata comes from the coordinator or a broker",
                              f"kcluster status -c {name}")  # fmt: skip
 
         def replica_states() -> ReplicaStates:
-            reports = request_broker_reports(servers, control.states())
+            reports = request_broker_reports(servers, control.process_states())
             return {id: report.replicas for id, report in reports.items()}
 
         return ClusterToVerify(name, directory, brokers, image, replica_states, recorded.settings)

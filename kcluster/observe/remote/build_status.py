@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from kcluster.basics.model import format_address, printable, topic_id_text
-from kcluster.observe.problems import PartitionCounts, partition_problems
+from kcluster.observe.problems import PartitionProblemCounts, partition_problems
 from kcluster.observe.remote import offsets
 from kcluster.observe.remote.state import ClusterState, PolledPartition
 from kcluster.observe.snapshot import (
@@ -37,7 +37,7 @@ def build_remote_snapshot(
             rates.setdefault(partition.topic, {})[partition.number] = partition.records_per_s
     brokers = _broker_statuses(state, statuses)
     silent = {id: broker.silence for id, broker in state.brokers.items() if broker.silence}
-    counts = PartitionCounts(
+    counts = PartitionProblemCounts(
         sum(status.is_offline for status in statuses),
         sum(status.is_under_replicated for status in statuses),
     )
@@ -48,7 +48,7 @@ def build_remote_snapshot(
     problems = partition_problems(counts, of_brokers)
     is_cut_off = all(broker.id in silent for broker in brokers if broker.state == "running")
     settings = {name: topic.settings for name, topic in state.topics.items() if topic.settings}
-    offsets_every_ms = offsets.slice_count(state) * offsets.ROUND_MS
+    offsets_every_ms = offsets.rounds_per_full_poll(state) * offsets.ROUND_MS
     return ClusterSnapshot(
         SCHEMA,
         name,
@@ -65,7 +65,7 @@ def build_remote_snapshot(
         events=dict(state.counts),
         topic_settings=settings,
         external=ExternalStatus(
-            state.every_ms, state.controller, unknown, offsets_every_ms, rates, silent
+            state.metadata_interval_ms, state.controller, unknown, offsets_every_ms, rates, silent
         ),
     )
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition, join_truncated, pluralize
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.group_types import (
+from kcluster.client_core.group_descriptions import (
     KNOWN_TYPES,
     describe_request,
     group_from_description,
@@ -151,7 +151,7 @@ class GroupPoller:
                 state.add_event("group", "GroupRebalancing", text, broker=id, group=name)
             return
         old, group.members = group.members, members
-        changes = [] if old is None else _describe_changes(old, members, is_new=not before)
+        changes = [] if old is None else _describe_member_changes(old, members, is_new=not before)
         if changes or (before and before not in SETTLED):
             now = f"is stable with {pluralize(len(members), 'member')}" if members else "is empty"
             text = f"{name} {now}: {'; '.join(changes)}" if changes else f"{name} {now}"
@@ -171,7 +171,7 @@ def _polled_members(group: Group) -> list[_PolledMember]:
     ]
 
 
-def _describe_changes(
+def _describe_member_changes(
     old: list[_PolledMember], new: list[_PolledMember], *, is_new: bool
 ) -> list[str]:
     """Describe which members have joined and left, and which partitions have moved."""

@@ -38,7 +38,7 @@ ANY_REPLICA: Final = -2
 it stays 0 for a follower that is behind."""
 
 
-def slice_count(state: ClusterState) -> int:
+def rounds_per_full_poll(state: ClusterState) -> int:
     """Return how many polling rounds it takes to request the offsets of all partitions, with SLICE
     partitions in each round."""
     return max(1, -(-len(state.partitions) // SLICE))
@@ -47,7 +47,7 @@ def slice_count(state: ClusterState) -> int:
 def poll_offsets(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     id = channel.broker
     broker, round = state.brokers[id], state.now_ms // ROUND_MS
-    count = slice_count(state)
+    count = rounds_per_full_poll(state)
     # A slow broker misses rounds, and then gets their slices, too.
     missed = count if broker.offsets_round is None else min(count, round - broker.offsets_round)
     turns = {(round - back) % count for back in range(missed)}
@@ -79,7 +79,7 @@ def poll_offsets(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     starts = _offsets_in(state, (yield from list_offsets(EARLIEST)))
     stable = _offsets_in(state, (yield from list_offsets(LATEST, isolation_level=1)))
     response = yield from list_offsets(LATEST)
-    codes = {entry.error_code for _, entry in state.partition_entries(response.topics)}
+    codes = {entry.error_code for _, entry in state.match_response_partitions(response.topics)}
     state.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
     if codes and codes <= DENIALS:
         raise QueryRefused(missing_permission_text("DESCRIBE on topics"))
@@ -93,14 +93,14 @@ def _offsets_in(state: ClusterState, response: Any) -> dict[PolledPartition, int
     so keeps its last values."""
     return {
         partition: entry.offset
-        for partition, entry in state.partition_entries(response.topics)
+        for partition, entry in state.match_response_partitions(response.topics)
         if not entry.error_code and entry.offset >= 0
     }
 
 
 def _store_log_ends(state: ClusterState, id: int, round: int, response: Any) -> None:
     ends = _offsets_in(state, response)
-    entries = state.partition_entries(response.topics)
+    entries = state.match_response_partitions(response.topics)
     followed = [partition for partition, _ in entries if partition.described.leader_id != id]
     if any(partition in ends for partition in followed):
         state.have_followers_responded, state.followers_due_ms = True, 0
@@ -155,7 +155,7 @@ def poll_open_transactions(state: ClusterState, channel: QueryChannel) -> Operat
     topics = [TopicRequest(name=name, partition_indexes=indexes[name]) for name in indexes]
     response = yield from channel.send(DescribeProducersRequest(topics=topics), len(held))
     codes = set()
-    for partition, entry in state.partition_entries(response.topics):
+    for partition, entry in state.match_response_partitions(response.topics):
         codes.add(entry.error_code)
         for active in entry.active_producers:
             is_oldest = active.current_txn_start_offset == partition.last_stable_offset

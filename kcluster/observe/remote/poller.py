@@ -15,8 +15,8 @@ from functools import partial
 from typing import Final
 
 from kcluster.client_core.admin import AdminCore, Operation
-from kcluster.client_core.exchange import Exchange, second_connection
-from kcluster.observe.remote import details, offsets, topology
+from kcluster.client_core.exchange import BrokerExchange, second_connection_id
+from kcluster.observe.remote import admin_queries, offsets, topology
 from kcluster.observe.remote.groups import GroupPoller
 from kcluster.observe.remote.query import REFUSED_MS, QueryChannel, QueryFailed, QueryRefused
 from kcluster.observe.remote.state import ClusterState
@@ -44,18 +44,18 @@ class QuerySpec:
 METADATA: Final = QuerySpec("metadata", topology.poll_metadata, is_quick=True)
 PRESENCE: Final = QuerySpec("presence", topology.ping_broker, is_of_each_broker=True, is_quick=True)
 OFFSETS: Final = QuerySpec("offsets", offsets.poll_offsets, is_of_each_broker=True, is_quick=True)
-REASSIGNMENTS: Final = QuerySpec("reassignments", details.poll_reassignments, 10)
+REASSIGNMENTS: Final = QuerySpec("reassignments", admin_queries.poll_reassignments, 10)
 PARTS: Final = (
     PRESENCE,
     OFFSETS,
     QuerySpec("fenced brokers", topology.poll_fenced_brokers, 30),
-    QuerySpec("settings", details.poll_topic_configs, 10),
-    QuerySpec("controller", details.poll_controller, 10),
+    QuerySpec("settings", admin_queries.poll_topic_configs, 10),
+    QuerySpec("controller", admin_queries.poll_controller, 10),
     REASSIGNMENTS,
-    QuerySpec("ELR", details.poll_eligible_leaders, 10),
+    QuerySpec("ELR", admin_queries.poll_eligible_leaders, 10),
     QuerySpec("transactions", offsets.poll_open_transactions, 5, is_of_each_broker=True),
     QuerySpec("transactional ids", offsets.poll_transactional_ids, 10, is_of_each_broker=True),
-    QuerySpec("sizes", details.poll_log_sizes, 15, is_of_each_broker=True),
+    QuerySpec("sizes", admin_queries.poll_log_sizes, 15, is_of_each_broker=True),
 )
 """When several are due on one connection, the earlier one goes first."""
 
@@ -78,8 +78,8 @@ class _PollJob:
     is_refused: bool = False
 
 
-class _PollerExchange(Exchange):
-    def refresh_soon(self, now_ms: int, pause_ms: int = 0) -> None:
+class _PollerExchange(BrokerExchange):
+    def refresh_metadata_soon(self, now_ms: int, pause_ms: int = 0) -> None:
         """Do nothing. The base class would refresh the metadata after a lost connection, but here
         `PollScheduler` decides about each Metadata request."""
 
@@ -88,7 +88,7 @@ class PollScheduler:
     """The state machine that `Driver` runs. It starts each query when that is due."""
 
     def __init__(self, bootstrap: list[int], *, follows_groups: bool) -> None:
-        self.exchange: Exchange = _PollerExchange(bootstrap)
+        self.exchange: BrokerExchange = _PollerExchange(bootstrap)
         self.admin = AdminCore(self.exchange)
         self.state = ClusterState()
         self.responses = 0
@@ -110,7 +110,7 @@ class PollScheduler:
         self._doubted_polls = 0
 
     @property
-    def is_complete(self) -> bool:
+    def has_polled_everything(self) -> bool:
         """Whether the state is complete: every query that is needed for it has finished, except at
         brokers that do not respond."""
         needed = (job for job in self._jobs.values() if job.is_wanted or job.is_awaited)
@@ -128,7 +128,7 @@ class PollScheduler:
             if not topic.hides_settings:
                 topic.settings_due_ms = 0
 
-    def unknown_parts(self) -> dict[str, str]:
+    def missing_info_reasons(self) -> dict[str, str]:
         """Return the parts of the cluster state that could not be fetched, such as "sizes", each
         with the reason."""
         jobs = (job for job in self._jobs.values() if job.part not in (METADATA, PRESENCE))
@@ -178,7 +178,7 @@ class PollScheduler:
         return self._informant if is_cut_off and not self._metadata.failures else None
 
     def _connection_for(self, job: _PollJob, broker: int) -> int:
-        return broker if job.part.is_quick else second_connection(broker)
+        return broker if job.part.is_quick else second_connection_id(broker)
 
     def _can_begin(self, job: _PollJob) -> bool:
         broker = self._broker_for(job) if job.connection is None else None
@@ -228,7 +228,7 @@ class PollScheduler:
         job.why, job.is_refused = str(error or ""), isinstance(error, QueryRefused)
         is_back = job.part in (METADATA, PRESENCE) and job.failures > 0 and error is None
         job.failures = job.failures + 1 if error else 0
-        pause_ms = job.part.polls * state.every_ms
+        pause_ms = job.part.polls * state.metadata_interval_ms
         if job.part is OFFSETS:
             # All brokers begin their rounds at the same time.
             pause_ms = offsets.ROUND_MS - state.now_ms % offsets.ROUND_MS
@@ -237,7 +237,9 @@ class PollScheduler:
         elif job.is_refused:
             pause_ms, job.is_wanted = REFUSED_MS, False
         elif job.failures > 1 and job.part is not PRESENCE:
-            pause_ms = min(max(pause_ms, state.every_ms) << min(job.failures - 1, 10), REFUSED_MS)
+            pause_ms = min(
+                max(pause_ms, state.metadata_interval_ms) << min(job.failures - 1, 10), REFUSED_MS
+            )
         job.due_ms = 0 if job.is_wanted else state.now_ms + pause_ms
         wanted, state.wanted = state.wanted, set()
         if not (wanted or is_back or job is self._metadata):
@@ -281,4 +283,4 @@ class PollScheduler:
             for id in state.brokers if part.is_of_each_broker else [None]:
                 jobs[part.name, id] = self._jobs.get((part.name, id)) or _PollJob(part, id)
         self._jobs = jobs
-        return state.every_ms
+        return state.metadata_interval_ms

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.client_core.admin import Operation, Pause, SendRequest
-from kcluster.client_core.exchange import Exchange, second_connection
+from kcluster.client_core.exchange import BrokerExchange, second_connection_id
 from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
 from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
@@ -41,7 +41,7 @@ class QueryUnsupported(QueryRefused):
 class QueryChannel:
     """The broker to which a query sends its requests, with the connection and the timeout."""
 
-    exchange: Exchange
+    exchange: BrokerExchange
     broker: int
     is_quick: bool
     """Whether requests use the first connection to a broker."""
@@ -58,7 +58,7 @@ class QueryChannel:
         request.
         """
         broker = self.broker if broker is None else broker
-        connection = broker if self.is_quick else second_connection(broker)
+        connection = broker if self.is_quick else second_connection_id(broker)
         api, timeout_ms = api_of(request).name, self.timeout_ms + entries
         failure: QueryFailed | None = None
         try:

@@ -113,7 +113,7 @@ class ClusterState:
         self.counts: Counter[str] = Counter()
 
     @property
-    def every_ms(self) -> int:
+    def metadata_interval_ms(self) -> int:
         """The time between two Metadata requests: 2 s with 1,000 partitions, 15 s with 20,000."""
         return 1000 * round(1 + 0.0007 * len(self.partitions))
 
@@ -125,7 +125,7 @@ class ClusterState:
         stored = self.topics.get(topic)
         return None if stored is None else stored.partitions.get(number)
 
-    def partition_entries(self, topics: list[Any]) -> Iterator[tuple[PolledPartition, Any]]:
+    def match_response_partitions(self, topics: list[Any]) -> Iterator[tuple[PolledPartition, Any]]:
         """Yield (polled partition, response entry) for each partition in the `topics` of a
         response. Unknown partitions are left out."""
         for topic in topics:

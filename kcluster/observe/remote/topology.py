@@ -91,7 +91,7 @@ def _confirm_missing_topics(
     responding = [id for id, b in state.brokers.items() if b.responds] or [channel.broker]
     # Brokers take turns, since one may lag behind for long. Of two, one is not the channel's
     # broker, whose id is not known at a bootstrap address.
-    turn = state.now_ms // state.every_ms % len(responding)
+    turn = state.now_ms // state.metadata_interval_ms % len(responding)
     for id in (responding[turn:] + responding[:turn])[:2]:
         if not missing:
             break

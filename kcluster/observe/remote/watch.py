@@ -12,7 +12,7 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.model import printable
 from kcluster.client.runners.driver import Driver
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import (
     ApiError,
     AuthenticationFailed,
@@ -40,7 +40,7 @@ class ExternalWatch:
     """Polls any Kafka cluster for snapshots and events. Only one thread may use it, except for
     `set_visible_partitions`."""
 
-    def __init__(self, target: Target, name: str, *, follows_groups: bool = True) -> None:
+    def __init__(self, target: ConnectionTarget, name: str, *, follows_groups: bool = True) -> None:
         """`name` is what users call the cluster. Without `follows_groups`, there are no events
         about groups, and no requests for them.
 
@@ -51,7 +51,10 @@ class ExternalWatch:
         brokers = self._transport.brokers()
         self._rounds = rounds = PollScheduler(brokers, follows_groups=follows_groups)
         self._driver = Driver(
-            rounds, self._transport, on_unsupported=rounds.admin.unsupported, logs_waits=False
+            rounds,
+            self._transport,
+            on_unsupported=rounds.admin.on_unsupported_request,
+            logs_waits=False,
         )
         self._failure: UsageError | None = None
         """Why a broker and this client did not understand or accept each other."""
@@ -90,7 +93,11 @@ class ExternalWatch:
         rounds = self._rounds
         self._poll_until(lambda: False, SOON_MS)
         self._poll_until(
-            lambda: rounds.responses != self._reported and rounds.is_complete and not rounds.outage,
+            lambda: (
+                rounds.responses != self._reported
+                and rounds.has_polled_everything
+                and not rounds.outage
+            ),
             LOOK_MS - SOON_MS,
         )
         snapshot, events = self._build_snapshot(), list(rounds.state.events)
@@ -105,7 +112,7 @@ class ExternalWatch:
         """
         if self._reported:
             self._rounds.refresh_all()
-        self._poll_until(lambda: self._rounds.is_complete)
+        self._poll_until(lambda: self._rounds.has_polled_everything)
         return self._build_snapshot()
 
     def snapshots(self, interval_ms: int) -> Iterator[ClusterSnapshot]:
@@ -115,7 +122,7 @@ class ExternalWatch:
         yield self.snapshot()
         while True:
             self._poll_until(lambda: False, max(interval_ms, SOON_MS))
-            self._poll_until(lambda: self._rounds.is_complete, LOOK_MS)
+            self._poll_until(lambda: self._rounds.has_polled_everything, LOOK_MS)
             try:
                 yield self._build_snapshot()
             except UsageError as error:
@@ -140,7 +147,7 @@ class ExternalWatch:
         if rounds.outage:
             raise self._outage_error()
         self._failure, self._reported = None, rounds.responses
-        return self._snapshot_of(rounds.state, rounds.unknown_parts())
+        return self._snapshot_of(rounds.state, rounds.missing_info_reasons())
 
     def _snapshot_of(self, state: ClusterState, unknown: dict[str, str]) -> ClusterSnapshot:
         at_ms = clock.time_ns() // 1_000_000

@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kcluster.processes.datadir.certificates import DESCRIPTION, BrokerCertificate
+from kcluster.processes.datadir.certificates import DESCRIPTION, BrokerCertificateInfo
 from kcluster.processes.datadir.small_files import write_secret
 from kcluster.wire.certificate_names import subject_of
 
@@ -68,7 +68,7 @@ def issue_for_brokers(
     san = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
     subject = _subject_with_name("kcluster broker")
     certificate, key = _sign_certificate(ca, subject, end, ExtendedKeyUsageOID.SERVER_AUTH, san)
-    issued = BrokerCertificate(kind, list(hosts), int(end.timestamp()))
+    issued = BrokerCertificateInfo(kind, list(hosts), int(end.timestamp()))
     text = DESCRIPTION + msgspec.json.encode(issued) + b"\n"
     pem = certificate.public_bytes(Encoding.PEM)
     # One file for all, because brokers may read it at any time.

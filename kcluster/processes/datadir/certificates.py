@@ -5,9 +5,9 @@
     clients/<user>.pem    a certificate with which a client says who it is, and its key
 
 They lie in the directory `security` of the cluster, which only its owner may read. Brokers read
-their certificate again for new connections (`world/tcp/handshakes.py`). So it can be replaced while
-they run, also by one that clients must refuse. Users can put a certificate of their own there, with
-its key in the same file or in broker.key.
+their certificate again for new connections (`world/tcp/tls_handshakes.py`). So it can be replaced
+while they run, also by one that clients must refuse. Users can put a certificate of their own
+there, with its key in the same file or in broker.key.
 
 `certificate_authority.py` makes them with the package `cryptography`, in a process of its own,
 because the import takes 140 ms and much memory.
@@ -52,11 +52,11 @@ ISSUER: Final = "kcluster.processes.datadir.certificate_authority"
 
 
 DESCRIPTION: Final = b"kcluster: "
-"""Begins the first line of broker.pem, which has a `BrokerCertificate` as JSON. Programs ignore
+"""Begins the first line of broker.pem, which has a `BrokerCertificateInfo` as JSON. Programs ignore
 text before a certificate (RFC 7468, section 2)."""
 
 
-class BrokerCertificate(msgspec.Struct, frozen=True):
+class BrokerCertificateInfo(msgspec.Struct, frozen=True):
     """The kind, hosts and expiry time of the brokers' certificate. They are stored as JSON in
     broker.pem, because parsing the certificate itself needs `cryptography`. A certificate that the
     user has supplied has no such description, and is never replaced."""
@@ -72,12 +72,12 @@ class BrokerCertificate(msgspec.Struct, frozen=True):
         return self.kind == "good" and set(self.hosts).issuperset(hosts) and not expires_soon
 
 
-def read_certificate_info(directory: Path) -> BrokerCertificate | None:
+def read_certificate_info(directory: Path) -> BrokerCertificateInfo | None:
     """Return the kind, hosts and expiry time of the brokers' certificate. None when there is no
     certificate, or when the user has supplied it."""
     try:
         first, _, _ = (directory / "broker.pem").read_bytes().partition(b"\n")
-        return msgspec.json.decode(first.removeprefix(DESCRIPTION), type=BrokerCertificate)
+        return msgspec.json.decode(first.removeprefix(DESCRIPTION), type=BrokerCertificateInfo)
     except (FileNotFoundError, msgspec.MsgspecError):
         return None
 

@@ -1,7 +1,7 @@
 """Decides in which directory a cluster runs, and which cluster the files there belong to.
 
-    choose_directory  name, --dir --> directory              or UsageError with a command that helps
-    adopt_cluster     content of cluster.json --> the same, adjusted to this name and directory
+    choose_directory         name, --dir --> directory, or UsageError with a command that helps
+    adjust_for_move_or_copy  cluster.json --> the same, adjusted to this name and directory
 
 A directory may have been renamed, moved or copied since its last start. A moved cluster keeps its
 ports and its cluster id. A copy gets new ones, so that it can run beside the original. Clients use
@@ -32,7 +32,7 @@ from kcluster.supervisor_client.find import (
     lock_holder_pid,
     read_cluster,
 )
-from kcluster.supervisor_client.option_names import EPHEMERAL, start_command
+from kcluster.supervisor_client.option_names import EPHEMERAL, start_hint
 
 COPIES_NAMED = 1000
 
@@ -48,16 +48,16 @@ def choose_directory(
     is_recorded = wanted is not None and is_same_directory(wanted, recorded)
     if is_data_missing(name) and not (is_recorded and was_directory_deleted(name)):
         if wanted is not None and not is_recorded and not has_cluster(wanted):
-            hint = start_command(name=suggest_unused_name(name), directory=wanted)
+            hint = start_hint(name=suggest_unused_name(name), directory=wanted)
             raise data_missing_error(name, hint)
-        moved = "" if wanted is None else f" && {start_command(name=name, directory=wanted)}"
+        moved = "" if wanted is None else f" && {start_hint(name=name, directory=wanted)}"
         raise data_missing_error(name, f"kcluster forget -c {name}{moved}")
     if is_recorded:
         return recorded
     if remove_orphaned_cluster(name):
         recorded = data_home() / name
     if (is_ephemeral or wanted is not None) and has_cluster(recorded):
-        hint = start_command(name=suggest_unused_name(name), directory=wanted)
+        hint = start_hint(name=suggest_unused_name(name), directory=wanted)
         hint += EPHEMERAL.text if is_ephemeral else ""
         raise UsageError(f"cluster {name} is in {recorded}", "a cluster has one directory", hint)
     if is_ephemeral:
@@ -65,15 +65,15 @@ def choose_directory(
     return wanted or recorded
 
 
-def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
+def refuse_other_clusters_dir(name: str, directory: Path, stored: ClusterFile) -> None:
     """Raise UsageError if this directory belongs to a cluster with another name."""
     if stored.name != name and is_same_directory(cluster_directory(stored.name), directory):
         what = f"{directory} belongs to cluster {stored.name}"
-        hint = start_command(name=stored.name)
+        hint = start_hint(name=stored.name)
         raise UsageError(what, f"it cannot hold cluster {name} too", hint)
 
 
-def adopt_cluster(
+def adjust_for_move_or_copy(
     name: str, directory: Path, stored: ClusterFile
 ) -> tuple[ClusterFile, Path | None]:
     """Adjust the stored cluster.json to this name and directory, after the directory may have been
@@ -98,7 +98,7 @@ def check_directory_usable(name: str, directory: Path) -> None:
     if not directory.exists():
         return
     if not directory.is_dir():
-        hint = start_command(name=name, directory=directory.with_name(f"{directory.name}.d"))
+        hint = start_hint(name=name, directory=directory.with_name(f"{directory.name}.d"))
         raise UsageError(f"{directory} is not a directory", "a file has that name", hint)
     names = {entry.name for entry in directory.iterdir()}
     ours = {"lock", "logs", "cluster.json.tmp"}
@@ -106,7 +106,7 @@ def check_directory_usable(name: str, directory: Path) -> None:
         ours.add("security")  # without the lock file, somebody else has created it
     if foreign := sorted(names - ours):
         why = f"it contains {', '.join(foreign[:3])}"
-        hint = start_command(name=name, directory=directory / name)
+        hint = start_hint(name=name, directory=directory / name)
         raise UsageError(f"{directory} is not empty and has no cluster", why, hint)
 
 

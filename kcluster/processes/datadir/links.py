@@ -31,7 +31,7 @@ class ClusterInUse(UsageError):
     """Another supervisor holds the cluster, or has just taken its name."""
 
 
-def record_link(name: str, directory: Path) -> None:
+def create_cluster_link(name: str, directory: Path) -> None:
     """Create the link from the cluster's name to its directory, if possible. Raises UsageError when
     another start has taken the name since `choose_directory` checked it."""
     if not has_cluster(cluster_directory(name)):
@@ -62,7 +62,7 @@ def record_mounted_disk(name: str) -> None:
     `was_directory_deleted` needs that to tell a deleted directory from an unmounted disk."""
     for link in _existing_links(name):
         with contextlib.suppress(OSError):
-            _disk_file(link).write_bytes(msgspec.json.encode(disk_of(link)))
+            _mount_info_file(link).write_bytes(msgspec.json.encode(disk_of(link)))
 
 
 def was_directory_deleted(name: str) -> bool:
@@ -71,14 +71,16 @@ def was_directory_deleted(name: str) -> bool:
     known."""
     for link in _existing_links(name):
         with contextlib.suppress(OSError, msgspec.DecodeError):
-            return msgspec.json.decode(_disk_file(link).read_bytes(), type=MountedDisk).is_mounted
+            return msgspec.json.decode(
+                _mount_info_file(link).read_bytes(), type=MountedDisk
+            ).is_mounted
     return False
 
 
 def remove_link(name: str) -> None:
     for link in _existing_links(name):
         with contextlib.suppress(OSError):
-            _disk_file(link).unlink(missing_ok=True)
+            _mount_info_file(link).unlink(missing_ok=True)
             link.unlink(missing_ok=True)
 
 
@@ -88,5 +90,5 @@ def _existing_links(name: str) -> list[Path]:
     return [home / name for home in homes if home is not None and (home / name).is_symlink()]
 
 
-def _disk_file(link: Path) -> Path:
+def _mount_info_file(link: Path) -> Path:
     return link.with_name(f".{link.name}.disk")

@@ -45,7 +45,7 @@ def write_secret(path: Path, data: bytes) -> None:
     replace_file(path, data, mode=0o600)
 
 
-def open_log(path: Path) -> int:
+def open_process_log(path: Path) -> int:
     """Open the log file of a process for appending. A large one is renamed to *.log.1 first."""
     with contextlib.suppress(FileNotFoundError):
         if path.stat().st_size > LOG_BYTES_MAX:

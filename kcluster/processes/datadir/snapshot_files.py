@@ -16,8 +16,8 @@ A restore links the files once more, so that the snapshot can be used again:
     finish     the directories in it change places with the present ones
 
 The supervisor may be killed at any time. The next start of the cluster then calls
-`recover_snapshots`, which finishes a restore that was committed, and deletes what is left over from
-other work.
+`finish_interrupted_restore`, which finishes a restore that was committed, and deletes what is left
+over from other work.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from kcluster.core.log import checkpoints
 from kcluster.core.log.producers import GAPS_FILE
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
-from kcluster.core.metadata.restore import restored_files
+from kcluster.core.metadata.restore import build_restored_log
 from kcluster.errors import CorruptLogError, InvalidInput, NotFound
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir.small_files import make_private, replace_file
@@ -250,7 +250,7 @@ def commit_restore(cluster: Path, snapshot: Snapshot) -> None:
     saved = cluster / SNAPSHOTS / snapshot.name / COORDINATOR_NAME
     following = cluster / SNAPSHOTS / _NEXT
     with _deleted_on_error(following):
-        files = restored_files(ReadOnlyFiles(saved), ReadOnlyFiles(cluster / COORDINATOR_NAME))
+        files = build_restored_log(ReadOnlyFiles(saved), ReadOnlyFiles(cluster / COORDINATOR_NAME))
         _delete_directory(following / COORDINATOR_NAME / METADATA)
         (following / COORDINATOR_NAME / METADATA).mkdir()
         for name, content in files.items():
@@ -276,7 +276,7 @@ def _finish_restore(cluster: Path) -> None:
         ready.rmdir()
 
 
-def recover_snapshots(cluster: Path) -> None:
+def finish_interrupted_restore(cluster: Path) -> None:
     """Finish a restore that was interrupted, and delete what other interrupted work has left. Also
     make snapshots of older versions private. Call this before the cluster starts."""
     if (cluster / SNAPSHOTS).is_dir():

@@ -6,14 +6,14 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from kcluster.core.sasl.keys import JsonWebKey, read_keys
+from kcluster.core.sasl.jwt_keys import JsonWebKey, read_keys
 from kcluster.errors import UsageError
 
 SETTING = "sasl.oauthbearer.jwks.endpoint.url"
 SIZE_MAX = 1 << 20
 
 
-class TokenKeys:
+class JwksFile:
     """The keys that verify OAUTHBEARER tokens, read from a JWKS file. The file is read again when
     it has changed, so that keys can be replaced."""
 
@@ -32,7 +32,7 @@ class TokenKeys:
             except (OSError, ValueError) as error:
                 raise UsageError(f"{SETTING}: {self._path} cannot be used: {error}") from None
 
-    def read(self) -> Sequence[JsonWebKey]:
+    def current_keys(self) -> Sequence[JsonWebKey]:
         if self._path is not None:
             try:
                 self._read_if_changed(self._path)

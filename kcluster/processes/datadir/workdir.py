@@ -27,26 +27,30 @@ from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.errors import UsageError
 from kcluster.processes.datadir.directories import (
-    adopt_cluster,
+    adjust_for_move_or_copy,
     check_directory_usable,
-    check_owner,
     choose_directory,
+    refuse_other_clusters_dir,
 )
 from kcluster.processes.datadir.ephemeral import remove_left_over_data
 from kcluster.processes.datadir.links import (
     ClusterInUse,
-    record_link,
+    create_cluster_link,
     record_mounted_disk,
     remove_link,
 )
 from kcluster.processes.datadir.small_files import replace_file, write_secret
-from kcluster.processes.datadir.snapshot_files import PASSWORDS, SNAPSHOTS, recover_snapshots
+from kcluster.processes.datadir.snapshot_files import (
+    PASSWORDS,
+    SNAPSHOTS,
+    finish_interrupted_restore,
+)
 from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
 from kcluster.processes.network.registry_port import RegistryPort, is_registry_port_free
-from kcluster.processes.network.sockets import (
+from kcluster.processes.network.socket_directory import (
     SocketDirectory,
     make_socket_directory,
-    remove_old_sockets,
+    remove_legacy_sockets,
     remove_orphaned_sockets,
 )
 from kcluster.processes.servers.shutdown_marker import mark_possibly_lossy
@@ -63,7 +67,7 @@ from kcluster.supervisor_client.find import (
     require_local_name,
     security_dir,
 )
-from kcluster.supervisor_client.option_names import start_command
+from kcluster.supervisor_client.option_names import start_hint
 from kcluster.supervisor_client.passwords import make_password, registry_token_file
 from kcluster.wire.security import Security
 from kcluster.world import platform
@@ -81,7 +85,7 @@ REGISTRY_END_S = 0.5
 
 
 class Workdir:
-    """A cluster directory that this process has locked. Create it with `claim`.
+    """A cluster directory that this process has locked. Create it with `lock_and_load`.
 
     claim --> (set up `cluster`) --> commit_start --> release | roll_back_start | purge
       |                                |
@@ -116,7 +120,7 @@ class Workdir:
     # --- lock and unlock ---------------------------------------------------------------
 
     @classmethod
-    def claim(
+    def lock_and_load(
         cls,
         name: str,
         directory: Path | None = None,
@@ -135,7 +139,7 @@ class Workdir:
         if (stored := read_cluster(directory)) is None:
             check_directory_usable(name, directory)
         else:
-            check_owner(name, directory, stored)
+            refuse_other_clusters_dir(name, directory, stored)
         begins_anew = is_data_missing(name)
         created = [place for place in (directory, *directory.parents) if not place.exists()]
         lock_fd = _create_and_lock(name, directory)
@@ -156,19 +160,19 @@ class Workdir:
             self._is_new = True
             return
         self._cluster_before = stored
-        cluster, self.original = adopt_cluster(self.cluster.name, self.directory, stored)
+        cluster, self.original = adjust_for_move_or_copy(self.cluster.name, self.directory, stored)
         if self.original is not None:
             self.notes.append(f"a copy of {self.original}, with ports and a cluster id of its own")
         if stored.sockets and self.original is None:  # the last supervisor was killed
-            remove_old_sockets(stored.sockets, stored.supervisor_pid)
+            remove_legacy_sockets(stored.sockets, stored.supervisor_pid)
             remove_orphaned_sockets()
-            self._await_servers(stored)
+            self._await_old_servers_exit(stored)
         self._is_fresh = is_fresh
         if not is_fresh:
             self.cluster = cluster
             self._next_incarnation = cluster.incarnations_reserved
 
-    def _await_servers(self, stored: ClusterFile) -> None:
+    def _await_old_servers_exit(self, stored: ClusterFile) -> None:
         """Wait until the servers of a killed supervisor have exited. The kernel kills them, but
         that takes a moment, in which they still use their data and their ports."""
 
@@ -188,7 +192,7 @@ class Workdir:
         passed. A fresh start deletes the old data first. Before this call, nothing in the directory
         has changed, except certificates."""
         self.cluster.directory = str(self.directory)
-        recover_snapshots(self.directory)
+        finish_interrupted_restore(self.directory)
         if self._is_fresh:
             _delete_cluster_files(self.directory, is_fresh_start=True)
         if self.original is not None:
@@ -197,22 +201,22 @@ class Workdir:
         (self.directory / "logs").mkdir(exist_ok=True)
         if self.cluster.registry_port and self.cluster.security != Security():
             write_secret(registry_token_file(self.security_dir), make_password().encode())
-        self.save()
+        self.save_cluster_file()
         if not is_same_directory(self.directory, data_home() / self.cluster.name):
-            record_link(self.cluster.name, self.directory)
+            create_cluster_link(self.cluster.name, self.directory)
         if not self.cluster.is_ephemeral:
             record_mounted_disk(self.cluster.name)
 
-    def open_sockets(self) -> None:
+    def create_socket_dir(self) -> None:
         """Create a directory for the sockets. Remove what killed supervisors have left over."""
         remove_orphaned_sockets()
         remove_left_over_data()
         self._sockets = make_socket_directory()
         self.cluster.sockets = str(self._sockets.path)
 
-    def restore_sockets(self) -> bool:
+    def restore_socket_dir(self) -> bool:
         """Create the socket directory again if it was deleted. False when that is not possible."""
-        return self._sockets is not None and self._sockets.restore()
+        return self._sockets is not None and self._sockets.recreate_if_deleted()
 
     def is_at_original_path(self) -> bool:
         """Whether the directory still has the path at which it was locked."""
@@ -248,19 +252,19 @@ class Workdir:
     def _save_and_unlock(self, cluster: ClusterFile) -> None:
         is_in_place = self.is_at_original_path()
         self.cluster = cluster
-        self._close_sockets()
+        self._remove_socket_dir()
         cluster.sockets = cluster.control_endpoint = ""
         cluster.supervisor_pid = 0
         if is_in_place and cluster.is_ephemeral:
             self._delete_cluster([self.directory])
         elif is_in_place:
-            self.save()
+            self.save_cluster_file()
         self._unlock()
 
     def abort_start(self) -> None:
         """Unlock the directory. Delete a cluster that was just created, and leave an existing one
         unchanged. Call this when no process was started."""
-        self._close_sockets()
+        self._remove_socket_dir()
         # Another directory may have this path by now, for example because a disk was mounted there.
         if self._is_new and self.is_at_original_path():
             self._delete_cluster(self._made)
@@ -268,7 +272,7 @@ class Workdir:
 
     def purge(self) -> None:
         """Delete the cluster with all its data."""
-        self._close_sockets()
+        self._remove_socket_dir()
         self._delete_cluster([self.directory])
         self._unlock()
 
@@ -285,7 +289,7 @@ class Workdir:
     def _has_topics(self) -> bool:
         return any(entry.is_dir() for entry in self.directory.glob("broker-*/*"))
 
-    def _close_sockets(self) -> None:
+    def _remove_socket_dir(self) -> None:
         if self._sockets is not None:
             self._sockets.remove()
             self._sockets = None
@@ -302,7 +306,7 @@ class Workdir:
 
     # --- cluster.json ---------------------------------------------------------------------
 
-    def save(self, *, durable: bool = False) -> None:
+    def save_cluster_file(self, *, durable: bool = False) -> None:
         data = msgspec.json.format(msgspec.json.encode(self.cluster), indent=2)
         replace_file(self.directory / "cluster.json", data, durable=durable)
 
@@ -312,10 +316,10 @@ class Workdir:
         incarnation = self._next_incarnation = self._next_incarnation + 1
         if incarnation >= self.cluster.incarnations_reserved:
             self.cluster.incarnations_reserved = incarnation + INCARNATION_BLOCK
-            self.save(durable=True)
+            self.save_cluster_file(durable=True)
         return incarnation
 
-    def set_up_brokers(
+    def assign_broker_ports(
         self,
         count: int,
         port: int | None,
@@ -323,10 +327,10 @@ class Workdir:
         is_any_port: bool = False,
         racks: list[str] | None = None,
     ) -> None:
-        """Set up `count` brokers: see `BrokerPorts.set_up`."""
+        """Set up `count` brokers: see `BrokerPorts.assign_brokers`."""
         is_copy = self.original is not None
         before = self.cluster.brokers
-        self._broker_ports.set_up(
+        self._broker_ports.assign_brokers(
             self.cluster, count, port, is_any_port=is_any_port, needs_new_ports=is_copy, racks=racks
         )
         if port is None and not is_copy:
@@ -334,28 +338,28 @@ class Workdir:
             if old != new:
                 self.notes.append(f"a port was in use, so the ports now begin at {new}, not {old}")
 
-    def set_up_registry(self, *, is_any_port: bool) -> None:
-        """Listen on the port of the schema registry: see `RegistryPort.set_up`."""
+    def bind_registry_port(self, *, is_any_port: bool) -> None:
+        """Listen on the port of the schema registry: see `RegistryPort.choose_and_listen`."""
         others = self._broker_ports.other_clusters_ports(self.cluster)
         if self.original is not None:  # the stored port is that of the original
             others.add(self.cluster.registry_port)
             self.cluster.registry_port = 0
-        self.registry_port.set_up(self.cluster, others, is_any_port=is_any_port)
+        self.registry_port.choose_and_listen(self.cluster, others, is_any_port=is_any_port)
 
     def add_broker(self, rack: str | None = None) -> BrokerEntry:
         """Add a broker: see `BrokerPorts.add`."""
         return self._broker_ports.add(self.cluster, rack)
 
     def restore_brokers(self, saved: Sequence[BrokerEntry]) -> None:
-        """Give the cluster the brokers of a snapshot: see `BrokerPorts.restore`."""
-        self._broker_ports.restore(self.cluster, saved)
-        self.save()
+        """Give the cluster the brokers of a snapshot: see `BrokerPorts.restore_brokers`."""
+        self._broker_ports.restore_brokers(self.cluster, saved)
+        self.save_cluster_file()
 
     def remove_broker(self, id: int) -> None:
         """Remove a broker with its data. The data stays when it has a partition that was set aside
         (*-stray), which only the user may delete."""
         self._broker_ports.remove(self.cluster, id)
-        self.save(durable=True)
+        self.save_cluster_file(durable=True)
         data_dir = self.data_dir(id)
         if data_dir.is_dir() and not any(data_dir.glob("*-stray")):
             shutil.rmtree(data_dir, ignore_errors=True)
@@ -373,7 +377,7 @@ class Workdir:
         with `--transport tcp`, because the mode of its directory decides who may send commands."""
         return f"ipc://{self.cluster.sockets}/control"
 
-    def endpoint(self, process_id: int, incarnation: int) -> str:
+    def bus_endpoint(self, process_id: int, incarnation: int) -> str:
         """The address of an inbox on the bus. Each incarnation has its own, because a second
         process that binds the same path would silently take it over."""
         if self.cluster.transport == "tcp":
@@ -414,7 +418,7 @@ def _create_and_lock(name: str, directory: Path) -> int:
             directory.mkdir(parents=True, exist_ok=True)
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            hint = start_command(directory="PATH")
+            hint = start_hint(directory="PATH")
             raise UsageError(f"cannot use {directory}", error.strerror or "", hint) from error
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -22,7 +22,7 @@ from kcluster.processes.network.listeners import (
 )
 from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, list_clusters, read_cluster
-from kcluster.supervisor_client.option_names import ANY_PORT, start_command
+from kcluster.supervisor_client.option_names import ANY_PORT, start_hint
 
 FIRST_PORT = 19092
 PORT_BLOCK = 10
@@ -39,7 +39,7 @@ class BrokerPorts:
     def close(self) -> None:
         self._kept_ports.close()
 
-    def set_up(
+    def assign_brokers(
         self,
         cluster: ClusterFile,
         count: int,
@@ -58,7 +58,7 @@ class BrokerPorts:
 
         Brokers are spread over `racks` in turn. When that is None, they keep their racks."""
         brokers = sorted(cluster.brokers, key=lambda broker: broker.id)
-        check_broker_count(cluster, count)
+        refuse_fewer_brokers(cluster, count)
         ids = [broker.id for broker in brokers]
         while len(ids) < count:
             ids.append(max(ids, default=cluster.first_id - 1) + 1)
@@ -71,7 +71,7 @@ class BrokerPorts:
         if port is not None:
             if not 1 <= port <= 65536 - count:
                 what = f"port {port} leaves no room for {pluralize(count, 'broker')}"
-                raise InvalidInput(what, "ports end at 65535", start_command(port=FIRST_PORT))
+                raise InvalidInput(what, "ports end at 65535", start_hint(port=FIRST_PORT))
             reset_port_mapping(cluster)
             ports = [port + index for index in range(count)]
         elif brokers and not needs_new_ports:
@@ -82,7 +82,7 @@ class BrokerPorts:
         if not ports or (problem is not None and is_any_port):
             reset_port_mapping(cluster)
             if is_any_port or needs_new_ports:
-                self._move_other_listeners(cluster, count, others)
+                self._move_extra_listeners(cluster, count, others)
             ports = self._reserve_free_block(cluster, count, others)
             problem = self._reserve_ports(cluster, ids, ports)
         if problem is not None:
@@ -107,7 +107,7 @@ class BrokerPorts:
         brokers.append(BrokerEntry(id, port, _least_used_rack(brokers) if rack is None else rack))
         return brokers[-1]
 
-    def restore(self, cluster: ClusterFile, saved: Sequence[BrokerEntry]) -> None:
+    def restore_brokers(self, cluster: ClusterFile, saved: Sequence[BrokerEntry]) -> None:
         """Give the cluster the brokers that it had when a snapshot was saved.
 
         Those that it still has keep their present ports, which `kcluster up` may have changed. The
@@ -169,7 +169,7 @@ class BrokerPorts:
         what = f"the cluster needs {count} consecutive ports, and no such range is free"
         raise UsageError(what, f"all ports from {FIRST_PORT} on were tried", "kcluster ls")
 
-    def _move_other_listeners(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
+    def _move_extra_listeners(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
         """Move each additional listener (`--listen`) to the next `count` consecutive ports that are
         free."""
         for other in cluster.listeners:
@@ -222,12 +222,12 @@ def _least_used_rack(brokers: Sequence[BrokerEntry]) -> str:
     return min(counts, key=counts.__getitem__, default="")
 
 
-def check_broker_count(cluster: ClusterFile, count: int) -> None:
+def refuse_fewer_brokers(cluster: ClusterFile, count: int) -> None:
     """Raise UsageError if a start asks for fewer brokers than the cluster has."""
     if count < len(cluster.brokers):
         raise UsageError(
             f"cluster {cluster.name} has {pluralize(len(cluster.brokers), 'broker')}, not {count}",
             "a broker can only be removed while the cluster runs, as its replicas move first",
-            f"{start_command(name=cluster.name)} starts all of them; then kcluster remove-broker"
+            f"{start_hint(name=cluster.name)} starts all of them; then kcluster remove-broker"
             f" {max(broker.id for broker in cluster.brokers)} -c {cluster.name}",
         )

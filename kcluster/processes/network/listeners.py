@@ -21,22 +21,22 @@ from kcluster.processes.network.ports import port_problem
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.listeners import (
     WILDCARDS,
-    OtherListener,
+    ExtraListener,
     parse_advertise,
     parse_listen,
     split_hosts,
 )
-from kcluster.supervisor_client.option_names import option_name, start_command
+from kcluster.supervisor_client.option_names import option_name, start_hint
 from kcluster.wire.bus.control import Up
 from kcluster.world import platform
-from kcluster.world.tcp.acceptor import Bind
+from kcluster.world.tcp.acceptor import ListenAddress
 
 BRIDGES: Final = re.compile(r"docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni-podman\d+")
 """Names of the network interfaces that Docker and Podman create on the host for their containers.
 Bridges of other programs are not used, because they may lead to other machines."""
 
 
-def broker_binds(cluster: ClusterFile, port: int) -> list[Bind]:
+def broker_binds(cluster: ClusterFile, port: int) -> list[ListenAddress]:
     """All sockets of the broker whose first listener has this port."""
     sockets = _listener_binds([*cluster.hosts, *cluster.bridges], port, cluster.advertise, 0)
     for other in _listeners_with_ports(cluster):
@@ -46,7 +46,7 @@ def broker_binds(cluster: ClusterFile, port: int) -> list[Bind]:
     return sockets
 
 
-def all_hosts(cluster: ClusterFile) -> list[str]:
+def all_bind_hosts(cluster: ClusterFile) -> list[str]:
     """The addresses on which any listener of the brokers listens."""
     others = [other.host for other in cluster.listeners]
     return _expand_hosts([*cluster.hosts, *cluster.bridges, *others])
@@ -54,12 +54,12 @@ def all_hosts(cluster: ClusterFile) -> list[str]:
 
 def _listener_binds(
     hosts: Sequence[str], port: int, advertise: str, port_offset: int
-) -> list[Bind]:
+) -> list[ListenAddress]:
     """The sockets of one listener."""
     hosts = _expand_hosts(hosts)
     has_ipv4_loopback = "127.0.0.1" in hosts or "0.0.0.0" in hosts
     listener = Listener(advertise, port_offset, has_ipv4_loopback)
-    return [Bind(host, port, listener) for host in hosts]
+    return [ListenAddress(host, port, listener) for host in hosts]
 
 
 def _expand_hosts(hosts: Sequence[str]) -> list[str]:
@@ -89,7 +89,7 @@ def listener_ports(cluster: ClusterFile, port: int) -> list[int]:
     return [port, *others]
 
 
-def _listeners_with_ports(cluster: ClusterFile) -> list[OtherListener]:
+def _listeners_with_ports(cluster: ClusterFile) -> list[ExtraListener]:
     return [other for other in cluster.listeners if other.first_port]
 
 
@@ -137,7 +137,7 @@ def check_ports_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
         taken.update(needed)
 
 
-def _suggest_listener(other: OtherListener, ports: Sequence[int]) -> str:
+def _suggest_listener(other: ExtraListener, ports: Sequence[int]) -> str:
     port = 29092 if 29092 not in ports else 39092
     advertised = other.text.partition("=")[2]
     return format_address(other.host, port) + (f"={advertised}" if advertised else "")
@@ -166,14 +166,14 @@ def apply_listener_options(cluster: ClusterFile, up: Up) -> None:
         cluster.has_containers = up.has_containers
     if up.listen is not None:
         cluster.listeners = [parse_listen(text) for text in up.listen]
-    check_hosts(cluster)
-    cluster.bridges = container_bridges() if cluster.has_containers else []
+    check_hosts_bindable(cluster)
+    cluster.bridges = container_bridge_addresses() if cluster.has_containers else []
 
 
 # --- addresses of this machine --------------------------------------------------------------
 
 
-def check_hosts(cluster: ClusterFile) -> None:
+def check_hosts_bindable(cluster: ClusterFile) -> None:
     """Raises UsageError when a listener has an address that this machine does not have."""
     options = [("host", host) for host in cluster.hosts]
     options += [("listen", other.host) for other in cluster.listeners]
@@ -191,7 +191,7 @@ def check_hosts(cluster: ClusterFile) -> None:
                 why = error.strerror or str(error)
             what = f"{option_name(name)} {host}: that is not an address of this machine"
             wildcard = f"{option_name('host')} 0.0.0.0 for all addresses"
-            hint = f"{start_command(host='127.0.0.1')}, or {wildcard}"
+            hint = f"{start_hint(host='127.0.0.1')}, or {wildcard}"
             raise UsageError(what, why, hint) from None
 
 
@@ -199,7 +199,7 @@ def local_addresses() -> list[str]:
     return [address for _, address in _interface_addresses()]
 
 
-def container_bridges() -> list[str]:
+def container_bridge_addresses() -> list[str]:
     """Addresses of this machine on the networks of its containers. Raises UsageError when there are
     none."""
     addresses = [address for name, address in _interface_addresses() if BRIDGES.fullmatch(name)]

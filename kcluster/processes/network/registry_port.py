@@ -12,7 +12,7 @@ from collections.abc import Collection
 from typing import Final
 
 from kcluster.errors import UsageError
-from kcluster.processes.network.listeners import all_hosts
+from kcluster.processes.network.listeners import all_bind_hosts
 from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.option_names import ANY_PORT
@@ -29,7 +29,9 @@ class RegistryPort:
         self._kept_ports = PortReservations()
         self._sockets: list[socket.socket] = []
 
-    def set_up(self, cluster: ClusterFile, others: Collection[int], *, is_any_port: bool) -> None:
+    def choose_and_listen(
+        self, cluster: ClusterFile, others: Collection[int], *, is_any_port: bool
+    ) -> None:
         """Listen on the port that the cluster has stored. Without one, listen on the first free
         port that is not among those of `others`, and store it. The same happens with `is_any_port`
         when the stored port is in use; otherwise that raises UsageError."""
@@ -60,7 +62,7 @@ class RegistryPort:
     def listen(self, cluster: ClusterFile) -> list[socket.socket]:
         """The listening sockets, which are opened if necessary. Raises OSError. An address that
         this machine does not have is skipped, as brokers do."""
-        for host in [] if self._sockets else all_hosts(cluster):
+        for host in [] if self._sockets else all_bind_hosts(cluster):
             family = socket.AF_INET6 if ":" in host else socket.AF_INET
             try:
                 where = host, cluster.registry_port
@@ -83,4 +85,4 @@ class RegistryPort:
 
 def is_registry_port_free(cluster: ClusterFile, port: int) -> bool:
     """Whether the registry of this cluster could listen on the port."""
-    return not any(port_problem(host, port, with_owner=False) for host in all_hosts(cluster))
+    return not any(port_problem(host, port, with_owner=False) for host in all_bind_hosts(cluster))

@@ -8,7 +8,7 @@ from pathlib import Path
 from random import SystemRandom
 
 from kcluster.core.broker.broker import BrokerCore
-from kcluster.processes.datadir.token_keys import SETTING, TokenKeys
+from kcluster.processes.datadir.token_keys import SETTING, JwksFile
 from kcluster.processes.servers.server import ServerRuntime
 from kcluster.world.slow_work import SlowWorkThread
 
@@ -19,14 +19,14 @@ def require_authentication(core: BrokerCore, runtime: ServerRuntime, security_di
     """Make the broker require SASL authentication from its clients. Raises UsageError when the file
     with the keys for tokens cannot be used."""
     has_tokens = "OAUTHBEARER" in core.state.security.mechanisms
-    url = core.state.settings.text(SETTING) if has_tokens else ""
+    url = core.state.settings.get_str(SETTING) if has_tokens else ""
     try:
         secret = load_salt_secret(security_dir)
     except OSError as error:  # the broker also has to start on a full disk
         runtime.write_log(f"salts for unknown users will change at the next start: {error}")
         secret = os.urandom(SECRET_BYTES)
-    thread, keys = SlowWorkThread(runtime.loop, runtime.post), TokenKeys(url, runtime.write_log)
-    core.require_authentication(SystemRandom(), thread.begin, keys.read, secret.hex())
+    thread, keys = SlowWorkThread(runtime.loop, runtime.post), JwksFile(url, runtime.write_log)
+    core.require_authentication(SystemRandom(), thread.submit, keys.current_keys, secret.hex())
 
 
 def load_salt_secret(security_dir: Path) -> bytes:

@@ -59,7 +59,7 @@ def run(arguments: ServerArguments) -> int:
         arguments.incarnation,
         arguments.advertise,
         server.port,
-        runtime.endpoint,
+        runtime.bus_endpoint,
         world,
         settings,
         Random(),
@@ -76,42 +76,42 @@ def run(arguments: ServerArguments) -> int:
         from kcluster.processes.servers.authentication import require_authentication  # noqa: PLC0415 - rarely needed
 
         require_authentication(core, runtime, Path(arguments.security_dir))
-    core.status.meter = lambda: (server.meter.read(), len(server.connections))
+    core.status.meter = lambda: (server.meter.latency_histograms(), len(server.connections))
     core.status.shortages = lambda: find_shortages(server, world.volume())
     if absent := ", ".join(server.absent):
         runtime.write_log(f"does not listen on {absent}: not an address of this machine")
     runtime.write_log(f"broker {arguments.id} starts after a {restart} end, on port {server.port}")
 
-    def check_registration() -> None:
+    def clear_lossy_mark_once_registered() -> None:
         if core.epoch >= 0:
             clear_lossy_mark(data_dir, boot_id)
         else:
-            runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
+            runtime.loop.call_later(REGISTRATION_POLL_S, clear_lossy_mark_once_registered)
 
     if restart == "lossy":
-        runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
+        runtime.loop.call_later(REGISTRATION_POLL_S, clear_lossy_mark_once_registered)
 
-    def start_core(turn: Turn) -> None:
+    def start_and_recover_logs(turn: Turn) -> None:
         def report_recovery(done_bytes: int, total_bytes: int) -> None:
             progress = Recovering(arguments.id, arguments.incarnation, done_bytes, total_bytes)
             runtime.send_to_supervisor(progress)
 
-        with recovery_progress.report_progress(world.disk, data_dir, report_recovery):
+        with recovery_progress.track_recovery_reads(world.disk, data_dir, report_recovery):
             core.start(turn)
 
     session_ms = settings.int("broker.session.timeout.ms")
-    return runtime.run(core, begin=start_core, stall_limit_ms=session_ms)
+    return runtime.run(core, begin=start_and_recover_logs, stall_limit_ms=session_ms)
 
 
 def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings) -> None:
     from kcluster.config.principal_rules import parse_rules, user_of_subject  # noqa: PLC0415 - rarely used
     from kcluster.wire.certificate_names import subject_of  # noqa: PLC0415
-    from kcluster.world.tcp.handshakes import BrokerTlsConfig  # noqa: PLC0415
+    from kcluster.world.tcp.tls_handshakes import BrokerTlsConfig  # noqa: PLC0415
 
     # As in Kafka (ChannelBuilders.create), clients that authenticate show no certificate.
-    client_auth = "none" if arguments.security.mechanisms else settings.text("ssl.client.auth")
+    client_auth = "none" if arguments.security.mechanisms else settings.get_str("ssl.client.auth")
     # Stored rules may be invalid. They then refuse certificates, and do not stop the broker.
-    rules = settings.text("ssl.principal.mapping.rules")
+    rules = settings.get_str("ssl.principal.mapping.rules")
     server.enable_tls(
         BrokerTlsConfig(Path(arguments.security_dir), client_auth),
         lambda certificate: user_of_subject(parse_rules(rules), subject_of(certificate)),

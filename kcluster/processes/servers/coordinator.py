@@ -26,10 +26,10 @@ def run(arguments: ServerArguments) -> int:
         ignores_case=platform.ignores_case(arguments.data_dir),
     )
     if arguments.security.mechanisms:
-        from kcluster.processes.servers import first_user  # noqa: PLC0415 - rarely needed
+        from kcluster.processes.servers import admin_user  # noqa: PLC0415 - rarely needed
 
         security_dir = Path(arguments.security_dir)
-        core.first_users = lambda image: first_user.missing_admin_records(image, security_dir)
+        core.first_users = lambda image: admin_user.missing_admin_records(image, security_dir)
     # The first turn loads the metadata log, so there is nothing to begin with.
     return runtime.run(core, begin=lambda turn: None, stall_limit_ms=tolerated_stall_ms(settings))
 

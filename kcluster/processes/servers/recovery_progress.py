@@ -54,7 +54,7 @@ class RecoveryProgress(msgspec.Struct, eq=False, dict=True):
 
 
 @contextmanager
-def report_progress(
+def track_recovery_reads(
     disk: RealDisk, directory: Path, report: Callable[[int, int], None]
 ) -> Iterator[None]:
     """Calls `report` with the progress while the `with` block reads from `disk`."""

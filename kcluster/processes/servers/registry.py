@@ -31,7 +31,7 @@ def run(arguments: ServerArguments) -> int:
     supervisor = socket.socket(socket.AF_UNIX)
     supervisor.connect(arguments.endpoint)
 
-    from kcluster.client.transport.connect import Target  # noqa: PLC0415 - see above
+    from kcluster.client.transport.connect import ConnectionTarget  # noqa: PLC0415 - see above
     from kcluster.registry.server import serve  # noqa: PLC0415
     from kcluster.supervisor_client.find import read_cluster  # noqa: PLC0415
     from kcluster.wire.security import Security  # noqa: PLC0415
@@ -56,7 +56,7 @@ def run(arguments: ServerArguments) -> int:
     serve(
         [socket.socket(fileno=fd) for fd in descriptors],
         # As the cluster's owner, over ZeroMQ, to which no authentication, ACL or quota applies.
-        lambda: Target(cluster=cluster.name),
+        lambda: ConnectionTarget(cluster=cluster.name),
         tls=gate.tls if gate is not None else None,
         check=gate.check_request if gate is not None else None,
         names=[*cluster.hosts, cluster.advertise, *allowed.split(",")],

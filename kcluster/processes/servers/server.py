@@ -25,7 +25,7 @@ from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.config.settings import Settings
 from kcluster.core import traces
 from kcluster.core.traces import Trace
-from kcluster.core.turn import Core, Event, MessageReceived, Send, Turn
+from kcluster.core.turn import Event, MessageReceived, OutgoingMessage, StateMachine, Turn
 from kcluster.errors import KclusterError, UsageError
 from kcluster.processes.datadir.small_files import acquire_lock_file, make_private
 from kcluster.processes.inherited_state import reset_signals
@@ -39,7 +39,7 @@ from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import new_loop
 from kcluster.world.faulty_disk import FaultyDisk
 from kcluster.world.synced_sizes import SYNCED_FILE
-from kcluster.world.tcp.acceptor import Bind
+from kcluster.world.tcp.acceptor import ListenAddress
 from kcluster.world.trace_log import TraceLog
 from kcluster.world.turn_driver import EXIT_BUG, TurnDriver
 from kcluster.world.world import RealWorld
@@ -63,7 +63,7 @@ class ServerArguments(msgspec.Struct, frozen=True):
     log_path: str
     endpoint: str
     supervisor: ProcessState
-    binds: list[Bind] = []
+    binds: list[ListenAddress] = []
     """The sockets on which a broker accepts Kafka clients."""
     port: int = 0
     """The port of its first listener."""
@@ -89,17 +89,17 @@ class ServerArguments(msgspec.Struct, frozen=True):
 
 def set_up_process(arguments: ServerArguments) -> None:
     """Set up a new process. Must be called before anything else."""
-    platform.new_session()
+    platform.detach_from_terminal()
     is_killed_with_parent = not arguments.is_portable and platform.die_with_parent(arguments.parent)
     if not is_killed_with_parent and os.getppid() != arguments.parent:
         os._exit(EXIT_BUG)  # the parent has ended already
     reset_signals()
     platform.raise_file_limit()
-    platform.widen_file_table()
+    platform.preallocate_fd_table()
     platform.keep_freed_memory()
 
 
-class StoppableCore(Core, Protocol):
+class StoppableStateMachine(StateMachine, Protocol):
     """A state machine that says when its process may exit."""
 
     @property
@@ -124,7 +124,7 @@ class ServerRuntime:
         self.log = TraceLog(arguments.log_path)
         id, incarnation, supervisor = arguments.id, arguments.incarnation, arguments.supervisor
         self.bus = Bus(id, incarnation, arguments.endpoint, self.loop, supervisor=supervisor)
-        root, disk_type = arguments.data_dir, _disk_type(arguments)
+        root, disk_type = arguments.data_dir, _choose_disk_class(arguments)
         self.world = RealWorld(root, self.loop, bus=self.bus, log=self.log, disk_type=disk_type)
         if isinstance(self.world.disk, FaultyDisk):
             self.world.disk.watch_failpoints_file()
@@ -133,7 +133,7 @@ class ServerRuntime:
         self._driver: TurnDriver | None = None
 
     @property
-    def endpoint(self) -> str:
+    def bus_endpoint(self) -> str:
         return self.bus.endpoint
 
     def post(self, event: Event) -> None:
@@ -146,14 +146,14 @@ class ServerRuntime:
         self.log.write(self.world.clock()[1], [text])
 
     def run(
-        self, core: StoppableCore, begin: Callable[[Turn], None] | None, stall_limit_ms: int
+        self, core: StoppableStateMachine, begin: Callable[[Turn], None] | None, stall_limit_ms: int
     ) -> int:
         """Run the server's state machine until it has stopped, close the files and sockets, and
         return the exit code. An unexpected error in the state machine exits the process at once."""
         arguments = self.arguments
-        self.send_to_supervisor(Bound(arguments.id, arguments.incarnation, self.endpoint))
+        self.send_to_supervisor(Bound(arguments.id, arguments.incarnation, self.bus_endpoint))
 
-        def after_turn() -> None:
+        def end_loop_if_stopped() -> None:
             if core.has_stopped:
                 self.loop.stop()
 
@@ -163,14 +163,14 @@ class ServerRuntime:
             self.loop,
             stall_limit_ms=stall_limit_ms,
             on_bug=self._exit_on_fatal_error,
-            after_turn=after_turn,
+            after_turn=end_loop_if_stopped,
         )
         self._driver = driver
         self.loop.add_signal_handler(signal.SIGTERM, self._request_stop)
         self.loop.add_signal_handler(signal.SIGINT, self._request_stop)
         driver.start(begin)
         if arguments.is_portable:
-            self.loop.call_later(PARENT_POLL_S, self._check_parent)
+            self.loop.call_later(PARENT_POLL_S, self._exit_if_orphaned)
         TurnDriver.freeze_gc()
         if not core.has_stopped:
             self.loop.run_forever()
@@ -180,7 +180,7 @@ class ServerRuntime:
         return 0
 
     def send_to_supervisor(self, message: Bound | Failed | Recovering | FaultsSet) -> None:
-        self.bus.send([Send(SUPERVISOR, message)])
+        self.bus.send([OutgoingMessage(SUPERVISOR, message)])
 
     def _set_faults(self, message: SetFaults) -> None:
         from kcluster.world.faults import apply_faults  # noqa: PLC0415 - rarely needed
@@ -191,7 +191,7 @@ class ServerRuntime:
     def _send_traces(self, wall_ms: int, emitted: Sequence[Trace]) -> None:
         """Send traces to the supervisor, which turns them into events."""
         message = Traced(wall_ms, time.monotonic_ns())
-        self.bus.send([Send(SUPERVISOR, message, [traces.encode(emitted)])])
+        self.bus.send([OutgoingMessage(SUPERVISOR, message, [traces.encode(emitted)])])
 
     def _request_stop(self) -> None:
         """Begin a controlled shutdown after SIGTERM or SIGINT, as if the supervisor had sent
@@ -211,10 +211,10 @@ class ServerRuntime:
         self.bus.close(LAST_MESSAGES_MS)
         os._exit(EXIT_REFUSED if is_refused else EXIT_BUG)
 
-    def _check_parent(self) -> None:
+    def _exit_if_orphaned(self) -> None:
         if os.getppid() != self.arguments.parent:
             os._exit(EXIT_BUG)
-        self.loop.call_later(PARENT_POLL_S, self._check_parent)
+        self.loop.call_later(PARENT_POLL_S, self._exit_if_orphaned)
 
 
 def run_server(run: Callable[[ServerArguments], int], arguments: ServerArguments) -> int:
@@ -246,7 +246,7 @@ def allows_disk_faults(options: Mapping[str, str]) -> bool:
     return Settings(options).bool(FAULT_INJECTION)
 
 
-def _disk_type(arguments: ServerArguments) -> type[RealDisk]:
+def _choose_disk_class(arguments: ServerArguments) -> type[RealDisk]:
     """Return `FaultyDisk`. With `fault.injection.enable=false`, return `RealDisk`, and delete the
     file with the synced sizes."""
     if allows_disk_faults(arguments.options):

@@ -41,7 +41,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from kcluster.basics import interpreter
-from kcluster.processes.inherited_state import close_input_and_output
+from kcluster.processes.inherited_state import detach_stdin_and_stdout
 from kcluster.processes.servers.server import ServerArguments, run_server
 from kcluster.world import platform
 from kcluster.world.turn_driver import EXIT_BUG
@@ -95,13 +95,13 @@ _decoder: msgspec.json.Decoder[Start | Speak] = msgspec.json.Decoder(Start | Spe
 def run(channel: socket.socket, supervisor: int, entries: Sequence[str], *, is_guard: bool) -> int:
     """Run the zygote until the supervisor has closed the connection, or has ended."""
     platform.name_process("kc-zygote")
-    platform.new_session()
+    platform.detach_from_terminal()
     if not is_guard and not platform.die_with_parent(supervisor):
         return 1
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     # The starter reads the supervisor's output to its end, so the zygote must not keep it open.
-    close_input_and_output()
+    detach_stdin_and_stdout()
     children = DirectChildLauncher(channel) if is_guard else DoubleForkLauncher(supervisor)
     try:
         _serve_requests(channel, children, list(entries))
@@ -121,7 +121,7 @@ def _serve_requests(
         # code of the brokers is imported.
         while entries and not select.select([channel], [], [], 0)[0]:
             importlib.import_module(entries.pop(0))
-        children.await_request(channel)
+        children.reap_until_request(channel)
         data = channel.recv(READ_BYTES)
         if not data:
             return
@@ -133,7 +133,7 @@ def _serve_requests(
                 case Start() as start:
                     importlib.import_module(start.entry)
                     if start.arguments.security.has_tls:
-                        importlib.import_module("kcluster.world.tcp.handshakes")
+                        importlib.import_module("kcluster.world.tcp.tls_handshakes")
                     if start.arguments.security.mechanisms and start.entry == ENTRIES["broker"]:
                         importlib.import_module("kcluster.processes.servers.authentication")
                     # The garbage collector does not touch frozen objects, so their memory stays
@@ -141,7 +141,7 @@ def _serve_requests(
                     # little.
                     gc.freeze()
                     try:
-                        pid = children.start(start)
+                        pid = children.start_server(start)
                     except OSError:
                         pid = 0
                     send_to_supervisor(channel, Started(pid))
@@ -157,10 +157,10 @@ class DoubleForkLauncher:
     def __init__(self, supervisor: int) -> None:
         self._supervisor = supervisor
 
-    def await_request(self, channel: socket.socket) -> None:
+    def reap_until_request(self, channel: socket.socket) -> None:
         """Return at once: there are no children to monitor, so the next read may block."""
 
-    def start(self, start: Start) -> int:
+    def start_server(self, request: Start) -> int:
         """Start a server with a double fork, and return its pid. The process in the middle exits at
         once, so that the kernel gives the server a new parent."""
         reader, writer = os.pipe()
@@ -171,7 +171,7 @@ class DoubleForkLauncher:
                 pid = os.fork()
                 if pid == 0:
                     self._await_reparenting(middle)
-                    _become_server(start)
+                    _become_server(request)
                 os.write(writer, str(pid).encode())
             finally:
                 os._exit(0)
@@ -181,9 +181,9 @@ class DoubleForkLauncher:
         os.waitpid(middle, 0)
         return pid
 
-    def _await_reparenting(self, middle: int) -> None:
+    def _await_reparenting(self, intermediate_pid: int) -> None:
         while (parent := os.getppid()) != self._supervisor:
-            if parent != middle:
+            if parent != intermediate_pid:
                 os._exit(1)  # the supervisor has ended
             time.sleep(REPARENT_POLL_S)
 
@@ -204,7 +204,7 @@ class DirectChildLauncher:
         signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
 
-    def await_request(self, channel: socket.socket) -> None:
+    def reap_until_request(self, channel: socket.socket) -> None:
         """Report the exits of children until a request arrives."""
         both = [channel.fileno(), self._signals]
         while channel.fileno() not in select.select(both, [], [])[0]:
@@ -219,14 +219,14 @@ class DirectChildLauncher:
             self._pids.discard(pid)
             send_to_supervisor(self._channel, Ended(pid, status))
 
-    def start(self, start: Start) -> int:
-        if start.may_fork and platform.may_fork():
+    def start_server(self, request: Start) -> int:
+        if request.may_fork and platform.may_fork():
             pid = os.fork()
             if pid == 0:
                 signal.set_wakeup_fd(-1)
-                _become_server(start)
+                _become_server(request)
         else:
-            pid = start_interpreter(start.entry, start.arguments)
+            pid = start_interpreter(request.entry, request.arguments)
         self._pids.add(pid)
         return pid
 
@@ -237,14 +237,14 @@ class DirectChildLauncher:
             os.kill(pid, signal.SIGKILL)
 
 
-def _become_server(start: Start) -> NoReturn:
+def _become_server(request: Start) -> NoReturn:
     """Turn this process, which was just forked, into the server."""
     code = EXIT_BUG
     try:
         gc.enable()
-        _redirect_to_log(start.arguments.log_path, 1, 2)
+        _redirect_to_log(request.arguments.log_path, 1, 2)
         os.closerange(3, 256)
-        code = run_server(importlib.import_module(start.entry).run, start.arguments)
+        code = run_server(importlib.import_module(request.entry).run, request.arguments)
         sys.stdout.flush()
         sys.stderr.flush()
     except BaseException:

@@ -86,4 +86,4 @@ class ClockCommands:
             if not waiting or is_lost or now_ms() >= deadline:
                 return waiting
             supervisor.send(waiting, MoveClock(self._number, ahead_ms))
-            await supervisor.waiting.wait(waiting, min(deadline, now_ms() + RETRY_MS))
+            await supervisor.waiting.wait_for_change(waiting, min(deadline, now_ms() + RETRY_MS))

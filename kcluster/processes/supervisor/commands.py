@@ -20,7 +20,7 @@ from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
 from kcluster.processes.supervisor.clock import ClockCommands
-from kcluster.processes.supervisor.event_texts import Fields
+from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.snapshots import SnapshotCommands
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
@@ -122,9 +122,9 @@ class CommandHandler:
         previous session with the controller to expire."""
         recoveries, sessions_left_ms = [], {}
         for process in self._supervisor.processes.values():
-            if process.has_process and process.recovered:
-                recoveries.append(c.BrokerRecovery(process.id, *process.recovered))
-            if process.has_process and (left_ms := self._supervisor.session_left_ms(process)):
+            if process.has_pid and process.recovered:
+                recoveries.append(c.BrokerRecoveryProgress(process.id, *process.recovered))
+            if process.has_pid and (left_ms := self._supervisor.session_left_ms(process)):
                 sessions_left_ms[process.id] = left_ms
         return c.Working(recoveries, sessions_left_ms)
 
@@ -176,7 +176,7 @@ class CommandHandler:
         processes = supervisor.processes
         self._require_running(command.ids)
         if command.loses_power:
-            self._require_disk_faults()
+            self._require_disk_faults_enabled()
         if command.is_silent and command.ids == [COORDINATOR]:
             why = "no process reacts to the exit of the coordinator"
             hint = self._command_hint("kill-broker --coordinator")
@@ -187,7 +187,7 @@ class CommandHandler:
         # The kernel accepts messages for a paused process. Without the fault, the process would
         # read them when it goes on, until it comes to the message that their sender has died.
         link = LinkFault(command.ids, [peer.id for peer in paused], is_one_way=True, drop=True)
-        fault = supervisor.faults.begin(link, None)
+        fault = supervisor.faults.activate(link, None)
         try:
             await supervisor.faults.await_confirmation()
             for process in paused:
@@ -211,7 +211,7 @@ class CommandHandler:
                 process.commanded_end = "killed" if command.signal == signal.SIGKILL else "stopped"
             process.ends_silently |= command.is_silent and id != COORDINATOR
             if command.loses_power:
-                supervisor.lose_power(process)
+                supervisor.schedule_power_loss(process)
             moments.append(_process_event("signalled", process))
             supervisor.signal(process, command.signal)
             name = signal.Signals(command.signal).name
@@ -244,7 +244,7 @@ class CommandHandler:
         under_way = [process.id for process in started if process.state == "starting"]
         if supervisor.phase == "stopping":
             raise NotRunning("the cluster is being stopped", "", self._command_hint("up"))
-        await self._launch_ended_processes(started)
+        await self._launch_if_down(started)
         moments = [_process_event("started", process) for process in started]
         if command.waits_until_ready:
             for process in started:
@@ -255,12 +255,12 @@ class CommandHandler:
                         raise
                     # The failed start had begun before this command. Its cause may be gone by now,
                     # so try once more.
-                    await self._launch_ended_processes([process])
+                    await self._launch_if_down([process])
                     await supervisor.await_ready(process, deadline, command.timeout_ms)
                 moments.append(_process_event("ready", process))
         return c.Done(command.ids, moments)
 
-    async def _launch_ended_processes(self, processes: Sequence[ServerProcess]) -> None:
+    async def _launch_if_down(self, processes: Sequence[ServerProcess]) -> None:
         """Start the processes that neither run nor are being started."""
         await asyncio.gather(*map(self._supervisor.launch_if_down, processes))
 
@@ -288,7 +288,7 @@ class CommandHandler:
             moments.append(_process_event("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
             supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
-            supervisor.stop(process, controlled=True)
+            supervisor.request_stop(process, controlled=True)
         if await self._await_exits(alive, now_ms() + command.timeout_ms):
             for process in alive:
                 if process.is_stopping:
@@ -312,13 +312,13 @@ class CommandHandler:
     async def _set_fault(self, command: c.SetFault) -> c.Done:
         supervisor = self._supervisor
         fault = command.fault.with_bus_addresses(supervisor.processes)
-        self._check_ids_exist(fault.ids)
-        fault.check()
+        self._check_ids_exist(fault.process_ids)
+        fault.validate()
         if isinstance(fault, DiskFault):
-            self._require_disk_faults()
-        shown = supervisor.faults.begin(fault, command.for_ms)
+            self._require_disk_faults_enabled()
+        shown = supervisor.faults.activate(fault, command.for_ms)
         await supervisor.faults.await_confirmation()
-        return c.Done(fault.ids, faults=[shown])
+        return c.Done(fault.process_ids, faults=[shown])
 
     async def _heal_faults(self, command: c.Heal, how: str = "healed") -> c.Done:
         supervisor = self._supervisor
@@ -346,7 +346,7 @@ class CommandHandler:
         # The coordinator ends when it cannot write, and waits longer from one restart to the next.
         # Brokers need it for their shutdown, so start it first.
         failed = [process for process in hit if process.state == "failed"]
-        await self._launch_ended_processes(failed)
+        await self._launch_if_down(failed)
         stopped = [
             broker.id for broker in hit if broker.has_stopped_logs and broker.state == "running"
         ]
@@ -371,7 +371,7 @@ class CommandHandler:
     async def _add_broker(self, command: c.AddBroker) -> c.Done:
         supervisor = self._supervisor
         broker = supervisor.workdir.add_broker(command.rack)
-        supervisor.workdir.save()
+        supervisor.workdir.save_cluster_file()
         supervisor.processes[broker.id] = ServerProcess(broker.id)
         return await self._start_processes(c.Start([broker.id], command.timeout_ms))
 
@@ -416,7 +416,7 @@ class CommandHandler:
         """The processes with these ids. Raises UsageError when one has ended."""
         processes = [self._supervisor.processes[id] for id in ids]
         for process in processes:
-            if not process.has_process:
+            if not process.has_pid:
                 why = f"it is {process.state}"
                 if process.state == "failed" and process.last_end:
                     why = f"it has failed ({process.last_end})"
@@ -424,7 +424,7 @@ class CommandHandler:
                 raise UsageError(f"{process_names([process.id])} is not running", why, hint)
         return processes
 
-    def _require_disk_faults(self) -> None:
+    def _require_disk_faults_enabled(self) -> None:
         """Raises UsageError when the disks of this cluster cannot have faults."""
         if not allows_disk_faults(self._supervisor.workdir.cluster.options):
             why = f"it was started with {FAULT_INJECTION}=false"

@@ -56,14 +56,14 @@ class CompactorPool(msgspec.Struct, eq=False):
     _last: dict[int, tuple[int, int, int]] = {}
     """By broker id: the (incarnation, job number, status) of the last one that ended."""
 
-    def request(self, id: int, incarnation: int, number: int) -> None:
+    def queue_job(self, broker_id: int, incarnation: int, job_number: int) -> None:
         """Queue the compaction job of a broker. The broker repeats its request until it receives
         the outcome, so the outcome of a finished job is sent again."""
-        last = self._last.get(id)
-        if last is not None and last[:2] == (incarnation, number):
-            self.on_end(id, *last)
-        elif id not in self._running:
-            self._queue[id] = CompactorProcess(number, incarnation)
+        last = self._last.get(broker_id)
+        if last is not None and last[:2] == (incarnation, job_number):
+            self.on_end(broker_id, *last)
+        elif broker_id not in self._running:
+            self._queue[broker_id] = CompactorProcess(job_number, incarnation)
             self._start_queued()
 
     def _start_queued(self) -> None:
@@ -85,10 +85,10 @@ class CompactorPool(msgspec.Struct, eq=False):
         if compactor.is_cancelled:
             self._kill(compactor)
 
-    def kill(self, id: int) -> None:
+    def kill(self, broker_id: int) -> None:
         """Cancel or kill the compactor of a broker that has exited."""
-        self._queue.pop(id, None)
-        compactor = self._running.get(id)
+        self._queue.pop(broker_id, None)
+        compactor = self._running.get(broker_id)
         if compactor is not None:
             compactor.is_cancelled = True
             self._kill(compactor)
@@ -103,7 +103,7 @@ class CompactorPool(msgspec.Struct, eq=False):
         """Wait until the compactors of these brokers have ended."""
         ids = list(ids)
         while running := [id for id in ids if id in self._running]:
-            await self.waiting.wait(running, None)
+            await self.waiting.wait_for_change(running, None)
 
     def _on_process_exit(self, id: int, status: int) -> None:
         self._finish_job(id, os.waitstatus_to_exitcode(status) if status >= 0 else -signal.SIGKILL)

@@ -20,7 +20,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.world.bus import is_bound
+from kcluster.world.bus import endpoint_exists
 
 COMMAND_BYTES_MAX = 1 << 20
 
@@ -82,8 +82,8 @@ class ControlServer:
         self._context.term()
 
     def bind_again(self) -> None:
-        """Bind the socket again if its file was deleted, as `Bus.bind_again` does."""
-        if not is_bound(self.endpoint):
+        """Bind the socket again if its file was deleted, as `Bus.rebind_if_socket_deleted` does."""
+        if not endpoint_exists(self.endpoint):
             self._socket.bind(self.endpoint)
 
     def _drain_socket(self) -> None:
@@ -128,7 +128,7 @@ class ControlServer:
         self._broadcast(self._followers, c.NewEvents(list(events)))
         if self._watchers and any(event.type in OF_PROCESSES for event in events):
             # Later, because the change that caused the event is still being carried out.
-            self._loop.call_soon(self._send_description)
+            self._loop.call_soon(self._broadcast_status)
 
     def _subscribe_to_status(self, identity: bytes, number: int, command: c.Watch) -> None:
         """Subscribe a client to the state of the processes, or renew its subscription. A new
@@ -148,24 +148,24 @@ class ControlServer:
     def _on_status_timer(self) -> None:
         """Send the state of the processes to all watchers, and schedule the next update."""
         self._watch_handle = None
-        self._send_description()
+        self._broadcast_status()
         if self._watchers:
             interval_s = min(watcher.interval_s for watcher in self._watchers.values())
             self._watch_handle = self._loop.call_later(interval_s, self._on_status_timer)
 
-    def _send_description(self) -> None:
+    def _broadcast_status(self) -> None:
         if self._watchers:
             self._broadcast(self._watchers, self._commands.describe())
 
-    def _broadcast(self, followers: dict[bytes, _Subscriber], response: c.Response) -> None:
+    def _broadcast(self, subscribers: dict[bytes, _Subscriber], response: c.Response) -> None:
         """Send `response` to all subscribers whose leases have not expired, and remove the
         others."""
-        if not followers:
+        if not subscribers:
             return
         now_s = self._loop.time()
-        for identity, follower in list(followers.items()):
+        for identity, follower in list(subscribers.items()):
             if follower.until_s < now_s:
-                del followers[identity]
+                del subscribers[identity]
             else:
                 self._send_response(identity, follower.number, response)
         self._drain_socket()

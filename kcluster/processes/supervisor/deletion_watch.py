@@ -18,7 +18,7 @@ from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.processes.supervisor.control_server import ControlServer
 from kcluster.processes.supervisor.supervisor import Supervisor
 from kcluster.wire.bus.control import Refused
-from kcluster.world.bus import is_bound
+from kcluster.world.bus import endpoint_exists
 
 LOOK_S = 1.0
 
@@ -48,12 +48,12 @@ class DeletionWatch(msgspec.Struct, eq=False, dict=True):
         self._was_in_place = is_in_place
         endpoints = [self._control.endpoint, supervisor.bus.endpoint]
         endpoints += [process.endpoint for process in supervisor.processes.values()]
-        is_reachable = all(is_bound(endpoint) for endpoint in endpoints if endpoint)
+        is_reachable = all(endpoint_exists(endpoint) for endpoint in endpoints if endpoint)
         if not is_reachable and self._was_reachable:
             supervisor.log("sockets were deleted: binding them again")
-        if not is_reachable and supervisor.workdir.restore_sockets():
+        if not is_reachable and supervisor.workdir.restore_socket_dir():
             self._control.bind_again()
-            supervisor.bus.bind_again()
+            supervisor.bus.rebind_if_socket_deleted()
             supervisor.announce_processes()  # each server then binds its socket again
         self._was_reachable = is_reachable
 

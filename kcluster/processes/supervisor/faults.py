@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from kcluster.errors import NotFound, UsageError
-from kcluster.processes.supervisor.event_texts import Fields
+from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.waiting import ProcessWaiters, now_ms, wall_ms
 from kcluster.wire.bus.control import Done
@@ -73,10 +73,10 @@ class FaultRegistry(msgspec.Struct, eq=False):
         return [
             active.shown
             for active in self._active.values()
-            if active.fault.is_applied_by(id) or id in active.fault.ids
+            if active.fault.is_applied_by(id) or id in active.fault.process_ids
         ]
 
-    def begin(self, fault: Fault, for_ms: int | None) -> ActiveFault:
+    def activate(self, fault: Fault, for_ms: int | None) -> ActiveFault:
         """Activate a fault and send it to the affected processes; `await_confirmation` waits until
         it has an effect. Raises UsageError when too many faults are active."""
         if len(self._active) >= ACTIVE_MAX:
@@ -85,8 +85,8 @@ class FaultRegistry(msgspec.Struct, eq=False):
         number = self.last_number = self.last_number + 1
         begun_ms = wall_ms()
         shown = ActiveFault(
-            number, str(fault.__struct_config__.tag), fault.target, fault.effect, begun_ms,
-            None if for_ms is None else begun_ms + for_ms,
+            number, str(fault.__struct_config__.tag), fault.target_text, fault.effect_text,
+            begun_ms, None if for_ms is None else begun_ms + for_ms,
             0 if isinstance(fault, RequestFault) else None,
         )  # fmt: skip
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
@@ -100,9 +100,9 @@ class FaultRegistry(msgspec.Struct, eq=False):
         self.send_changed_faults()
         return shown
 
-    def end(self, numbers: Iterable[int], event: str, how: str) -> list[TrackedFault]:
+    def end(self, numbers: Iterable[int], event: str, reason: str) -> list[TrackedFault]:
         """End faults, and return those of `numbers` that were active. `event` is FaultHealed or
-        FaultEnded, and `how` says why it ends."""
+        FaultEnded, and `reason` says why it ends."""
         ended = [self._active.pop(number) for number in numbers if number in self._active]
         for active in ended:
             self._ended[active.shown.number] = active
@@ -110,13 +110,13 @@ class FaultRegistry(msgspec.Struct, eq=False):
                 del self._ended[next(iter(self._ended))]
             if active.timer is not None:
                 active.timer.cancel()
-            self.record(event, f"{how}: {active.shown.text}", _event_fields(active.shown))
+            self.record(event, f"{reason}: {active.shown.text}", _event_fields(active.shown))
         if ended:
             self.send_changed_faults()
         return ended
 
-    def end_all(self, event: str, how: str) -> list[TrackedFault]:
-        return self.end(list(self._active), event, how)
+    def end_all(self, event: str, reason: str) -> list[TrackedFault]:
+        return self.end(list(self._active), event, reason)
 
     def count_hits(self, report: FaultStruck) -> None:
         """Count the requests that a fault has hit, even if the fault has ended. End a fault that

@@ -24,7 +24,7 @@ from kcluster.basics.model import REGISTRY
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED
-from kcluster.processes.supervisor.event_texts import Fields
+from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.waiting import ProcessWaiters, now_ms, wall_ms
@@ -34,7 +34,7 @@ from kcluster.world import process_table
 ENTRY: Final = "kcluster.processes.servers.registry"
 
 
-class RegistrySupervisor(Protocol):
+class SupervisorProtocol(Protocol):
     """The part of `Supervisor` that the registry needs."""
 
     workdir: Workdir
@@ -53,7 +53,7 @@ class RegistryProcess:
     """Starts, restarts and kills the schema registry process of a running cluster. Its methods must
     be called on the event loop."""
 
-    def __init__(self, supervisor: RegistrySupervisor, spawner: Spawner) -> None:
+    def __init__(self, supervisor: SupervisorProtocol, spawner: Spawner) -> None:
         self.process = ServerProcess(REGISTRY)
         self._supervisor = supervisor
         self._workdir = supervisor.workdir
@@ -87,7 +87,7 @@ class RegistryProcess:
         while self.process.is_active:
             self.process.commanded_end = "stopped"
             self._supervisor.signal(self.process, signal.SIGKILL)
-            await self._supervisor.waiting.wait([REGISTRY], None)
+            await self._supervisor.waiting.wait_for_change([REGISTRY], None)
 
     def _cancel_restart(self) -> None:
         if self._restart is not None:
@@ -101,7 +101,7 @@ class RegistryProcess:
     async def _run_process(self) -> None:
         """Start one registry process, and wait until it exits."""
         process, workdir = self.process, self._workdir
-        workdir.restore_sockets()
+        workdir.restore_socket_dir()
         path = str(Path(workdir.cluster.sockets, f"{REGISTRY}-{process.incarnation}"))
         ended: asyncio.Future[int] = self._loop.create_future()
         try:
@@ -110,7 +110,7 @@ class RegistryProcess:
                 arguments = self._supervisor.server_arguments(process, path)
                 process.pid = await self._spawner.spawn(ENTRY, arguments, ended.set_result)
                 self._record_event("RegistryStarted", f"started, pid {process.pid}")
-                talk = self._loop.create_task(self._pass_listeners(inbox, listeners))
+                talk = self._loop.create_task(self._pass_sockets_and_await_ready(inbox, listeners))
                 status = await asyncio.shield(ended)  # the spawner sets it in any case
                 talk.cancel()
                 await asyncio.wait([talk])
@@ -120,7 +120,9 @@ class RegistryProcess:
         workdir.remove_socket_file(REGISTRY, process.incarnation)
         self._on_process_exit(status)
 
-    async def _pass_listeners(self, inbox: socket.socket, listeners: list[socket.socket]) -> None:
+    async def _pass_sockets_and_await_ready(
+        self, inbox: socket.socket, listeners: list[socket.socket]
+    ) -> None:
         """Send the listening sockets to the new registry process, mark it as running when it
         reports that it is ready, and keep the connection open until this task is cancelled."""
         inbox.setblocking(False)

@@ -88,13 +88,13 @@ class ServerProcess(msgspec.Struct):
     """The number of consecutive failures soon after a start."""
 
     @property
-    def has_process(self) -> bool:
+    def has_pid(self) -> bool:
         return self.pid != 0
 
     @property
     def is_active(self) -> bool:
         """Whether the process exists or is being created."""
-        return self.has_process or self.state == "starting"
+        return self.has_pid or self.state == "starting"
 
     @property
     def is_stopping(self) -> bool:
@@ -102,7 +102,7 @@ class ServerProcess(msgspec.Struct):
         return self.is_active and bool(self.commanded_end)
 
     def begin_incarnation(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
-        assert not self.has_process, "the previous process has not ended"
+        assert not self.has_pid, "the previous process has not ended"
         self.incarnation = incarnation
         self.endpoint = ""
         self.commanded_end = self.failure = ""

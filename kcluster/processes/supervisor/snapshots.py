@@ -94,7 +94,7 @@ class SnapshotCommands:
         processes = supervisor.processes.values()
         if starting := await supervisor.waiting.wait_for_all(
             processes,
-            lambda p: p.state != "starting" and (p.state != "running" or p.has_process),
+            lambda p: p.state != "starting" and (p.state != "running" or p.has_pid),
             deadline,
         ):
             why = "a snapshot is saved when no process is starting"
@@ -109,7 +109,7 @@ class SnapshotCommands:
         brokers = supervisor.running_brokers()
         supervisor.send([process.id for process in brokers], Seal(self._seals, SEALED_BYTES_MIN))
         await supervisor.waiting.wait_for_all(
-            brokers, lambda p: not p.has_process or p.sealed >= self._seals, now_ms() + SEAL_MS
+            brokers, lambda p: not p.has_pid or p.sealed >= self._seals, now_ms() + SEAL_MS
         )
 
     @contextlib.contextmanager
@@ -119,13 +119,13 @@ class SnapshotCommands:
         running = [
             process
             for id, process in sorted(self._supervisor.processes.items())
-            if process.has_process and not process_table.is_stopped(process.pid)
+            if process.has_pid and not process_table.is_suspended(process.pid)
         ]
         try:
             for process in running:
                 self._supervisor.signal(process, signal.SIGSTOP)
             for process in running:
-                process_table.await_stopped(process.pid)
+                process_table.await_suspended(process.pid)
             yield
         finally:
             # The brokers first, so that the coordinator finds their heartbeats.

@@ -26,7 +26,7 @@ from kcluster.processes.servers import zygote
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import Ended, Started
 from kcluster.world import platform
-from kcluster.world.process_table import PidWatch
+from kcluster.world.process_table import ProcessExitWatcher
 
 OnExit = Callable[[int], None]
 """Receives the status of waitpid(2), or -1 when that is unknown."""
@@ -48,7 +48,7 @@ class Spawner:
         self._responses: deque[asyncio.Future[int]] = deque()
         self._guarded: dict[int, asyncio.Future[int]] = {}
         """By pid: the status with which the guard's child has ended."""
-        self._watches: dict[int, PidWatch] = {}
+        self._watches: dict[int, ProcessExitWatcher] = {}
         self.may_fork = True
         """The supervisor sets this to False when a server has crashed because it was forked."""
 
@@ -73,7 +73,7 @@ class Spawner:
         """Whether the next server is forked on a system whose libraries may crash after that."""
         return self.may_fork and self._guard != 0
 
-    async def start(self, log_path: Path) -> None:
+    async def connect_to_zygote(self, log_path: Path) -> None:
         """Connect with the zygote, which writes its errors to this file."""
         if self._channel is not None:
             reader, self._requests = await asyncio.open_unix_connection(sock=self._channel)
@@ -157,7 +157,7 @@ class Spawner:
             on_exit(status)
 
         loop = asyncio.get_running_loop()
-        self._watches[pid] = PidWatch(loop, pid, on_pid_exit, portable=self._is_portable)
+        self._watches[pid] = ProcessExitWatcher(loop, pid, on_pid_exit, portable=self._is_portable)
 
 
 def _report_as_killed(ended: asyncio.Future[int], status: int) -> None:

@@ -24,13 +24,13 @@ import msgspec
 from kcluster.basics import extras
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.model import SUPERVISOR
-from kcluster.config.users import stored_setting_warnings
+from kcluster.config.principal_settings import stored_setting_warnings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.links import ClusterInUse
-from kcluster.processes.datadir.small_files import open_log
+from kcluster.processes.datadir.small_files import open_process_log
 from kcluster.processes.datadir.workdir import Workdir, process_name
-from kcluster.processes.inherited_state import close_input_and_output
+from kcluster.processes.inherited_state import detach_stdin_and_stdout
 from kcluster.processes.network.listeners import (
     apply_listener_options,
     describe_remote_access,
@@ -43,17 +43,17 @@ from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import (
     ClusterFile,
     cluster_directory,
     lock_holder_pid,
     read_cluster,
 )
-from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
-from kcluster.supervisor_client.option_names import option_name, option_spelling_for, start_command
+from kcluster.supervisor_client.option_names import option_name, start_hint, use_option_spelling
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
-from kcluster.world.process_table import PidWatch
+from kcluster.world.process_table import ProcessExitWatcher
 
 REQUEST_READ_BYTES = 1 << 16
 STOP_TIMEOUT_MS = 30_000
@@ -68,7 +68,7 @@ LOG_LINES_SHOWN = 8
 """The number of log lines that are shown of a process that ended during its start."""
 
 
-class StarterChannel:
+class ParentChannel:
     """Sends lines to the program that started the supervisor. When that has exited, they are
     dropped.
 
@@ -104,7 +104,7 @@ def _is_stdout_writable() -> bool:
     return bool(select.select([], [1], [], 0)[1])
 
 
-def serve(spawner: Spawner) -> int:
+def run_supervisor(spawner: Spawner) -> int:
     """Read the request of the starter, run the cluster, and return the exit code."""
     gc.freeze()
     gc.enable()
@@ -117,17 +117,17 @@ def serve(spawner: Spawner) -> int:
     # The starter may have written "stop" already. That is handled later.
     request, _, more = request.partition(b"\n")
     up = msgspec.json.decode(request, type=c.Up)
-    with option_spelling_for(up.reader):
+    with use_option_spelling(up.reader):
         return _run_cluster(up, spawner, more)
 
 
 def _run_cluster(up: c.Up, spawner: Spawner, unread_input: bytes) -> int:
     """Lock the cluster's directory, run the cluster, and return the exit code. `unread_input` is
     what the starter has written after its request."""
-    starter = StarterChannel()
+    starter = ParentChannel()
     try:
         up = normalize_request(up)
-        workdir = _claim_unless_running(up, starter)
+        workdir = _lock_dir_unless_running(up, starter)
     except UsageError as error:
         starter.write(c.Refused.from_error(error))
         return error.exit_code
@@ -152,20 +152,20 @@ def normalize_request(up: c.Up) -> c.Up:
     """Return the start request with its listener addresses and its Kafka release (`--like-kafka`)
     in canonical form. Raises UsageError when one is invalid."""
     up = normalize_listeners(up)
-    return msgspec.structs.replace(up, like_kafka=parse_like_kafka(up.like_kafka))
+    return msgspec.structs.replace(up, like_kafka=parse_kafka_release(up.like_kafka))
 
 
 def _os_error_response(up: c.Up, error: OSError) -> c.Refused:
     """The response when the operating system refuses something, for example because the disk is
     full or the directory belongs to another user."""
     where = f" at {error.filename}" if error.filename else ""
-    hint = start_command(name=up.name, directory="PATH")
+    hint = start_hint(name=up.name, directory="PATH")
     if up.is_ephemeral:
         hint = "TMPDIR=PATH, a directory on another disk"
     return c.Refused(f"cluster {up.name} cannot start", f"{error.strerror or error}{where}", hint)
 
 
-def _claim_unless_running(up: c.Up, starter: StarterChannel) -> Workdir | c.Running | None:
+def _lock_dir_unless_running(up: c.Up, starter: ParentChannel) -> Workdir | c.Running | None:
     """Lock the directory of the cluster and return it. If the cluster runs already, return instead
     how it differs from the request. This waits while another supervisor starts or stops the
     cluster, and returns None if the calling program gives up meanwhile."""
@@ -174,7 +174,7 @@ def _claim_unless_running(up: c.Up, starter: StarterChannel) -> Workdir | c.Runn
     has_told = False
     while True:
         try:
-            return _claim_and_configure(up)
+            return _lock_dir_and_configure(up)
         except UsageError as error:
             place = directory or cluster_directory(up.name)
             pid = lock_holder_pid(place)
@@ -213,10 +213,10 @@ def describe_if_running(
     return c.Running(up.name, str(directory), cluster.bootstrap, differences, hint)
 
 
-def _claim_and_configure(up: c.Up) -> Workdir:
+def _lock_dir_and_configure(up: c.Up) -> Workdir:
     """Lock the directory of the cluster, and apply the requested settings, brokers and ports to
     it."""
-    workdir = Workdir.claim(
+    workdir = Workdir.lock_and_load(
         up.name,
         Path(up.directory) if up.directory else None,
         is_ephemeral=up.is_ephemeral,
@@ -242,14 +242,14 @@ def _claim_and_configure(up: c.Up) -> Workdir:
             addresses = certificates.listen_addresses(cluster)
             certificates.ensure_certificate(workdir.security_dir, hosts, addresses)
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
-        workdir.set_up_brokers(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
+        workdir.assign_broker_ports(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
         if has_registry:
-            workdir.set_up_registry(is_any_port=up.is_any_port)
+            workdir.bind_registry_port(is_any_port=up.is_any_port)
         else:
             cluster.registry_port = 0
         cluster.supervisor_pid = os.getpid()
         cluster.control_endpoint = ""
-        workdir.open_sockets()
+        workdir.create_socket_dir()
         workdir.commit_start()
     except (UsageError, OSError):
         workdir.abort_start()
@@ -286,7 +286,7 @@ def _set_first_id(up: c.Up, cluster: ClusterFile) -> None:
         raise UsageError(
             f"the broker ids of cluster {up.name} begin at {cluster.first_id}, not {up.first_id}",
             f"its brokers are {ids}, and a broker keeps its id",
-            start_command(name="OTHER", first_id=up.first_id),
+            start_hint(name="OTHER", first_id=up.first_id),
         )
     cluster.first_id = up.first_id
 
@@ -339,21 +339,21 @@ def _format_option_value(value: object) -> str:
 
 
 async def _supervise(
-    up: c.Up, workdir: Workdir, spawner: Spawner, starter: StarterChannel, unread_input: bytes
+    up: c.Up, workdir: Workdir, spawner: Spawner, starter: ParentChannel, unread_input: bytes
 ) -> int:
     loop = asyncio.get_running_loop()
     cluster = workdir.cluster
     try:
-        log = open_log(workdir.log_path(SUPERVISOR))
+        log = open_process_log(workdir.log_path(SUPERVISOR))
         os.dup2(log, 2)
         os.close(log)
         os.chdir(workdir.directory)
-        await spawner.start(workdir.log_path(SUPERVISOR))
+        await spawner.connect_to_zygote(workdir.log_path(SUPERVISOR))
         supervisor = Supervisor(workdir, spawner, loop)
         cluster.control_endpoint = workdir.control_endpoint()
         commands = CommandHandler(supervisor)
         control = ControlServer(cluster.control_endpoint, commands, loop)
-        workdir.save()
+        workdir.save_cluster_file()
     except OSError:  # the disk is full
         workdir.abort_start()
         raise
@@ -373,13 +373,13 @@ async def _supervise(
         starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=notes))
     except StartFailed as failed:
         refused = _start_failure_response(failed, workdir)
-        was_too_slow = failed.process.has_process
+        was_too_slow = failed.process.has_pid
         await supervisor.down(0, is_forced=True)
         commands.ended.set()
     except asyncio.CancelledError:
         pass  # a request to stop came first, and `stops` carries it out
     if up.is_detached and refused is None:
-        close_input_and_output()
+        detach_stdin_and_stdout()
     await commands.ended.wait()
     deletion_watch.close()
     control.close()
@@ -390,7 +390,7 @@ async def _supervise(
         workdir.roll_back_start()
         if not workdir.log_path(SUPERVISOR).exists():
             # The files of the cluster are deleted. What is left to examine is the machine.
-            longer = start_command(timeout=max(1, up.timeout_ms // 500))
+            longer = start_hint(timeout=max(1, up.timeout_ms // 500))
             hint = longer if was_too_slow else "kcluster doctor"
             refused = msgspec.structs.replace(refused, hint=hint)
     if problem := refused or deletion_watch.problem:
@@ -443,7 +443,7 @@ class _StopRequestHandler(msgspec.Struct, eq=False):
             # A child that the starter has forked may keep our standard input open, as with Python's
             # `multiprocessing`. So the end of the starter's process is watched, too.
             if starter := os.getppid():  # 0 when it is outside of our container
-                PidWatch(self._loop, starter, lambda pid, status: self._request_stop())
+                ProcessExitWatcher(self._loop, starter, lambda pid, status: self._request_stop())
 
     def _read_input(self) -> None:
         data = os.read(0, 256)

@@ -33,14 +33,14 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, format_duration, pluralize
 from kcluster.core import traces
-from kcluster.core.turn import Event, MessageReceived, Send
+from kcluster.core.turn import Event, MessageReceived, OutgoingMessage
 from kcluster.processes.datadir.journal import Journal
 from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.processes.network.listeners import broker_binds
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import ENTRIES
 from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED, CompactorPool
-from kcluster.processes.supervisor.event_texts import EventRecorder, Fields
+from kcluster.processes.supervisor.event_recorder import EventRecorder, Fields
 from kcluster.processes.supervisor.faults import FaultRegistry
 from kcluster.processes.supervisor.metadata_requests import MetadataRequests
 from kcluster.processes.supervisor.registry_process import RegistryProcess
@@ -124,7 +124,7 @@ class Supervisor:
         )
         self._tasks: set[asyncio.Task[None]] = set()
         self.incarnation = workdir.next_incarnation()
-        endpoint = workdir.endpoint(SUPERVISOR, self.incarnation)
+        endpoint = workdir.bus_endpoint(SUPERVISOR, self.incarnation)
         self.bus = Bus(SUPERVISOR, self.incarnation, endpoint, loop)
         self.bus.start(self._on_bus_event)
         self.registry = RegistryProcess(self, spawner) if workdir.cluster.registry_port else None
@@ -174,7 +174,7 @@ class Supervisor:
             brokers = [id for id in self.processes if id != COORDINATOR]
             for group in (brokers, [COORDINATOR]):
                 for id in group:
-                    self.stop(self.processes[id], controlled=False)
+                    self.request_stop(self.processes[id], controlled=False)
                 await self.wait_for_exit(group, deadline)
             self._kill_all()
         await self.wait_for_exit(self.processes)
@@ -197,7 +197,7 @@ class Supervisor:
 
     async def launch(self, process: ServerProcess) -> None:
         self.cancel_restart(process.id)
-        self.workdir.restore_sockets()
+        self.workdir.restore_socket_dir()
         incarnation = self.workdir.next_incarnation()
         process.begin_incarnation(incarnation, now_ms(), wall_ms())
         process.ends_silently = bool(self.workdir.cluster.like_kafka) and process.id != COORDINATOR
@@ -241,7 +241,7 @@ class Supervisor:
             incarnation=process.incarnation,
             data_dir=str(self.workdir.data_dir(process.id)),
             log_path=str(self.workdir.log_path(process.id)),
-            endpoint=endpoint or self.workdir.endpoint(process.id, process.incarnation),
+            endpoint=endpoint or self.workdir.bus_endpoint(process.id, process.incarnation),
             supervisor=ProcessState(
                 SUPERVISOR, self.incarnation, self.bus.endpoint, os.getpid(), "running"
             ),
@@ -262,7 +262,7 @@ class Supervisor:
 
     def _on_compaction_exit(self, id: int, incarnation: int, number: int, status: int) -> None:
         process = self.processes.get(id)
-        if process is not None and process.has_process and process.incarnation == incarnation:
+        if process is not None and process.has_pid and process.incarnation == incarnation:
             self.send([id], CompactionEnded(number, status))
 
     def _on_process_exit(self, process: ServerProcess, incarnation: int, status: int) -> None:
@@ -285,7 +285,7 @@ class Supervisor:
         how["is_commanded"] = bool(process.commanded_end)
         if self.session_left_ms(process):
             how["is_silent"] = True
-            session = format_duration(self.workdir.cluster.session_ms)
+            session = format_duration(self.workdir.cluster.broker_session_ms)
             text += f", silently: the controller waits until its session of {session} has ended"
         self.record_event("process", "Died", text, process, process.ended_ns, how)
         if process.state == "starting":
@@ -303,7 +303,7 @@ class Supervisor:
         if not process.silent_end_ms:
             return 0
         begun_ms = max(process.silent_end_ms, self.processes[COORDINATOR].started_ms)
-        return max(begun_ms + self.workdir.cluster.session_ms - now_ms(), 0)
+        return max(begun_ms + self.workdir.cluster.broker_session_ms - now_ms(), 0)
 
     def restart_later(self, id: int, delay_ms: int) -> None:
         self.cancel_restart(id)
@@ -342,7 +342,10 @@ class Supervisor:
                 raise StartFailed(process, await self._await_exit_reason(process))
             if process.recovered is not None:
                 deadline = max(deadline, process.moved_ms + patience_ms)
-            if not await self.waiting.wait([process.id], deadline) and deadline <= now_ms():
+            if (
+                not await self.waiting.wait_for_change([process.id], deadline)
+                and deadline <= now_ms()
+            ):
                 raise StartFailed(process, process.start_timeout_reason(patience_ms))
 
     async def _await_exit_reason(self, process: ServerProcess) -> str:
@@ -362,34 +365,36 @@ class Supervisor:
         """Send a signal to the process if it runs. The signal cannot reach another program, because
         a pid is not reused before it is reaped. Where the zygote reaps it, the supervisor learns of
         that a moment later, but systems do not reuse a pid so soon."""
-        if process.has_process:
+        if process.has_pid:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process.pid, number)
 
-    def lose_power(self, process: ServerProcess) -> None:
+    def schedule_power_loss(self, process: ServerProcess) -> None:
         """Damage the files of a process as a power failure may, as soon as it has exited. It does
         not start again before that. The caller kills it."""
         self._power_losses[process.id] = self._loop.create_task(self._drop_unsynced_data(process))
 
     async def _drop_unsynced_data(self, process: ServerProcess) -> None:
-        from kcluster.processes.supervisor.power_failure import lose_power  # noqa: PLC0415 - rarely needed
+        from kcluster.processes.supervisor.power_failure import damage_unsynced_files  # noqa: PLC0415 - rarely needed
 
-        await self.waiting.wait_for_all([process], lambda p: not p.has_process)
+        await self.waiting.wait_for_all([process], lambda p: not p.has_pid)
         await self.compactors.wait_for_exit([process.id])
         try:
-            lost = await asyncio.to_thread(lose_power, self.workdir.data_dir(process.id), Random())
+            lost = await asyncio.to_thread(
+                damage_unsynced_files, self.workdir.data_dir(process.id), Random()
+            )
             text = f"lost power, and with it unsynced data of {pluralize(len(lost), 'file')}"
         except OSError as error:
             text = f"lost power, but its data could not be changed: {error}"
         self.record_event("chaos", "PowerLost", text, process)
 
     async def await_power_loss(self, id: int) -> None:
-        """Wait until a simulated power failure (`lose_power`) has finished changing the files of
-        the process."""
+        """Wait until a simulated power failure (`schedule_power_loss`) has finished changing the
+        files of the process."""
         if task := self._power_losses.get(id):
             await task
 
-    def stop(self, process: ServerProcess, *, controlled: bool) -> None:
+    def request_stop(self, process: ServerProcess, *, controlled: bool) -> None:
         """Ask the process to exit: by message, or by signal when its inbox is not bound yet."""
         if process.endpoint:
             self.send([process.id], Stop(controlled))
@@ -405,7 +410,7 @@ class Supervisor:
         """Remove a broker, which must not run, from the cluster."""
         self.cancel_restart(id)
         process = self.processes.pop(id)
-        assert not process.has_process, "a broker is stopped before it is removed"
+        assert not process.has_pid, "a broker is stopped before it is removed"
         self.workdir.remove_broker(id)
         self.record_event("process", "Removed", "removed from the cluster", process)
         self.announce_processes()
@@ -449,13 +454,13 @@ class Supervisor:
                 if process.state == "starting":
                     process.set_state("running", wall_ms())
                     self.announce_processes()
-                if process.has_process:
+                if process.has_pid:
                     self._record_ready(process)
             case StartCompaction(id, incarnation, number) if (
-                process and process.has_process and process.incarnation == incarnation
+                process and process.has_pid and process.incarnation == incarnation
             ):
                 if self.phase != "stopping":
-                    self.compactors.request(id, incarnation, number)
+                    self.compactors.queue_job(id, incarnation, number)
             case Traced(at_ms, at_ns) if process:
                 with contextlib.suppress(msgspec.DecodeError):
                     decoded = traces.decode(event.payload[0])
@@ -482,7 +487,7 @@ class Supervisor:
                 self.waiting.notify_change(process.id)
 
     def send(self, ids: Iterable[int], message: Message) -> None:
-        self.bus.send([Send(id, message) for id in ids if self.processes[id].endpoint])
+        self.bus.send([OutgoingMessage(id, message) for id in ids if self.processes[id].endpoint])
 
     def announce_processes(self) -> None:
         states = [process.as_state() for process in self.processes.values()]
@@ -504,7 +509,7 @@ class Supervisor:
         now."""
         now_ns = time.monotonic_ns()
         at_ns = at_ns or now_ns
-        self.recorder.add_action(
+        self.recorder.add_supervisor_event(
             type,
             event,
             text,

@@ -16,7 +16,7 @@ class ProcessWaiters:
         self._waiters: dict[int, list[asyncio.Future[None]]] = {}
         """By id of a process: futures that its next change completes."""
 
-    async def wait(self, ids: Iterable[int], deadline: int | None) -> bool:
+    async def wait_for_change(self, ids: Iterable[int], deadline: int | None) -> bool:
         """Wait until one of these processes changes. False when the deadline comes first."""
         changed: asyncio.Future[None] = self._loop.create_future()
         lists = [self._waiters.setdefault(id, []) for id in ids]
@@ -42,7 +42,7 @@ class ProcessWaiters:
         """Wait until `is_done` holds for all processes. Returns the ids of those for which it did
         not hold when the deadline came."""
         while pending := [process.id for process in processes if not is_done(process)]:
-            if not await self.wait(pending, deadline):
+            if not await self.wait_for_change(pending, deadline):
                 break
         return pending
 

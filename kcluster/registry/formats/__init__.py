@@ -18,7 +18,8 @@ json_schema      the class
 json_text        reads and writes JSON without changing numbers
 json_patterns    regular expressions that match in linear time
 json_nodes       checks a schema of any draft, and resolves its `$ref`
-json_comparison  whether one schema allows the values of another
+json_compatibility
+                 whether one schema allows the values of another
 json_validation  whether a value fits a schema
 
 Protobuf

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.registry.formats.avro_types import STEPS_MAX, AvroType, abbreviate_names
+from kcluster.registry.formats.avro_types import STEPS_MAX, AvroType, join_names_truncated
 from kcluster.registry.formats.schema import DEPTH_MAX
 
 REASONS_MAX: Final = 100
@@ -35,7 +35,7 @@ def incompatibilities(reader: AvroType, writer: AvroType) -> list[str]:
     except _TooComplex:
         limits = f"{STEPS_MAX:,} steps and {DEPTH_MAX} levels"
         return [f"the schemas are too complex to compare in {limits}"]
-    top = reader.label.rpartition(".")[2]
+    top = reader.name_or_kind.rpartition(".")[2]
     return [f"{top}{path}: {reason}" for path, reason in reasons]
 
 
@@ -76,14 +76,17 @@ class _AvroComparison:
             inner = self.find_incompatibilities(reader.inner[0], writer.inner[0], depth)
             return [(f"[]{path}", reason) for path, reason in inner]
         reasons = []
-        if _match_key(reader) != _match_key(writer) and writer.name not in reader.aliases:
+        if (
+            _kind_and_short_name(reader) != _kind_and_short_name(writer)
+            and writer.name not in reader.aliases
+        ):
             reason = f"the reader's {reader} has no alias for the writer's name {writer.name}"
             reasons.append(reason)
         if reader.size != writer.size:
             reasons.append(f"the reader's size is {reader.size}, and the writer's is {writer.size}")
         missing = set(writer.symbols).difference(reader.symbols)
         if missing and reader.default_symbol is None:
-            lost = abbreviate_names(sorted(missing))
+            lost = join_names_truncated(sorted(missing))
             reasons.append(f"the reader's {reader} has no default, and lacks the writer's {lost}")
         return [("", reason) for reason in reasons] + self._compare_fields(reader, writer, depth)
 
@@ -93,7 +96,7 @@ class _AvroComparison:
             self._steps += len(field.aliases)
             names = [alias for alias in (name, *field.aliases) if alias in writer.fields]
             if len(set(names)) > 1:
-                listed = abbreviate_names(names)
+                listed = join_names_truncated(names)
                 inner = [("", f"the reader's field matches several of the writer: {listed}")]
             elif names:
                 inner = self.find_incompatibilities(field.type, writer.fields[names[0]].type, depth)
@@ -113,13 +116,17 @@ class _AvroComparison:
             for branch in union.inner:
                 self._steps += 1 + len(branch.aliases)
                 aliases = [f"alias {alias}" for alias in branch.aliases]
-                for key in (_match_key(branch), *aliases, *_ALSO_READS.get(branch.kind, ())):
+                for key in (
+                    _kind_and_short_name(branch),
+                    *aliases,
+                    *_ALSO_READS.get(branch.kind, ()),
+                ):
                     index.setdefault(key, []).append(branch)
         index = self._branches[union]
-        return index.get(_match_key(writer), []) + index.get(f"alias {writer.name}", [])
+        return index.get(_kind_and_short_name(writer), []) + index.get(f"alias {writer.name}", [])
 
 
-def _match_key(node: AvroType) -> str:
+def _kind_and_short_name(node: AvroType) -> str:
     """Return the kind and the short name of a type. Types match if these are equal, whatever their
     namespaces are."""
     return f"{node.kind} {node.name.rpartition('.')[2]}".strip()

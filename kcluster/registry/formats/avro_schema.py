@@ -22,8 +22,8 @@ from kcluster.registry.formats.avro_types import (
     AvroField,
     AvroParser,
     AvroType,
-    abbreviate_names,
     check_depth,
+    join_names_truncated,
 )
 from kcluster.registry.formats.schema import (
     DEPTH_MAX,
@@ -49,7 +49,7 @@ class AvroSchema(Schema):
             self._referenced |= {reference._root.name, *reference._referenced}
         parser = AvroParser(text, known)
         if undefined := parser.undefined_names():
-            names = abbreviate_names(undefined)
+            names = join_names_truncated(undefined)
             raise InvalidSchema(f"neither the schema nor its references define the type {names}")
         try:
             parser.check_names_and_defaults()
@@ -76,23 +76,25 @@ class AvroSchema(Schema):
         one after another instead of nested, so that no chain of references is too deep."""
         nodes, names = [self._root], {self._root.name}
 
-        def refer_to_type(node: AvroType) -> object:
+        def name_or_inline_type(node: AvroType) -> object:
             if node.name and node.name not in names:
                 names.add(node.name)
                 nodes.append(node)
-            return node.name or describe_type(node)
+            return node.name or comparable_structure(node)
 
-        def describe_type(node: AvroType) -> object:
+        def comparable_structure(node: AvroType) -> object:
             fields = [
-                (name, refer_to_type(f.type), f.doc, sorted(f.aliases), f.order, f.properties)
+                (name, name_or_inline_type(f.type), f.doc, sorted(f.aliases), f.order, f.properties)
                 + (f.default,) * f.has_default
                 for name, f in node.fields.items()
             ]
             head = node.kind, node.name, node.doc, sorted(node.aliases), node.properties
-            inner = [refer_to_type(child) for child in node.inner]
+            inner = [name_or_inline_type(child) for child in node.inner]
             return head, node.symbols, node.default_symbol, node.size, fields, inner
 
-        return json.dumps([describe_type(node) for node in nodes], sort_keys=True)  # `nodes` grows
+        return json.dumps(
+            [comparable_structure(node) for node in nodes], sort_keys=True
+        )  # `nodes` grows
 
     def resolved_text(self) -> str:
         """Return the schema's text with all referenced types written out. Raises InvalidSchema if
@@ -102,7 +104,7 @@ class AvroSchema(Schema):
     def type_names(self) -> list[str]:
         return [node.name for node in self._root.branches if node.name]
 
-    def read_incompatibilities(self, writer: Schema) -> list[str]:
+    def why_cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, AvroSchema)
         return incompatibilities(self._root, writer._root)
 

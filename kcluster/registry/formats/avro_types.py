@@ -56,7 +56,7 @@ class AvroType:
     size: int = 0
 
     @property
-    def label(self) -> str:
+    def name_or_kind(self) -> str:
         """The name of this type as a branch of a union."""
         return self.name or self.kind
 
@@ -67,7 +67,7 @@ class AvroType:
 
     def __str__(self) -> str:
         if self.kind == "union":
-            return f"[{abbreviate_names([branch.label for branch in self.inner[:11]])}]"
+            return f"[{join_names_truncated([branch.name_or_kind for branch in self.inner[:11]])}]"
         return f"{self.kind} {self.name}".strip()
 
 
@@ -82,11 +82,11 @@ class AvroField:
     properties: dict[str, Any]
 
 
-def abbreviate_names(names: list[str]) -> str:
+def join_names_truncated(names: list[str]) -> str:
     return ", ".join(names[:10]) + (" and more" if len(names) > 10 else "")
 
 
-def format_value(value: object) -> str:
+def format_for_error(value: object) -> str:
     """Format a JSON value briefly for an error message. Arrays and objects are shown as "an array"
     and "an object", because they can be huge."""
     if isinstance(value, list | dict):
@@ -111,7 +111,7 @@ def _blank_out_comment(match: re.Match[str]) -> str:
     return re.sub(r"[^\n]", " ", match[0]) if is_closed_comment else match[0]
 
 
-def _refuse_constant(name: str) -> None:
+def _reject_nan_or_infinity(name: str) -> None:
     raise ValueError(f"{name} needs quotes")
 
 
@@ -131,7 +131,7 @@ class AvroParser:
         check_depth(text)
         try:
             plain = _STRING_OR_COMMENT.sub(_blank_out_comment, text)
-            tree = json.loads(plain, parse_constant=_refuse_constant)
+            tree = json.loads(plain, parse_constant=_reject_nan_or_infinity)
         except ValueError as error:
             raise InvalidSchema(f"the schema is not JSON: {error}") from None
         self.root = self._parse_type(tree, "", "the schema")
@@ -145,12 +145,12 @@ class AvroParser:
         for name, place in self._names:
             if not _NAME.fullmatch(name):
                 raise InvalidSchema(
-                    f"{place}: {format_value(name)} is not a valid name; a name has only the "
+                    f"{place}: {format_for_error(name)} is not a valid name; a name has only the "
                     "letters A to Z, digits and underscores, and does not begin with a digit"
                 )
         for place, spec in self._defaults:
             if not self._is_valid_default(spec.type, spec.default, 0):
-                default = format_value(spec.default)
+                default = format_for_error(spec.default)
                 raise InvalidSchema(f"{place}: the default, {default}, is no value of {spec.type}")
 
     def _parse_type(self, tree: object, space: str, place: str) -> AvroType:
@@ -159,7 +159,7 @@ class AvroParser:
         if isinstance(tree, list):
             return self._parse_union(tree, space, place)
         if not isinstance(tree, dict):
-            raise InvalidSchema(f"{place}: {format_value(tree)} is not a type")
+            raise InvalidSchema(f"{place}: {format_for_error(tree)} is not a type")
         kind = _required_attribute(tree, "type", str, place)
         if kind in NAMED:
             node = self._define_named_type(tree, kind, space, place)
@@ -193,7 +193,7 @@ class AvroParser:
             if branch.kind == "union":
                 raise InvalidSchema(f"{place}: a union cannot be a branch of a union")
             if key in branches:
-                raise InvalidSchema(f"{place}: the union has {branch.label} twice")
+                raise InvalidSchema(f"{place}: the union has {branch.name_or_kind} twice")
             branches[key] = branch
         return AvroType("union", inner=list(branches.values()))
 
@@ -205,7 +205,7 @@ class AvroParser:
         name = _full_name(written, space if namespace is None else namespace)
         space = name.rpartition(".")[0]
         if name in PRIMITIVES or not name:
-            raise InvalidSchema(f"{place}: {format_value(name)} cannot be the name of a type")
+            raise InvalidSchema(f"{place}: {format_for_error(name)} cannot be the name of a type")
         node = self._known.get(name) or self.named.setdefault(name, AvroType("", name))
         if name in self._enclosing:
             raise InvalidSchema(f"{place}: the type {name} is defined again inside itself")
@@ -226,12 +226,14 @@ class AvroParser:
             self._names += [(symbol, place) for symbol in node.symbols]
             node.default_symbol = _optional_string(tree, "default")
             if node.default_symbol not in (None, *node.symbols):
-                default = format_value(node.default_symbol)
+                default = format_for_error(node.default_symbol)
                 raise InvalidSchema(f"{place}: the default {default} is no symbol")
         elif kind == "fixed":
             node.size = _required_attribute(tree, "size", object, place)
             if type(node.size) is not int or not 0 <= node.size < 2**31 - 8:
-                raise InvalidSchema(f"{place}: {format_value(node.size)} is not a size in bytes")
+                raise InvalidSchema(
+                    f"{place}: {format_for_error(node.size)} is not a size in bytes"
+                )
         else:
             self._enclosing.add(name)
             for item in _required_attribute(tree, "fields", list, place):
@@ -241,7 +243,9 @@ class AvroParser:
 
     def _parse_field(self, record: AvroType, tree: object, space: str) -> None:
         if not isinstance(tree, dict):
-            raise InvalidSchema(f"{record}: a field has to be an object, not {format_value(tree)}")
+            raise InvalidSchema(
+                f"{record}: a field has to be an object, not {format_for_error(tree)}"
+            )
         name = _required_attribute(tree, "name", str, f"a field of {record.name}")
         _check_name_length(name)
         place = f"field {record.name}.{name}"
@@ -302,14 +306,21 @@ def _definition_key(node: AvroType) -> object:
     """Return the parts of a type in which two definitions of the same name must agree. Named types
     inside it count by name."""
 
-    def name_or_key(inner: AvroType) -> object:
+    def name_or_definition_key(inner: AvroType) -> object:
         return inner.name or _definition_key(inner)
 
     fields = [
-        (name, name_or_key(spec.type), spec.has_default, spec.default, spec.order, spec.properties)
+        (
+            name,
+            name_or_definition_key(spec.type),
+            spec.has_default,
+            spec.default,
+            spec.order,
+            spec.properties,
+        )
         for name, spec in node.fields.items()
     ]
-    inner = [name_or_key(child) for child in node.inner]
+    inner = [name_or_definition_key(child) for child in node.inner]
     return node.kind, node.properties, node.symbols, node.size, fields, inner
 
 
@@ -320,7 +331,7 @@ def _full_name(name: str, space: str) -> str:
 
 def _check_name_length(name: str) -> str:
     if len(name) > NAME_LENGTH_MAX:
-        quoted = format_value(name)
+        quoted = format_for_error(name)
         raise InvalidSchema(f"the name {quoted} has more than {NAME_LENGTH_MAX:,} characters")
     return name
 
@@ -335,7 +346,9 @@ def _required_attribute(tree: dict[str, Any], key: str, expected: type, place: s
         raise InvalidSchema(f'{place}: "{key}" is missing')
     if not isinstance(tree[key], expected):
         wanted = "a string" if expected is str else "an array"
-        raise InvalidSchema(f'{place}: "{key}" has to be {wanted}, not {format_value(tree[key])}')
+        raise InvalidSchema(
+            f'{place}: "{key}" has to be {wanted}, not {format_for_error(tree[key])}'
+        )
     return tree[key]
 
 

@@ -24,7 +24,12 @@ from kcluster.registry.formats.avro_logical_types import (
     logical_type,
     to_text,
 )
-from kcluster.registry.formats.avro_types import INTEGERS, AvroType, abbreviate_names, format_value
+from kcluster.registry.formats.avro_types import (
+    INTEGERS,
+    AvroType,
+    format_for_error,
+    join_names_truncated,
+)
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidValue
 from kcluster.wire.codec import varint
 
@@ -49,7 +54,7 @@ _FORMS: Final[dict[str, tuple[type, ...]]] = {
 """The Python types that the JSON values of each kind can have."""
 
 
-class UnionBranch(dict[str, object]):
+class TaggedUnionValue(dict[str, object]):
     """A union value in the form {branch name: value}. The class marks that the key is not the name
     of a field."""
 
@@ -84,7 +89,7 @@ def encode(root: AvroType, value: object) -> bytes:
 
 
 def _invalid_value_error(root: AvroType, misfit: _ValueMismatch) -> InvalidValue:
-    return InvalidValue(f"{root.label.rpartition('.')[2]}{misfit.path}: {misfit}")
+    return InvalidValue(f"{root.name_or_kind.rpartition('.')[2]}{misfit.path}: {misfit}")
 
 
 def _check_limits(steps: int, size: int, depth: int) -> None:
@@ -99,7 +104,7 @@ def _json_types_of(node: AvroType) -> tuple[type, ...]:
 
 
 @functools.lru_cache(maxsize=1024)
-def _is_ambiguous(union: AvroType) -> bool:
+def _is_ambiguous_in_json(union: AvroType) -> bool:
     forms = [form for branch in union.inner for form in _json_types_of(branch)]
     return len(set(forms)) < len(forms)
 
@@ -120,9 +125,9 @@ class _AvroReader:
         if kind == "union":
             branch = node.inner[self._read_index(len(node.inner), "branch")]
             value = self.read_value(branch, depth)
-            if value is None or not _is_ambiguous(node):
+            if value is None or not _is_ambiguous_in_json(node):
                 return value
-            return UnionBranch({self._count_name_steps(branch.label): value})
+            return TaggedUnionValue({self._charge_for_long_name(branch.name_or_kind): value})
         if kind in ("record", "array", "map"):
             _check_limits(self._steps, len(self._data), depth + 1)
             read = self._read_record if kind == "record" else self._read_items
@@ -134,7 +139,7 @@ class _AvroReader:
             return byte == 1
         if kind == "enum":
             index = self._read_index(len(node.symbols), "symbol")
-            return self._count_name_steps(node.symbols[index])
+            return self._charge_for_long_name(node.symbols[index])
         if kind in _REALS:
             return self._read_float(_REALS[kind])
         raw: int | bytes
@@ -155,7 +160,7 @@ class _AvroReader:
         values = {}
         for name, field in node.fields.items():
             try:
-                values[self._count_name_steps(name)] = self.read_value(field.type, depth)
+                values[self._charge_for_long_name(name)] = self.read_value(field.type, depth)
             except _ValueMismatch as misfit:
                 misfit.path = f".{name}{misfit.path}"
                 raise
@@ -172,11 +177,11 @@ class _AvroReader:
                 try:
                     items[key] = self.read_value(node.inner[0], depth)
                 except _ValueMismatch as misfit:
-                    misfit.path = f"[{format_value(key)}]{misfit.path}"
+                    misfit.path = f"[{format_for_error(key)}]{misfit.path}"
                     raise
         return items if node.kind == "map" else list(items.values())
 
-    def _count_name_steps(self, name: str) -> str:
+    def _charge_for_long_name(self, name: str) -> str:
         """Return `name`, and count a long one as several steps toward the limit, because the JSON
         text repeats it."""
         self._steps += len(name) // 64
@@ -240,16 +245,18 @@ class _AvroWriter:
             self._write_union(node, value, depth)
             return
         logical = logical_type(node)
-        if logical and not self._is_default and _is_logical_form(logical, type(value)):
+        if logical and not self._is_default and _logical_type_accepts(logical, type(value)):
             try:
                 text = value if isinstance(value, str) else _format_without_exponent(value)
                 raw = from_text(logical, node, text)
             except ValueError as error:
                 reason = str(error).partition(":")[0]
-                raise _ValueMismatch(f"{format_value(value)} is no {logical}: {reason}") from None
+                raise _ValueMismatch(
+                    f"{format_for_error(value)} is no {logical}: {reason}"
+                ) from None
             self._write_int_or_bytes(node, raw)
         elif type(value) not in _FORMS[kind]:
-            raise _ValueMismatch(f"{format_value(value)} is no value of {logical or node}")
+            raise _ValueMismatch(f"{format_for_error(value)} is no value of {logical or node}")
         elif kind == "record":
             self._write_record(node, value, depth + 1)
         elif kind in ("array", "map"):
@@ -258,8 +265,10 @@ class _AvroWriter:
             try:
                 self._write_scalar(node, value)
             except (KeyError, ValueError, OverflowError):
-                symbols = f", which has {abbreviate_names(node.symbols)}" if node.symbols else ""
-                message = f"{format_value(value)} is no value of {node}{symbols}"
+                symbols = (
+                    f", which has {join_names_truncated(node.symbols)}" if node.symbols else ""
+                )
+                message = f"{format_for_error(value)} is no value of {node}{symbols}"
                 raise _ValueMismatch(message) from None
 
     def _write_scalar(self, node: AvroType, value: Any) -> None:
@@ -282,7 +291,7 @@ class _AvroWriter:
     def _write_int_or_bytes(self, node: AvroType, raw: int | bytes) -> None:
         if isinstance(raw, int):
             if raw not in INTEGERS[node.kind]:
-                raise _ValueMismatch(f"{format_value(raw)} is outside the range of {node.kind}")
+                raise _ValueMismatch(f"{format_for_error(raw)} is outside the range of {node.kind}")
             self._write_long(raw)
             return
         if node.kind == "fixed" and len(raw) != node.size:
@@ -295,7 +304,7 @@ class _AvroWriter:
         self._steps += len(values) // 16
         for name in values:
             if name not in node.fields:
-                raise _ValueMismatch(f"{node} has no field {format_value(name)}")
+                raise _ValueMismatch(f"{node} has no field {format_for_error(name)}")
         for name, field in node.fields.items():
             try:
                 if name in values:
@@ -326,7 +335,7 @@ class _AvroWriter:
                     self.write_value(_STRING, key, depth)
                 self.write_value(node.inner[0], item, depth)
             except _ValueMismatch as misfit:
-                misfit.path = f"[{format_value(key)}]{misfit.path}"
+                misfit.path = f"[{format_for_error(key)}]{misfit.path}"
                 raise
         self._write_long(0)
 
@@ -334,17 +343,21 @@ class _AvroWriter:
         """Write a value with the first branch of the union that fits. A branch that rounds a number
         is used only if no other fits. If none fits, raise the error of the first likely branch."""
         form: type = type(value)
-        likely = _likely_branches(node, form)
+        likely = _branches_accepting(node, form)
         if len(likely) > 1 and form in _NUMBERS and not self._is_default:
             self._steps += len(likely) // 16
-            likely = sorted(likely, key=lambda index: _rounding_rank(node.inner[index], value))
+            likely = sorted(
+                likely, key=lambda index: _precision_loss_rank(node.inner[index], value)
+            )
         alone = ((index, value) for index in likely)
         named = []
         if isinstance(value, dict) and len(value) == 1:
             positions = _indexes_by_name(node)
             named = [(positions[key], inner) for key, inner in value.items() if key in positions]
         start, first = len(self.data), None
-        for index, inner in chain(named, alone) if _is_ambiguous(node) else chain(alone, named):
+        for index, inner in (
+            chain(named, alone) if _is_ambiguous_in_json(node) else chain(alone, named)
+        ):
             try:
                 self._write_long(index)
                 return self.write_value(node.inner[index], inner, depth)
@@ -352,14 +365,14 @@ class _AvroWriter:
                 first = first or misfit
                 self._steps += (len(self.data) - start) // 64
                 del self.data[start:]
-        raise first or _ValueMismatch(f"{format_value(value)} is no value of {node}")
+        raise first or _ValueMismatch(f"{format_for_error(value)} is no value of {node}")
 
     def _write_long(self, number: int) -> None:
         self.data += varint.encode_signed(number)
 
 
-def _is_logical_form(name: str, form: type) -> bool:
-    return form is str or (name == "decimal" and form in _NUMBERS)
+def _logical_type_accepts(name: str, python_type: type) -> bool:
+    return python_type is str or (name == "decimal" and python_type in _NUMBERS)
 
 
 def _format_without_exponent(number: float | Decimal) -> str:
@@ -371,7 +384,7 @@ def _format_without_exponent(number: float | Decimal) -> str:
     return f"{exact:f}"
 
 
-def _rounding_rank(node: AvroType, number: float | Decimal) -> int:
+def _precision_loss_rank(node: AvroType, number: float | Decimal) -> int:
     """Rank a union branch by how much it would round the number: 0 if it is read back unchanged,
     else 1 for a double and 2 for a float."""
     if node.kind not in _REALS:
@@ -383,17 +396,17 @@ def _rounding_rank(node: AvroType, number: float | Decimal) -> int:
 
 
 @functools.lru_cache(maxsize=1024)
-def _likely_branches(union: AvroType, form: type) -> list[int]:
+def _branches_accepting(union: AvroType, python_type: type) -> list[int]:
     return [
         index
         for index, branch in enumerate(union.inner)
-        if form in _FORMS[branch.kind]
-        or ((name := logical_type(branch)) and _is_logical_form(name, form))
+        if python_type in _FORMS[branch.kind]
+        or ((name := logical_type(branch)) and _logical_type_accepts(name, python_type))
     ]
 
 
 @functools.lru_cache(maxsize=1024)
 def _indexes_by_name(node: AvroType) -> dict[str, int]:
     """The number of each symbol of an enum, or of each branch of a union."""
-    names = node.symbols or [branch.label for branch in node.inner]
+    names = node.symbols or [branch.name_or_kind for branch in node.inner]
     return {name: index for index, name in enumerate(names)}

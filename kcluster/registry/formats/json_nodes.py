@@ -119,19 +119,19 @@ class SchemaDocument:
         return int(match[1]) if match else 7
 
 
-class Node(dict[str, Any]):
+class SchemaNode(dict[str, Any]):
     """The keywords of one schema or subschema. The schema `false` is `{"not": {}}`.
 
     `additionalItems`, which draft 2020-12 ignores, describes the items that follow a tuple."""
 
     __slots__ = ("parent", "source", "step", "target")
 
-    def __init__(self, source: Any, parent: Node | None, step: str) -> None:
+    def __init__(self, source: Any, parent: SchemaNode | None, step: str) -> None:
         self.source = source
         """The original JSON of this subschema."""
         self.parent = parent
         self.step = step
-        self.target: Node | None = None
+        self.target: SchemaNode | None = None
         """Where `$ref` leads."""
 
     @property
@@ -141,7 +141,7 @@ class Node(dict[str, Any]):
         return self.parent.location + self.step if self.parent is not None else self.step
 
     @property
-    def is_alias(self) -> bool:
+    def is_only_ref(self) -> bool:
         return self.target is not None and self.keys() <= {"$ref", "default"}
 
 
@@ -166,16 +166,16 @@ class SchemaGraph:
     """
 
     def __init__(self, document: SchemaDocument, missing: dict[str, bool] | None = None) -> None:
-        self.targets: dict[str, Node] = {}
+        self.targets: dict[str, SchemaNode] = {}
         """The nodes by the value of a node's `$ref`."""
         self._missing = missing
-        self._nodes: dict[int, Node] = {}
+        self._nodes: dict[int, SchemaNode] = {}
         self._scopes: dict[int, tuple[_RefScope, _RefScope]] = {}
         """The scopes around and inside each node, which differ if it has an `$id`."""
-        self._roots: dict[SchemaDocument, tuple[Node, _RefScope]] = {}
-        self._named: dict[tuple[SchemaDocument, str], tuple[Node, _RefScope]] = {}
+        self._roots: dict[SchemaDocument, tuple[SchemaNode, _RefScope]] = {}
+        self._named: dict[tuple[SchemaDocument, str], tuple[SchemaNode, _RefScope]] = {}
         self._outside: dict[SchemaDocument, dict[str, tuple[str, SchemaDocument]]] = {}
-        self._links: list[tuple[Node, str, _RefScope]] = []
+        self._links: list[tuple[SchemaNode, str, _RefScope]] = []
         self._count = 0
         self.root, _ = self._load_document(document, "")
         if missing is not None:
@@ -185,14 +185,14 @@ class SchemaGraph:
             missing.update(dict.fromkeys(missing, False))
         used, seen = [self.root], {id(self.root)}
         for node in used:
-            for inner in self._check_and_link(node):
+            for inner in self._validate_and_resolve_ref(node):
                 if id(inner) not in seen:
                     seen.add(id(inner))
                     used.append(inner)
         for node in used:
-            self._skip_aliases(node)
+            self._collapse_ref_chain(node)
 
-    def _check_and_link(self, node: Node) -> Iterator[Node]:
+    def _validate_and_resolve_ref(self, node: SchemaNode) -> Iterator[SchemaNode]:
         """Checks a node and resolves its `$ref`. Yields the nodes that it uses."""
         _check_keyword_value(node, "", node.source, _SCHEMA)
         if isinstance(node.source, bool):
@@ -218,22 +218,24 @@ class SchemaGraph:
             elif kind in (_LIST, _MAP):
                 yield from node[word].values() if kind == _MAP else node[word]
 
-    def _load_document(self, document: SchemaDocument, name: str) -> tuple[Node, _RefScope]:
+    def _load_document(self, document: SchemaDocument, name: str) -> tuple[SchemaNode, _RefScope]:
         if document not in self._roots:
             scope = _RefScope(document, document.draft, "")
             root = self._load_node(document.root, None, f"{name}#", scope)
             self._roots[document] = root, _RefScope(document, scope.draft, _base_uri(document))
         return self._roots[document]
 
-    def _load_node(self, source: Any, parent: Node | None, step: str, scope: _RefScope) -> Node:
+    def _load_node(
+        self, source: Any, parent: SchemaNode | None, step: str, scope: _RefScope
+    ) -> SchemaNode:
         """Build the node of a subschema and those below it. Invalid keywords are left out;
-        `_check_and_link` reports them."""
+        `_validate_and_resolve_ref` reports them."""
         if isinstance(source, dict) and id(source) in self._nodes:
             return self._nodes[id(source)]
         self._count += 1
         if self._count > SUBSCHEMAS_MAX:
             raise InvalidSchema(f"the schema has more than {SUBSCHEMAS_MAX:,} subschemas")
-        node = Node(source, parent, step)
+        node = SchemaNode(source, parent, step)
         if not isinstance(source, dict):
             node.update({} if source else {"not": {}})
             return node
@@ -276,7 +278,7 @@ class SchemaGraph:
                 del node[word]
         return node
 
-    def _resolve_ref(self, node: Node, address: str, scope: _RefScope) -> Node:
+    def _resolve_ref(self, node: SchemaNode, address: str, scope: _RefScope) -> SchemaNode:
         name = address.partition("#")[0]
         base, _, fragment = _join_uri(scope.base, address).partition("#")
         target = self._named.get((scope.document, base))
@@ -287,10 +289,10 @@ class SchemaGraph:
             if entry := outside.get(name) or outside.get(base) or outside.get(_join_uri("", name)):
                 target = self._load_document(entry[1], entry[0])
             elif _META_SCHEMA.match(base):
-                return Node(True, None, address)
+                return SchemaNode(True, None, address)
             elif self._missing is not None:
                 self._missing[name] = True
-                return Node(True, None, address)
+                return SchemaNode(True, None, address)
             else:
                 raise InvalidSchema(
                     f"{node.location} refers to {write(name)}, which is not among the references "
@@ -332,11 +334,11 @@ class SchemaGraph:
         return self._outside[document]
 
     @staticmethod
-    def _skip_aliases(node: Node) -> None:
+    def _collapse_ref_chain(node: SchemaNode) -> None:
         """Point `node.target` at the end of a chain of nodes that only have a `$ref`."""
         chain = {id(node): node}
         end = node.target
-        while end is not None and end.is_alias:
+        while end is not None and end.is_only_ref:
             if id(end) in chain:
                 raise InvalidSchema(f"the $ref at {end.location} leads back to itself in a circle")
             chain[id(end)] = end
@@ -345,7 +347,7 @@ class SchemaGraph:
             link.target = end
 
 
-def _keywords_as_2020(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
+def _keywords_as_2020(node: SchemaNode, draft: int) -> Iterator[tuple[str, Any, str]]:
     """Yield (keyword, value, JSON Pointer step) for each known keyword of a subschema, translated
     from `draft` to its form in draft 2020-12."""
     source = node.source
@@ -369,7 +371,7 @@ def _keywords_as_2020(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
             yield word, value, at
 
 
-def _check_keyword_value(node: Node, step: str, value: object, kind: str) -> None:
+def _check_keyword_value(node: SchemaNode, step: str, value: object, kind: str) -> None:
     is_right, _ = _KINDS[kind]
     if not is_right(value):
         raise InvalidSchema(f"{node.location}{step} must be {kind}, and is {write(value):.60}")

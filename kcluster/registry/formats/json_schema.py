@@ -6,8 +6,8 @@ import functools
 from collections.abc import Iterator, Mapping
 
 from kcluster.registry.formats import json_text
-from kcluster.registry.formats.json_comparison import incompatibilities
-from kcluster.registry.formats.json_nodes import Node, SchemaDocument, SchemaGraph
+from kcluster.registry.formats.json_compatibility import incompatibilities
+from kcluster.registry.formats.json_nodes import SchemaDocument, SchemaGraph, SchemaNode
 from kcluster.registry.formats.schema import (
     InvalidSchema,
     InvalidValue,
@@ -52,7 +52,7 @@ class JsonSchema(Schema):
         title = root.get("title") if isinstance(root, dict) else None
         return [title] if title and isinstance(title, str) else []
 
-    def read_incompatibilities(self, writer: Schema) -> list[str]:
+    def why_cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, JsonSchema)
         if flaw := self.flaw or writer.flaw:
             return [f"an invalid schema cannot be compared: {flaw}"]
@@ -82,7 +82,7 @@ class JsonSchema(Schema):
         return _schema_fields(self._graph.root)
 
 
-def _schema_fields(start: Node) -> Iterator[SchemaField]:
+def _schema_fields(start: SchemaNode) -> Iterator[SchemaField]:
     for node in _applicable_subschemas(start):
         named = dict(node.get("properties", {}))
         if (others := node.get("additionalProperties")) is not None and "not" not in others:
@@ -94,7 +94,7 @@ def _schema_fields(start: Node) -> Iterator[SchemaField]:
             yield SchemaField(name, functools.partial(_schema_fields, child), type=kinds)
 
 
-def _applicable_subschemas(start: Node) -> list[Node]:
+def _applicable_subschemas(start: SchemaNode) -> list[SchemaNode]:
     """The subschemas that can describe the value of this one, or the items of that value."""
     nodes, known = [start], {id(start)}
     for node in nodes:

@@ -20,11 +20,11 @@ class ExactNumber(Decimal):
     __repr__ = Decimal.__str__
 
 
-def read(text: str | bytes, number: Callable[[str], object] = ExactNumber) -> Any:
-    """Parse JSON that is nested at most DEPTH_MAX levels deep. `number` converts the numbers that
-    have a fraction or an exponent. Raises ValueError."""
+def read(text: str | bytes, parse_float: Callable[[str], object] = ExactNumber) -> Any:
+    """Parse JSON that is nested at most DEPTH_MAX levels deep. `parse_float` converts the numbers
+    that have a fraction or an exponent. Raises ValueError."""
     try:
-        value = json.loads(text, parse_float=number, parse_constant=_reject_constant)
+        value = json.loads(text, parse_float=parse_float, parse_constant=_reject_nan_or_infinity)
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
     except ArithmeticError:
@@ -76,5 +76,5 @@ def is_multiple(number: int | Decimal, of: int | Decimal) -> bool:
     return Context(prec=1000, traps=[]).remainder(number, of) == 0
 
 
-def _reject_constant(word: str) -> NoReturn:
+def _reject_nan_or_infinity(word: str) -> NoReturn:
     raise ValueError(f"{word} is not a number of JSON")

@@ -87,7 +87,7 @@ def incompatibilities(reader: MessageTypes, writer: MessageTypes) -> Iterator[st
     seen = {("", ""), *pairs}
     for read_name, written_name in pairs:
         read, written = reader.by_full_name[read_name], writer.by_full_name[written_name]
-        yield from _presence_changes(read, written)
+        yield from _required_and_oneof_changes(read, written)
         written_fields = {field.number: field for field in written.definition.field}
         for field in read.definition.field:
             if (other := written_fields.get(field.number)) is None:
@@ -98,16 +98,18 @@ def incompatibilities(reader: MessageTypes, writer: MessageTypes) -> Iterator[st
             if shape != other_shape:
                 ours, theirs = reader.format_type(field), writer.format_type(other)
                 why = f"the reader's type {ours} cannot read the writer's type {theirs}"
-                yield _field_reason(read, field, why, _type_change_code(shape, other_shape))
+                yield _describe_field_change(
+                    read, field, why, _type_change_code(shape, other_shape)
+                )
             elif (name, other_name) not in seen:
                 seen.add((name, other_name))
                 pairs.append((name, other_name))
-            elif label and other_label and label != other_label and _is_number(shape):
+            elif label and other_label and label != other_label and _is_numeric_type(shape):
                 why = f"this number is {label} for the reader and {other_label} for the writer"
-                yield _field_reason(read, field, why, "FIELD_NUMERIC_LABEL_CHANGED")
+                yield _describe_field_change(read, field, why, "FIELD_NUMERIC_LABEL_CHANGED")
 
 
-def _presence_changes(read: _MessageType, written: _MessageType) -> Iterator[str]:
+def _required_and_oneof_changes(read: _MessageType, written: _MessageType) -> Iterator[str]:
     """Yield the incompatible changes of required fields and of oneofs between two versions of a
     message type."""
     ours = {field.number: oneof_of(field, read.definition) for field in read.definition.field}
@@ -118,16 +120,16 @@ def _presence_changes(read: _MessageType, written: _MessageType) -> Iterator[str
             continue
         if _is_required(field):
             why = "the reader lacks this required field of the writer"
-            yield _field_reason(written, field, why, "REQUIRED_FIELD_REMOVED")
+            yield _describe_field_change(written, field, why, "REQUIRED_FIELD_REMOVED")
         elif (oneof := theirs[field.number]) and oneof in remaining:
             why = f"the reader lacks this field of the writer's oneof {oneof}"
-            yield _field_reason(written, field, why, "ONEOF_FIELD_REMOVED")
+            yield _describe_field_change(written, field, why, "ONEOF_FIELD_REMOVED")
     origins: dict[str, dict[str | int, str]] = {}
     for field in read.definition.field:
         if field.number not in theirs:
             if _is_required(field):
                 why = "the reader requires this field, which the writer lacks"
-                yield _field_reason(read, field, why, "REQUIRED_FIELD_ADDED")
+                yield _describe_field_change(read, field, why, "REQUIRED_FIELD_ADDED")
         elif oneof := ours[field.number]:
             origins.setdefault(oneof, {})[theirs[field.number] or field.number] = field.name
     for oneof, names in origins.items():
@@ -147,7 +149,7 @@ def _is_required(field: Field) -> bool:
     return field.label == Field.LABEL_REQUIRED or presence == FeatureSet.LEGACY_REQUIRED
 
 
-def _is_number(shape: str) -> bool:
+def _is_numeric_type(shape: str) -> bool:
     return " " not in shape and shape != "string"
 
 
@@ -163,6 +165,6 @@ def _type_change_code(shape: str, other: str) -> str:
     return "FIELD_KIND_CHANGED"
 
 
-def _field_reason(message: _MessageType, field: Field, why: str, code: str) -> str:
+def _describe_field_change(message: _MessageType, field: Field, why: str, code: str) -> str:
     """Describe an incompatible change of a field. `code` is Confluent's name for the change."""
     return f"{message.name}.{field.name} (field {field.number}): {why} ({code})"

@@ -156,7 +156,7 @@ def without_custom_options(text: str, files: Container[str]) -> str:
     return "".join(pieces) + text[copied:]
 
 
-def numbered_names(text: str) -> Iterator[str]:
+def field_and_enum_value_names(text: str) -> Iterator[str]:
     """Yield the names of the fields and enum values in a `.proto` text, found as `name = number`.
     `key` and `value` are left out because only one of the two forms of a map has them, and
     `default` because its number can be printed as `inf`."""
@@ -179,10 +179,10 @@ def _unquote_import(token: str) -> str:
         raise InvalidSchema(f"the import {token[:200]} is not a valid string") from None
 
 
-def _relax_text(text: str) -> str:
+def _add_leniency_options(text: str) -> str:
     """Add options and enum values to all messages and enums of a `.proto` text, so that protoc
-    accepts what Confluent's more lenient parser accepts. `relax_descriptor` does the same for a
-    descriptor."""
+    accepts what Confluent's more lenient parser accepts. `make_descriptor_lenient` does the same
+    for a descriptor."""
     pieces, copied, before = [], 0, ("", "")
     missing: list[str | None] = []
     """For each open block, the option that it still needs."""
@@ -191,7 +191,7 @@ def _relax_text(text: str) -> str:
         if token == "{":
             missing.append(_LENIENT_OPTIONS.get(before[0]) if before[1].isidentifier() else None)
             if missing[-1] and before[0] == "enum":
-                zeros = [f"{name} = 0;" for name in _zero_value_names(before[1])]
+                zeros = [f"{name} = 0;" for name in _placeholder_zero_names(before[1])]
                 pieces += [text[copied : match.end()], *zeros]
                 copied = match.end()
         elif missing and (before[1], token) == ("option", missing[-1]):
@@ -203,7 +203,7 @@ def _relax_text(text: str) -> str:
     return "".join(pieces) + text[copied:]
 
 
-def _with_local_enum_values(text: str) -> str:
+def _make_enum_values_unique(text: str) -> str:
     """Append the name of its enum to each enum value in a `.proto` text, because protoc refuses
     equal value names in neighbouring enums. If an option or a default uses a name, the first value
     with that name stays unchanged."""
@@ -228,18 +228,18 @@ def _with_local_enum_values(text: str) -> str:
     return "".join(pieces) + text[copied:]
 
 
-def original_enum_name(enum_value: str) -> str:
+def original_enum_value_name(enum_value: str) -> str:
     """The name that an enum value has in the user's schema."""
     return enum_value.partition(IN_ENUM)[0]
 
 
-def _zero_value_names(enum: str) -> list[str]:
+def _placeholder_zero_names(enum: str) -> list[str]:
     """Return the names of the values with the number 0 that are added to an enum. There are two,
     because protoc refuses `allow_alias` without an alias."""
     return [f"{ADDED}{number}_{enum}" for number in (1, 2)]
 
 
-def relax_descriptor(file: FileDescriptorProto, taken: set[str]) -> None:
+def make_descriptor_lenient(file: FileDescriptorProto, taken: set[str]) -> None:
     """Modify a descriptor so that protoc and a descriptor pool accept what otherwise only
     Confluent's more lenient parser accepts. `taken` has the full names that earlier files define;
     those of this file are added to it."""
@@ -260,21 +260,21 @@ def relax_descriptor(file: FileDescriptorProto, taken: set[str]) -> None:
         taken |= names
         numbers = [value.number for value in enum.value]
         needs_zero = file.syntax == "proto3" and any(numbers[:1])
-        for zero in _zero_value_names(enum.name) if needs_zero else ():
+        for zero in _placeholder_zero_names(enum.name) if needs_zero else ():
             enum.value.insert(0, EnumValueDescriptorProto(name=zero, number=0))
         if (needs_zero or len(set(numbers)) < len(numbers)) and not enum.options.allow_alias:
             enum.options.allow_alias = True
             enum.reserved_name.append(ADDED)
 
 
-def _remove_additions(file: FileDescriptorProto) -> None:
+def _undo_leniency_edits(file: FileDescriptorProto) -> None:
     for kind, definitions in ("message", messages_in(file)), ("enum", enums_in(file)):
         node: Any
         for _, node in definitions:
             if kind == "enum" and node.value[0].name.startswith(ADDED):
                 del node.value[:2]
             for value in node.value if kind == "enum" else ():
-                value.name = original_enum_name(value.name)
+                value.name = original_enum_value_name(value.name)
             if ADDED in node.reserved_name:
                 node.reserved_name.remove(ADDED)
                 node.options.ClearField(_LENIENT_OPTIONS[kind])
@@ -295,7 +295,7 @@ def compile_proto(
         inputs.file[-1].name = _NAME
     taken: set[str] = set()
     for file in inputs.file:
-        relax_descriptor(file, taken)
+        make_descriptor_lenient(file, taken)
         for names in import_lists(file):
             names[:] = [_PREFIX + name for name in names]
     text = source.for_protoc if isinstance(source, ProtoSource) else ""
@@ -306,10 +306,10 @@ def compile_proto(
         # Only the message of protoc tells which rule the file breaks.
         if has_edition or not _TOO_STRICT.search(str(error)):
             raise
-        text = _relax_text(_with_local_enum_values(text))
+        text = _add_leniency_options(_make_enum_values_unique(text))
         output = _cached_protoc_output(inputs.SerializeToString(), text.encode(errors="replace"))
     file = FileDescriptorSet.FromString(output).file[0]
-    _remove_additions(file)
+    _undo_leniency_edits(file)
     for names in import_lists(file):
         names[:] = [name.removeprefix(_PREFIX) for name in names]
     if isinstance(source, ProtoSource) and source.map_entries:

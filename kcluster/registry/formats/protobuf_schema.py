@@ -29,8 +29,8 @@ from kcluster.registry.formats.protobuf_compiler import (
     ProtoLinkError,
     ProtoSource,
     compile_proto,
+    field_and_enum_value_names,
     import_lists,
-    numbered_names,
     package_prefix,
     without_custom_options,
 )
@@ -111,9 +111,9 @@ class ProtobufSchema(Schema):
             if not isinstance(source, ProtoSource):
                 raise
             self.text, self.flaw = text, str(error)
-            self._compile_despite_flaw()
+            self._retry_without_custom_options()
 
-    def _compile_despite_flaw(self) -> None:
+    def _retry_without_custom_options(self) -> None:
         """Retry the compilation of a schema that protoc has refused, this time without its custom
         options. Most such schemas only lack the files that define these options."""
         text = self.text.removeprefix("\ufeff")
@@ -197,18 +197,18 @@ class ProtobufSchema(Schema):
     def field_names_key(cls, text: str) -> str:
         """The sorted names of the fields and enum values, which are found without protoc. Texts
         with different keys are different schemas. A descriptor in base64 has an empty one."""
-        return " ".join(sorted(numbered_names(text)))
+        return " ".join(sorted(field_and_enum_value_names(text)))
 
     def type_names(self) -> list[str]:
         return [f"{package_prefix(self._file)}.{m.name}"[1:] for m in self._file.message_type]
 
-    def serialized(self) -> str:
+    def serialized_format_text(self) -> str:
         if not self._is_compiled:
             raise InvalidSchema(self.flaw)
         # Confluent's registry gives every file this name.
         return base64.b64encode(_copy_with_name(self._file, "default").SerializeToString()).decode()
 
-    def read_incompatibilities(self, writer: Schema) -> list[str]:
+    def why_cannot_read(self, writer: Schema) -> list[str]:
         assert isinstance(writer, ProtobufSchema)
         if broken := [s for s in (self, writer) if not s._is_compiled]:
             return [f"an invalid schema cannot be compared: {broken[0].flaw}"]

@@ -87,11 +87,13 @@ class ProtoPrinter:
         self._symbols = {name for proto in (file, *imported) for name in _defined_symbols(proto)}
         self._generated: dict[str, Field] = {}
         """The messages that the text has as a map or a group, each with that field."""
-        self._find_generated(package_prefix(file), file.extension, file.message_type)
+        self._collect_map_and_group_types(package_prefix(file), file.extension, file.message_type)
         for name, message in self._messages.items():
-            self._find_generated(name, [*message.field, *message.extension], message.nested_type)
+            self._collect_map_and_group_types(
+                name, [*message.field, *message.extension], message.nested_type
+            )
 
-    def _find_generated(
+    def _collect_map_and_group_types(
         self, scope: str, fields: Iterable[Field], nested: Sequence[pb.DescriptorProto]
     ) -> None:
         is_entry = [message.options.map_entry for message in nested]
@@ -193,7 +195,7 @@ class ProtoPrinter:
             elif field.type == Field.TYPE_BYTES:  # a descriptor has these with escapes
                 default = f'"{default}"'
             else:
-                default = _unsigned_exponent(default)
+                default = _strip_exponent_plus(default)
             options.append(f"default = {default}")
         if field.json_name != re.sub(r"_+(.?)", lambda match: match[1].upper(), field.name):
             options.append(f"json_name = {_quote_string(field.json_name)}")
@@ -331,10 +333,10 @@ def _format_option_value(field: FieldDescriptor, value: Any) -> str:
         return str(field.enum_type.values_by_number[value].name)
     if isinstance(value, str | bytes):
         return _quote_string(value)
-    return _unsigned_exponent(str(value).lower())
+    return _strip_exponent_plus(str(value).lower())
 
 
-def _unsigned_exponent(number: str) -> str:
+def _strip_exponent_plus(number: str) -> str:
     """Remove the plus sign from an exponent, because Wire, the parser of Java's clients, refuses
     `1e+20`."""
     return number.replace("e+", "e")

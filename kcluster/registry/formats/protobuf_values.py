@@ -26,9 +26,9 @@ from kcluster.registry.formats.protobuf_compiler import (
     ADDED,
     IN_ENUM,
     enums_in,
+    make_descriptor_lenient,
     messages_in,
-    original_enum_name,
-    relax_descriptor,
+    original_enum_value_name,
 )
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema
 
@@ -49,7 +49,7 @@ def build_pool(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
     for file in files:
         if file.syntax == "proto3":
             without_zero |= {name for name, enum in enums_in(file) if enum.value[0].number}
-        relax_descriptor(file, taken)
+        make_descriptor_lenient(file, taken)
         for _, message in messages_in(file):
             names = Counter(name for f in message.field for name in {f.name, f.json_name})
             for field in message.field:
@@ -95,7 +95,9 @@ class _ProtoJsonPrinter(json_format._Printer):  # type: ignore[name-defined,misc
         for oneof in message.DESCRIPTOR.oneofs:
             if oneof.name.startswith(ADDED):  # Java's default is the first value, of any number.
                 field = oneof.fields[0]
-                js.setdefault(field.name, original_enum_name(_original_enum_values(field)[0].name))
+                js.setdefault(
+                    field.name, original_enum_value_name(_original_enum_values(field)[0].name)
+                )
         return js
 
     def _FieldToJsonObject(self, field: Any, value: Any) -> Any:
@@ -103,7 +105,7 @@ class _ProtoJsonPrinter(json_format._Printer):  # type: ignore[name-defined,misc
             name = next((v.name for v in _original_enum_values(field) if v.number == value), value)
         else:
             name = super()._FieldToJsonObject(field, value)
-        return original_enum_name(name) if field.enum_type and isinstance(name, str) else name
+        return original_enum_value_name(name) if field.enum_type and isinstance(name, str) else name
 
 
 class _ProtoJsonParser(json_format._Parser):  # type: ignore[name-defined,misc]

@@ -2,7 +2,7 @@
 
 schema = parse(SchemaType.AVRO, text, references={})
 schema.equivalence_key()          # equal for schemas that are the same
-schema.read_incompatibilities(earlier)       # empty when `schema` is backward compatible
+schema.why_cannot_read(earlier)       # empty when `schema` is backward compatible
 """
 
 from __future__ import annotations
@@ -96,12 +96,12 @@ class Schema(abc.ABC):
         """The full names of the outermost records or messages, or the title of a JSON Schema."""
         return []
 
-    def serialized(self) -> str:
+    def serialized_format_text(self) -> str:
         """The text for `format=serialized`, which only differs for Protobuf."""
         return self.text
 
     @abc.abstractmethod
-    def read_incompatibilities(self, writer: Schema) -> list[str]:
+    def why_cannot_read(self, writer: Schema) -> list[str]:
         """Why this schema cannot read all data of `writer`, which has the same type: one sentence
         for each incompatibility, with its place in the schema. Empty if it can."""
 
@@ -134,9 +134,9 @@ def compatibility_violations(
         forward = "The old schema cannot read new data"
     reasons = []
     if not level.startswith("FORWARD"):
-        reasons += [f"{backward}: {why}" for why in new.read_incompatibilities(old)]
+        reasons += [f"{backward}: {why}" for why in new.why_cannot_read(old)]
     if not level.startswith("BACKWARD"):
-        reasons += [f"{forward}: {why}" for why in old.read_incompatibilities(new)]
+        reasons += [f"{forward}: {why}" for why in old.why_cannot_read(new)]
     return reasons
 
 

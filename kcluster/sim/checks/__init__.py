@@ -1,12 +1,12 @@
 """This package observes a simulation, and reports what it sees to the checks of `kcluster.check`.
 
 cluster_observer        reads the state machines after every turn: begin here
-turns                   checks the events that a process receives in a turn, and its responses
+turn_checks             checks the events that a process receives in a turn, and its responses
 share_observer          passes on the requests and states of share groups
 dead_letters            checks that archived records reach the dead-letter topic
 fetch_sessions          checks that fetch sessions miss no change
-transactional_offsets   checks programs that process records exactly once
+exactly_once            checks programs that process records exactly once
 final_checks            the checks after the last fault
-peek                    reads batches of a log without changing its state
+log_peek                reads batches of a log without changing its state
 rare_states             counts rare states, to see whether the seeds reach them
 """

@@ -24,10 +24,10 @@ from kcluster.check.deletions import ANY_SIZE, DeletionChecker, segments_below_s
 from kcluster.check.invariants import BatchReader, InvariantChecker
 from kcluster.check.observations import (
     ObservedBatch,
-    ObservedPosition,
     ObservedProducer,
     ObservedRecord,
     ObservedReplica,
+    ObservedReplicaPosition,
     require,
 )
 from kcluster.check.producers import producer_states
@@ -40,8 +40,8 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, MessageReceived, ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.fetch_sessions import check_fetch_sessions
-from kcluster.sim.checks.peek import intact_batch_headers, peek_batches
-from kcluster.sim.checks.turns import TurnChecks, partition_states
+from kcluster.sim.checks.log_peek import intact_batch_headers, peek_batches
+from kcluster.sim.checks.turn_checks import TurnChecks, partition_states
 from kcluster.sim.clients.sim_client import SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import RequestId, SimProcess
@@ -100,7 +100,7 @@ class ClusterObserver:
 
     def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         self._at = process.id
-        self._turn_checks.check_received_messages(process, events)
+        self._turn_checks.check_no_stale_messages(process, events)
         for event in events:
             if isinstance(event, ProcessStalled):
                 self._unsure[process.id] = process.turns
@@ -159,7 +159,7 @@ class ClusterObserver:
                     # But followers and clients may have got its new high watermark before that.
                     last = replace(before, high_watermark=replica.log.high_watermark)
                     self.ledger.on_leader_log_failed(last, batch_reader(replica.log, last))
-                self.ledger.partition(bytes(replica.topic_id), tp).replicas.pop(id, None)
+                self.ledger.get_or_add_partition(bytes(replica.topic_id), tp).replicas.pop(id, None)
                 if before is not None and replica.offline:
                     # But a consumer may have got its new log start offset: as in Kafka, consumers
                     # see a log start offset before it is on disk.
@@ -175,7 +175,7 @@ class ClusterObserver:
             self._check_log_start(process, seen)
         if len(stamps) > len(core.replicas):
             self._forget_deleted_replicas(id, core, stamps)
-        self._check_image(process, core.image)
+        self._check_metadata_image(process, core.image)
 
     def _check_segment_deletion(self, process: SimProcess, core: Any) -> None:
         """Check the segments on disk after a broker has started a retention check."""
@@ -187,7 +187,7 @@ class ClusterObserver:
             if replica.log.log_start_offset and not replica.offline
             for base in deletable_segments(replica.log)
         }
-        self.deletions.check_old_segments(process.id, kept)
+        self.deletions.check_old_segments_deleted(process.id, kept)
 
     def _forget_deleted_replicas(self, id: int, core: Any, stamps: dict[Any, object]) -> None:
         """Forget replicas that were deleted, so that new ones of the same name are not compared
@@ -195,9 +195,11 @@ class ClusterObserver:
         for replica in [known for known in stamps if core.replicas.get(known.tp) is not known]:
             del stamps[replica]
             self._replicas.pop((id, replica.tp), None)
-            self.ledger.partition(bytes(replica.topic_id), replica.tp).replicas.pop(id, None)
+            self.ledger.get_or_add_partition(bytes(replica.topic_id), replica.tp).replicas.pop(
+                id, None
+            )
 
-    def _newest_clock(self) -> ClusterClock:
+    def _most_advanced_clock(self) -> ClusterClock:
         """Return the cluster clock of the process that has applied the most clock jumps. A leader
         may know of a jump before its followers, which delete what it has deleted."""
         images = (process.core_attribute("image") for process in self.cluster.processes.values())
@@ -205,21 +207,21 @@ class ClusterObserver:
         return max(clocks, key=lambda clock: clock.ahead_ms)
 
     def _check_log_start(self, process: SimProcess, observed: ObservedReplica) -> None:
-        truth = self.ledger.partition(observed.topic_id, observed.tp)
+        truth = self.ledger.get_or_add_partition(observed.topic_id, observed.tp)
         state = truth.state
         self.deletions.check_log_start(
             observed, truth.committed, process.wall_ms,
             is_in_isr_or_elr=state is not None and process.id in (*state.isr, *state.elr),
             has_lost_data=process.restart == "lossy" or process.was_damaged,
-            clock=self._newest_clock(),
+            clock=self._most_advanced_clock(),
         )  # fmt: skip
 
-    def _check_image(self, process: SimProcess, image: ClusterImage) -> None:
+    def _check_metadata_image(self, process: SimProcess, image: ClusterImage) -> None:
         if self._images.get(process.id) == image.next_offset:
             return
         self._images[process.id] = image.next_offset
         digest = zlib.crc32(r.encode_all(image.records()))
-        self.ledger.check_image(f"process {process.id}", image.next_offset, digest)
+        self.ledger.check_metadata_image(f"process {process.id}", image.next_offset, digest)
 
     def _check_controller(self, process: SimProcess, events: list[Event]) -> None:
         core: Any = process.core
@@ -231,7 +233,7 @@ class ClusterObserver:
             self._alive = frozenset()
             self.ledger.on_controller_restart()
         if core.log.committed_offset:
-            self._check_image(process, core.log.image)
+            self._check_metadata_image(process, core.log.image)
         alive = frozenset(broker.id for broker in image.alive_brokers())
         # A broker may join an ISR and be fenced later in the same turn. It keeps its place in the
         # ISR while the cluster starts.
@@ -259,7 +261,11 @@ class ClusterObserver:
 
     def committed_batches(self, tp: TopicPartition) -> list[ObservedBatch]:
         """The committed batches of a partition; none while the controller does not know it."""
-        return self.ledger.partition(self.topic_id(tp), tp).committed if tp in self._states else []
+        return (
+            self.ledger.get_or_add_partition(self.topic_id(tp), tp).committed
+            if tp in self._states
+            else []
+        )
 
     def is_deleted(self, topic_id: bytes) -> bool:
         """Whether the controller did not have this topic after its last turn."""
@@ -269,14 +275,14 @@ class ClusterObserver:
         """Whether a broker leads any partition, according to the controller."""
         return any(state.leader == broker for state in self._states.values())
 
-    def is_of_earlier_epoch(self, broker: int, tp: TopicPartition, offset: int) -> bool:
+    def is_batch_of_older_epoch(self, broker: int, tp: TopicPartition, offset: int) -> bool:
         """Whether the committed batch at `offset` is from an earlier leader epoch than the
         broker's.
         """
         replica = self.cluster.processes[broker].replica(tp)
         if replica is None or offset < 0:
             return False
-        batch = self.ledger.partition(bytes(replica.topic_id), tp).batch_at(offset)
+        batch = self.ledger.get_or_add_partition(bytes(replica.topic_id), tp).batch_at(offset)
         return batch is not None and batch.leader_epoch < replica.leader_epoch
 
     # --- clients --------------------------------------------------------------------------
@@ -296,7 +302,7 @@ class ClusterObserver:
         for hook in self.response_hooks:
             hook(self._at, request, response)
         if isinstance(request, ProduceRequest):
-            for tp, id, records, result in partition_responses(request, response):
+            for tp, id, records, result in produce_partition_results(request, response):
                 if result.error_code != ErrorCode.NONE or records is None:
                     continue
                 self._check_serving_after_stall(request_id)
@@ -330,7 +336,7 @@ class ClusterObserver:
         )  # fmt: skip
 
 
-def partition_responses(
+def produce_partition_results(
     request: ProduceRequest, response: Any
 ) -> Iterator[tuple[TopicPartition, TopicId, Any, PartitionProduceResponse]]:
     """Yield each partition of a Produce request, with its topic id, records and response."""
@@ -388,7 +394,7 @@ def observe_replica(
         flushed_end=log.flushed_end,
         partition_epoch=leader.partition_epoch if leader is not None else -1,
         positions=_replica_positions(process.id, leader) if leader is not None else (),
-        producers_end=_producer_state_end(log),
+        producers_end=_producer_state_end_offset(log),
         producers=_producer_states(log) if is_first else None,
         producers_in_log=producer_states(intact_batch_headers(log)) if is_first else {},
         last_stable_offset=log.last_stable_offset,
@@ -404,15 +410,17 @@ def deletable_segments(log: Any) -> list[int]:
     return segments_below_start(log.log_start_offset, log.log_end_offset, bases)
 
 
-def _replica_positions(leader_id: int, leader: Any) -> tuple[ObservedPosition, ...]:
+def _replica_positions(leader_id: int, leader: Any) -> tuple[ObservedReplicaPosition, ...]:
     followers = [
-        ObservedPosition(id, follower.incarnation, follower.log_end, follower.stream is not None)
+        ObservedReplicaPosition(
+            id, follower.incarnation, follower.log_end, follower.stream is not None
+        )
         for id, follower in leader.followers.items()
     ]
-    return ObservedPosition(leader_id, 0, leader.position, True), *followers
+    return ObservedReplicaPosition(leader_id, 0, leader.position, True), *followers
 
 
-def _producer_state_end(log: Any) -> int:
+def _producer_state_end_offset(log: Any) -> int:
     """The exclusive end of the newest batch in the producer state.
 
     The producer state also has batches that are staged and not written yet, which matters when the

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.observations import require
-from kcluster.check.share_states import RULES, ShareState, StateLifetime
+from kcluster.check.share_states import RULES, SharePartitionChecker, ShareStateLifetime
 from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.traces import DeadLettersWritten
 from kcluster.sim.checks.cluster_observer import ClusterObserver
@@ -40,7 +40,7 @@ class DeadLetterChecker:
             for offset in range(trace.first_offset, trace.last_offset + 1):
                 self._given_up.add((trace.group, trace.topic, trace.partition, offset))
 
-    def read_dead_letters(self) -> None:
+    def check_new_dead_letters(self) -> None:
         for batch in self._watch.committed_batches(LETTERS)[self._batches_read :]:
             self._batches_read += 1
             for record in batch.records:
@@ -51,8 +51,8 @@ class DeadLetterChecker:
                 self._reached["dead letter repeated"] += place in self._written
                 self._written.add(place)
 
-    def check_snapshot(
-        self, state: ShareState, lifetime: StateLifetime, before: ShareSnapshotValue
+    def check_archived_records(
+        self, state: SharePartitionChecker, lifetime: ShareStateLifetime, before: ShareSnapshotValue
     ) -> None:
         """Check that each record which the newest snapshot of a share partition archives has a dead
         letter, or needs none. `before` is the previous snapshot."""

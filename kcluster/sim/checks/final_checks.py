@@ -24,8 +24,8 @@ class FinalChecks:
     watch: ClusterObserver
     history: ClientHistory
 
-    def _core(self, id: int) -> Any:
-        return self.cluster.processes[id].core
+    def _state_machine_of(self, process_id: int) -> Any:
+        return self.cluster.processes[process_id].core
 
     def why_not_recovered(
         self,
@@ -37,7 +37,7 @@ class FinalChecks:
 
         It has when all replicas are in sync and equal, and `consumers` have read all records.
         `why_not_committed` says whether groups have committed its end."""
-        controller = self._core(COORDINATOR)
+        controller = self._state_machine_of(COORDINATOR)
         if controller is None:
             return "no coordinator"
         state = controller.image.partition(tp)
@@ -65,9 +65,9 @@ class FinalChecks:
                 return f"{consumer.client.name} is at {consumer.position} of {end}"
         return why_not_committed(tp, max(starts.values()), end)
 
-    def pending_reassignment(self) -> str:
+    def describe_open_reassignment(self) -> str:
         """A description of a reassignment that is not complete; empty when there is none."""
-        for topic in self._core(COORDINATOR).image.topics.values():
+        for topic in self._state_machine_of(COORDINATOR).image.topics.values():
             for state in topic.partitions.values():
                 if state.is_reassigning:
                     return f"{topic.name} is being reassigned: {state}"
@@ -78,7 +78,7 @@ class FinalChecks:
         running = self.cluster.live_processes()
         return {broker.id: broker.core for broker in running if broker.was_damaged}
 
-    def read_damaged_logs(self) -> bool:
+    def expose_log_corruption(self) -> bool:
         """Read all records on brokers whose files were corrupted, as clients might do, so that the
         brokers notice the corruption. Returns whether a broker found damage that it did not know
         yet."""
@@ -105,14 +105,14 @@ class FinalChecks:
     ) -> None:
         """Add the records of each replica to the history, except for those of aborted transactions.
         `labels` has the name of each partition in the history."""
-        controller = self._core(COORDINATOR)
+        controller = self._state_machine_of(COORDINATOR)
         for tp, label in labels.items():
             state = controller.image.partition(tp)
             self.record_removed_offsets(label, state.topic_id)
-            truth = self.watch.ledger.partition(state.topic_id, tp)
+            truth = self.watch.ledger.get_or_add_partition(state.topic_id, tp)
             hidden = truth.transactions.hidden
             for id in state.replicas:
-                records = read_all_records(self._core(id).replicas[tp].log)
+                records = read_all_records(self._state_machine_of(id).replicas[tp].log)
                 visible = [record for record in records if record.offset not in hidden]
                 values = [(r.offset, r.value) for r in visible if r.value is not None]
                 self.history.logs.setdefault(label, {})[id] = values
@@ -126,7 +126,7 @@ class FinalChecks:
     def record_removed_offsets(self, label: TopicPartition, topic_id: bytes) -> None:
         """Record in the history which offsets of a partition compaction or deletion may have
         removed, so that they do not count as lost. The topic may have been deleted."""
-        truth = self.watch.ledger.partition(topic_id, label)
+        truth = self.watch.ledger.get_or_add_partition(topic_id, label)
         if truth.compacted is not None:
             records, hidden = truth.compacted.records, truth.transactions.hidden
             keys = {at: record.key or b"" for at, record in records.items() if at not in hidden}

@@ -11,7 +11,7 @@ from kcluster.basics.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartitio
 from kcluster.core import traces as t
 from kcluster.core.turn import Event, ProcessStalled
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.cluster_observer import ClusterObserver, partition_responses
+from kcluster.sim.checks.cluster_observer import ClusterObserver, produce_partition_results
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import FAILED, STOPPED, SimProcess
 from kcluster.wire.bus import servers as bus
@@ -234,7 +234,7 @@ class RareStateCounter:
             is_empty = isinstance(request, FetchRequest) and not response.responses
             self.reached["fetch withheld"] += is_empty
         if isinstance(request, ProduceRequest):
-            for tp, _, records, result in partition_responses(request, response):
+            for tp, _, records, result in produce_partition_results(request, response):
                 self._count_produce(broker, tp, records, result)
         elif isinstance(request, FetchRequest):
             for asked, result in zip(request.topics, response.responses, strict=False):
@@ -267,6 +267,7 @@ class RareStateCounter:
         if response.error_code == ErrorCode.REQUEST_TIMED_OUT:
             self._unsure.add(key)
         elif response.error_code == ErrorCode.NONE and (
-            key in self._unsure or self._watch.is_of_earlier_epoch(broker, tp, response.base_offset)
+            key in self._unsure
+            or self._watch.is_batch_of_older_epoch(broker, tp, response.base_offset)
         ):
             self.reached["duplicate answered"] += 1

@@ -17,16 +17,21 @@ from typing import Any, Final, NamedTuple
 from kcluster.basics.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
 from kcluster.check.deletions import NEVER
 from kcluster.check.observations import require
-from kcluster.check.share_deliveries import TIMER_MS, DeliveryChecker, MemberSessions
-from kcluster.check.share_states import RULES, ShareGroupSettings, ShareState
+from kcluster.check.share_deliveries import TIMER_MS, DeliveryChecker, MemberShareSessions
+from kcluster.check.share_states import RULES, ShareGroupSettings, SharePartitionChecker
 from kcluster.client_core.exchange import broker_of_connection
-from kcluster.core.broker.bus_requests import RESPONSE_MS
+from kcluster.core.broker.inter_broker_client import RESPONSE_MS
 from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
 from kcluster.core.turn import ConnectionClosed, Event, MessageReceived, ProcessStalled, Request
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.cluster_observer import ClusterObserver, summarize_batches
 from kcluster.sim.checks.dead_letters import DeadLetterChecker
-from kcluster.sim.clients.sim_client import SimClient, SimRequest, decode_response, request_key
+from kcluster.sim.clients.sim_client import (
+    SimClient,
+    SimRequest,
+    decode_response,
+    request_id_of_response,
+)
 from kcluster.sim.process import RequestId, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.share_commands import ShareKey, decode_results
@@ -50,7 +55,7 @@ _FENCES: Final[dict[int, str]] = {
 class _BrokerObservations:
     """What the share group checks have observed of one incarnation of a broker."""
 
-    sessions: dict[str, MemberSessions] = field(default_factory=dict)
+    sessions: dict[str, MemberShareSessions] = field(default_factory=dict)
     """The share sessions, by member id."""
     causes: set[int] = field(default_factory=set)
     """The times at which a waiting fetch may have got something to return."""
@@ -65,7 +70,7 @@ class _BrokerObservations:
     failing_until_ms: dict[int | None, int] = field(default_factory=dict)
     """Until when each open request may end with a failure; under None, any other one."""
 
-    def has_wakeup_cause(self, now_ms: int) -> bool:
+    def has_reason_to_wake_fetch(self, now_ms: int) -> bool:
         """Whether something may have happened at this time that should wake a waiting fetch."""
         if self.has_stood_still or now_ms <= max(self.failing_until_ms.values(), default=-1):
             return True
@@ -76,12 +81,12 @@ class _SentShareRequest(NamedTuple):
     request: ShareFetchRequest | ShareAcknowledgeRequest
     version: int
     process: SimProcess
-    session: MemberSessions
+    session: MemberShareSessions
     moment: int
     at_ms: int
 
 
-class ShareClient(SimClient):
+class ObservedShareClient(SimClient):
     """A simulated client that reports its requests, and all responses that a broker sends to them,
     to `ShareGroupObserver`."""
 
@@ -93,7 +98,7 @@ class ShareClient(SimClient):
             self.watch.on_request_sent(call, (self._connections[call.broker], self._correlation))
 
     def on_response_sent(self, connection: int, frame: bytes) -> None:
-        self.watch.check_response(request_key(connection, frame), frame)
+        self.watch.check_response(request_id_of_response(connection, frame), frame)
 
 
 class ShareGroupObserver:
@@ -129,20 +134,20 @@ class ShareGroupObserver:
     def delivery_checker(self, key: ShareKey) -> DeliveryChecker:
         if key not in self._partitions:
             log = self._watch.ledger.partitions[key.topic_id, key.partition]
-            state = ShareState(key, self._terms[key.group], log, self._watch.deletions)
+            state = SharePartitionChecker(key, self._terms[key.group], log, self._watch.deletions)
             self._partitions[key] = DeliveryChecker(state)
         return self._partitions[key]
 
-    def state(self, group: str, tp: TopicPartition) -> ShareState:
+    def share_partition_state(self, group: str, tp: TopicPartition) -> SharePartitionChecker:
         """Return the expected share state of this group for a partition. If the topic was
         recreated, the newest one is meant."""
         key = ShareKey(group, TopicId(self._watch.topic_id(tp)), tp.partition)
         return self.delivery_checker(key).state
 
-    def states(self) -> list[ShareState]:
+    def share_partition_states(self) -> list[SharePartitionChecker]:
         return [deliveries.state for deliveries in self._partitions.values()]
 
-    def is_topic_deleted(self, state: ShareState) -> bool:
+    def is_topic_deleted(self, state: SharePartitionChecker) -> bool:
         """Whether the controller has deleted the topic of a state."""
         return self._watch.is_deleted(state.key.topic_id)
 
@@ -151,10 +156,10 @@ class ShareGroupObserver:
     def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         if process.id == COORDINATOR:
             return
-        self._letters.read_dead_letters()
+        self._letters.check_new_dead_letters()
         self._read_state_topic()
         broker, now_ms = self._brokers[process.incarnation], self._cluster.now_ms
-        stamp = self._state_fingerprint(process)
+        stamp = self._broker_fingerprint(process)
         is_cause, broker.stamp = stamp != broker.stamp, stamp
         may_fail = self._lacks_coordinator(process) or process.paused_us != broker.paused_us
         broker.paused_us = process.paused_us
@@ -184,7 +189,7 @@ class ShareGroupObserver:
             broker.causes.add(now_ms)
         elif (
             broker.commands
-            and not broker.has_wakeup_cause(now_ms)
+            and not broker.has_reason_to_wake_fetch(now_ms)
             and self._has_fetch_timed_out(process)
         ):
             broker.uncaused.update(broker.commands)
@@ -208,7 +213,7 @@ class ShareGroupObserver:
             if sent.process is process and isinstance(sent.request, ShareFetchRequest)
         )
 
-    def _state_fingerprint(self, process: SimProcess) -> object:
+    def _broker_fingerprint(self, process: SimProcess) -> object:
         """A value that changes when the broker's partitions or its view of the cluster change."""
         core: Any = process.core
         logs = [
@@ -254,7 +259,7 @@ class ShareGroupObserver:
         state.check_snapshot(snapshot, next(self.moments))
         has_dead_letters = state.terms.has_dead_letters
         if has_dead_letters and before and life is not None and life is state.current_lifetime:
-            self._letters.check_snapshot(state, life, before)
+            self._letters.check_archived_records(state, life, before)
 
     # --- requests and responses -----------------------------------------------------------
 
@@ -265,7 +270,7 @@ class ShareGroupObserver:
         process = self._cluster.processes[broker_of_connection(call.broker)]
         broker = self._connections.setdefault(connection, self._brokers[process.incarnation])
         member, now_ms = request.member_id or "", self._cluster.now_ms
-        session = broker.sessions.setdefault(member, MemberSessions(member))
+        session = broker.sessions.setdefault(member, MemberShareSessions(member))
         moment = next(self.moments)
         self._sent[request_id] = _SentShareRequest(
             request, call.version, process, session, moment, now_ms
@@ -273,7 +278,7 @@ class ShareGroupObserver:
         if request.share_session_epoch == 0:
             session.connections[connection] = NEVER
         elif request.share_session_epoch < 0:
-            session.end(moment, now_ms, is_certain=False)
+            session.record_ended(moment, now_ms, is_certain=False)
         for key, offsets, kind in _acknowledgements(request):
             line = f"{member} to {process.id}: {kind.name} {key.partition} {offsets}"
             self._cluster.log_line(line)
@@ -299,12 +304,14 @@ class ShareGroupObserver:
         request, session, now_ms = sent.request, sent.session, self._cluster.now_ms
         if response.error_code:
             if response.error_code == ErrorCode.SHARE_SESSION_NOT_FOUND:
-                session.check_session_lost()
+                session.check_loss_is_justified()
             return
         if request.share_session_epoch == 0:
-            session.open(connection, sent.moment, next(self.moments))
+            session.record_opened(connection, sent.moment, next(self.moments))
         elif request.share_session_epoch < 0:
-            session.end(next(self.moments), now_ms, is_certain=len(session.connections) == 1)
+            session.record_ended(
+                next(self.moments), now_ms, is_certain=len(session.connections) == 1
+            )
         responses = {
             ShareKey(request.group_id or "", topic.topic_id, partition.partition_index): partition
             for topic in response.responses
@@ -328,7 +335,8 @@ class ShareGroupObserver:
                 broker.causes.add(now_ms + lock_ms)
             if (result.acquired_records or result.error_code) and request.max_wait_ms:
                 self.delivery_checker(key).state.require(
-                    now_ms - sent.at_ms < request.max_wait_ms or broker.has_wakeup_cause(now_ms),
+                    now_ms - sent.at_ms < request.max_wait_ms
+                    or broker.has_reason_to_wake_fetch(now_ms),
                     "SHR-10", f"{session.member} has waited since {sent.at_ms} ms",
                 )  # fmt: skip
 

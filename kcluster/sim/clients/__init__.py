@@ -2,7 +2,7 @@
 
 sim_client              connections, retries and a simple producer: begin here
 consumer                reads one partition without a group
-session_consumer        reads several partitions with fetch sessions
+fetch_session_consumer  reads several partitions with fetch sessions
 admin                   the requests of an administrator
 application             runs a state machine of kcluster's own client
 writer                  writes records with such a state machine

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Generic, Protocol, TypeVar
 
-from kcluster.client_core.exchange import Exchange, OutgoingRequest, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, Timeouts
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
 from kcluster.sim.scheduler import MS
 from kcluster.wire.codec.message import Message
@@ -27,7 +27,7 @@ the response that the state machine gets."""
 
 
 class SimClientCore(Protocol):
-    exchange: Exchange
+    exchange: BrokerExchange
 
     def tick(self, now_ms: int) -> None: ...
 
@@ -51,14 +51,14 @@ class SimApplication(Generic[C]):
     def _now_ms(self) -> int:
         return self.client.cluster.now_ms
 
-    def _new_exchange(self) -> Exchange:
+    def _new_request_exchange(self) -> BrokerExchange:
         brokers = list(self.client.cluster.broker_ids)
         self._random.shuffle(brokers)
-        return Exchange(brokers, Timeouts(request_ms=3_000, backoff_ms=20, topic_ms=1 << 40))
+        return BrokerExchange(brokers, Timeouts(request_ms=3_000, backoff_ms=20, topic_ms=1 << 40))
 
     # --- for subclasses ---------------------------------------------------------------------
 
-    def _process_results(self, core: C) -> None:
+    def _handle_core_output(self, core: C) -> None:
         """Handle the records, events and errors that the client's state machine has produced. This
         hook is called after each response and timer."""
 
@@ -66,7 +66,7 @@ class SimApplication(Generic[C]):
         """Observe a request that is being sent, and return the callback for its response."""
         return lambda response, is_old: response
 
-    def _may_be_stale(self, outgoing: OutgoingRequest) -> bool:
+    def _is_coordinator_deposed(self, outgoing: OutgoingRequest) -> bool:
         """Whether the response that arrives now may be stale, because another broker has become the
         coordinator."""
         return False
@@ -102,7 +102,7 @@ class SimApplication(Generic[C]):
         core = self.core
         if core is None:
             return
-        self._process_results(core)
+        self._handle_core_output(core)
         while core.exchange.outgoing:
             outgoing, core.exchange.outgoing = core.exchange.outgoing, []
             for request in outgoing:
@@ -114,7 +114,7 @@ class SimApplication(Generic[C]):
     def _schedule_tick(self, at_ms: int) -> None:
         if self._tick_at_ms is None or at_ms < self._tick_at_ms:
             self._tick_at_ms = at_ms
-            self.client.cluster.scheduler.at(at_ms * MS, lambda: self._on_timer(at_ms))
+            self.client.cluster.scheduler.call_at(at_ms * MS, lambda: self._on_timer(at_ms))
 
     def _on_timer(self, at_ms: int) -> None:
         if self._tick_at_ms == at_ms:
@@ -145,5 +145,5 @@ class SimApplication(Generic[C]):
         call.has_response = outgoing.response is not None
         call.late_ms = self._send_delay_ms(outgoing.request)
         self.client.send_request(
-            call, lambda result: handle_response(result, self._may_be_stale(outgoing))
+            call, lambda result: handle_response(result, self._is_coordinator_deposed(outgoing))
         )

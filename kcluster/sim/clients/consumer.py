@@ -54,7 +54,7 @@ class SimConsumer:
     is_committed: bool = False
     """Whether the consumer reads only records of committed transactions (read_committed)."""
 
-    def task(self) -> Task:
+    def consume_loop(self) -> Task:
         client = self.client
         if self.is_from_latest:
             yield from self._seek_latest()
@@ -149,7 +149,9 @@ class SimConsumer:
         for position, header in iter_batches(data):
             whole = data[position : position + header.size]
             marker = read_marker(whole) if header.is_control else None
-            for record in () if aborted.skips_batch(header, marker) else read_records(whole):
+            for record in (
+                () if aborted.advance_and_should_skip(header, marker) else read_records(whole)
+            ):
                 if record.offset >= self.position:
                     if record.value is not None:
                         fresh.append((record.offset, bytes(record.value)))

@@ -17,7 +17,7 @@ from kcluster.client_core.group_consumer import GroupConsumerCore, PartitionsAss
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.application import OnResponse
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
-from kcluster.sim.clients.group_members import CoordinatorTracker, GroupPlan, SimGroupMember
+from kcluster.sim.clients.group_members import ClassicGroupPlan, CoordinatorTracker, SimGroupMember
 from kcluster.sim.clients.sim_client import SimClient
 from kcluster.wire.messages import consumer_group_heartbeat as h
 
@@ -31,7 +31,7 @@ class ConsumerGroupMember(SimGroupMember):
         coordinators: CoordinatorTracker,
         instance_id: str | None,
     ) -> None:
-        terms = GroupPlan(plan.group, plan.members, plan.classic_assignor, plan.restless * 5)
+        terms = ClassicGroupPlan(plan.group, plan.members, plan.classic_assignor, plan.restless * 5)
         super().__init__(client, terms, topics, coordinators)
         self._assignor = plan.assignor
         self._pattern = "|".join(topics) if plan.has_pattern else None
@@ -51,11 +51,11 @@ class ConsumerGroupMember(SimGroupMember):
             instance_id=self._instance_id,
         )
 
-    def _report_problems(self, core: GroupConsumerCore) -> None:
-        problem = core.problem
+    def _record_unexpected_errors(self, core: GroupConsumerCore) -> None:
+        problem = core.fatal_error
         if problem is None or problem.code != ErrorCode.UNRELEASED_INSTANCE_ID:
             # A static member cannot come back before the session of its killed process has expired.
-            super()._report_problems(core)
+            super()._record_unexpected_errors(core)
 
     def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         request: Any = outgoing.request
@@ -95,7 +95,9 @@ class ConsumerGroupMember(SimGroupMember):
             if request.member_epoch > JOINS and not is_old:
                 # A heartbeat without partitions means that the member still owns the same ones.
                 for owned in map(self._group_partition, sorted(self.core.membership.owned)):
-                    self._history.ownership.record_claim(owned, self._member_id, asked, responded)
+                    self._history.ownership.record_heartbeat_claim(
+                        owned, self._member_id, asked, responded
+                    )
             for assigned in response.assignment.topic_partitions if response.assignment else ():
                 for index in assigned.partitions:
                     self._assigned_between[assigned.topic_id, index] = asked, responded

@@ -28,7 +28,7 @@ class ConsumerGroupPlan:
     """The chance that a member leaves, dies or is paused."""
 
     @staticmethod
-    def draw(group: str, random: Random) -> ConsumerGroupPlan:
+    def draw_random(group: str, random: Random) -> ConsumerGroupPlan:
         return ConsumerGroupPlan(
             group,
             random.choice([1, 2, 2, 3]),

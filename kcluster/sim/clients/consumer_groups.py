@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from kcluster.sim.clients.consumer_group_members import ConsumerGroupMember
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
-from kcluster.sim.clients.group_members import GroupLoad, GroupPlan, SimGroupMember
+from kcluster.sim.clients.group_members import ClassicGroupPlan, GroupWorkload, SimGroupMember
 from kcluster.sim.clients.sim_client import ClientFactory
 
 
 def start_consumer_group(
-    load: GroupLoad, plan: ConsumerGroupPlan, make_client: ClientFactory
+    load: GroupWorkload, plan: ConsumerGroupPlan, make_client: ClientFactory
 ) -> None:
     """Start the first member of the consumer protocol at once, and the others one after another.
     Classic members start at any time."""
@@ -22,7 +22,7 @@ def start_consumer_group(
         instance_id = f"{plan.group}-{number}" if number < plan.static else None
         member = ConsumerGroupMember(client, plan, topics, load.coordinators, instance_id)
         load.add_member(plan.group, member, number * client.random.randint(0, 3000))
-    terms = GroupPlan(plan.group, plan.classic, plan.classic_assignor, plan.restless)
+    terms = ClassicGroupPlan(plan.group, plan.classic, plan.classic_assignor, plan.restless)
     for number in range(plan.classic):
         client = make_client(f"{plan.group}/classic{number}")
         classic = SimGroupMember(client, terms, topics, load.coordinators)

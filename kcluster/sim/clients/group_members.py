@@ -13,7 +13,7 @@ from random import Random
 from typing import Any
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
-from kcluster.check.groups import CommitAttempt, MemberHistory
+from kcluster.check.groups import CommitAttempt, GroupMemberHistory
 from kcluster.check.observations import require
 from kcluster.check.ownership import GroupPartition
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
@@ -22,14 +22,14 @@ from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, Offs
 from kcluster.client_core.exchange import OutgoingRequest, broker_of_connection
 from kcluster.client_core.group_consumer import GroupConsumerCore, PartitionsAssigned
 from kcluster.config import Settings
-from kcluster.core.coordinators.placement import partition_of
-from kcluster.core.metadata.records import GroupPlacement
+from kcluster.core.coordinators.id_partitioning import partition_of
+from kcluster.core.metadata.records import GroupHashScheme
 from kcluster.core.traces import (
     BecameLeader,
     GroupDeleted,
     GroupRebalancing,
-    MemberChange,
     MemberChanged,
+    MemberChangeKind,
     Warned,
     WarningKind,
 )
@@ -64,7 +64,7 @@ GROUP_SETTINGS = {
 
 
 @dataclass(frozen=True, slots=True)
-class GroupPlan:
+class ClassicGroupPlan:
     """The randomly chosen properties of one group of the classic protocol."""
 
     group: str
@@ -74,10 +74,10 @@ class GroupPlan:
     """The chance that a member leaves, dies or is paused, each time that it may."""
 
     @staticmethod
-    def draw(group: str, random: Random) -> GroupPlan:
+    def draw_random(group: str, random: Random) -> ClassicGroupPlan:
         members = random.choice([1, 2, 3])
         assignor = random.choice([RANGE, COOPERATIVE_STICKY])
-        return GroupPlan(group, members, assignor, restless=random.choice([0.1, 0.3, 0.6]))
+        return ClassicGroupPlan(group, members, assignor, restless=random.choice([0.1, 0.3, 0.6]))
 
 
 class CoordinatorTracker:
@@ -111,21 +111,21 @@ class CoordinatorTracker:
         As in Kafka, a previous coordinator that does not know this yet still returns the offsets
         that it knows. It can commit none. A member that starts there reads some records again.
         """
-        partition = partition_of(group, self._partitions, GroupPlacement.ABSOLUTE_HASH)
+        partition = partition_of(group, self._partitions, GroupHashScheme.ABSOLUTE_HASH)
         latest = self._leaders.get(partition)
         return latest is not None and latest[1] != broker_id
 
     def broker_knows_coordinator(self, broker_id: int, group: str) -> bool:
         """Whether a broker has learned who the group's coordinator is. Otherwise it may ask the
         previous one."""
-        partition = partition_of(group, self._partitions, GroupPlacement.ABSOLUTE_HASH)
+        partition = partition_of(group, self._partitions, GroupHashScheme.ABSOLUTE_HASH)
         core: Any = self._processes[broker_id].core
         state = core and core.image.partition(TopicPartition(self._topic, partition))
         epoch, _ = self._leaders.get(partition, (NO_EPOCH, NO_LEADER))
         return state is not None and state.leader_epoch >= epoch
 
 
-class EarlyExpiryChecker:
+class SessionExpiryChecker:
     """Checks that a group coordinator which was paused removes no member too early. It received no
     heartbeats in that time, so it must wait for at least the shortest session timeout."""
 
@@ -151,7 +151,7 @@ class EarlyExpiryChecker:
                 f"broker {process.id} removed a member after {listened_ms} ms: {trace.cause}",
             )  # fmt: skip
         self._follows_expiry = (
-            isinstance(trace, MemberChanged) and trace.change == MemberChange.SESSION_EXPIRED
+            isinstance(trace, MemberChanged) and trace.change == MemberChangeKind.SESSION_EXPIRED
         )
 
 
@@ -161,7 +161,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
     def __init__(
         self,
         client: SimClient,
-        plan: GroupPlan,
+        plan: ClassicGroupPlan,
         topics: list[str],
         coordinators: CoordinatorTracker,
     ) -> None:
@@ -176,20 +176,20 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
         self._starts = 0
 
     @property
-    def _history(self) -> MemberHistory:
+    def _history(self) -> GroupMemberHistory:
         return self.client.history.groups
 
     def start(self) -> None:
-        self.client.run_task(self.task())
+        self.client.run_task(self.lifecycle_loop())
 
-    def task(self) -> Task:
+    def lifecycle_loop(self) -> Task:
         client, chance = self.client, self._random
         while not client.is_stopped:
             core = self.core
             if core is None:
                 self._join_group()
-            elif core.is_out:
-                self._report_problems(core)
+            elif core.is_out_of_group:
+                self._record_unexpected_errors(core)
                 self.core = None
             elif not self.is_settled and chance.random() < self.plan.restless:
                 match chance.choice(["leave", "die", "stand still"]):
@@ -203,14 +203,14 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
                         yield Sleep(chance.choice([300, 5_000]))
                         self._resume()
             yield Sleep(chance.randint(100, 2500))
-        if self.core is not None and not self.core.is_out:
+        if self.core is not None and not self.core.is_out_of_group:
             self.core.leave(client.cluster.now_ms)
             self._run_pending_work()
 
     def _join_group(self) -> None:
         self._starts += 1
         self.core = GroupConsumerCore(
-            self._new_exchange(),
+            self._new_request_exchange(),
             self.plan.group,
             self.topics,
             OffsetSpec(),
@@ -245,13 +245,13 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
         self._taken.clear()
         super()._resume()
 
-    def _report_problems(self, core: GroupConsumerCore) -> None:
-        if core.problem is not None:
-            self.client.unexpected_errors.append(f"{self.client.name} is out: {core.problem}")
+    def _record_unexpected_errors(self, core: GroupConsumerCore) -> None:
+        if core.fatal_error is not None:
+            self.client.unexpected_errors.append(f"{self.client.name} is out: {core.fatal_error}")
         for tp, error in core.consumer.problems:
             self.client.unexpected_errors.append(f"{self.client.name} cannot read {tp}: {error}")
 
-    def _process_results(self, core: GroupConsumerCore) -> None:
+    def _handle_core_output(self, core: GroupConsumerCore) -> None:
         for event in core.events:
             if isinstance(event, PartitionsAssigned):
                 self._serial += 1
@@ -263,8 +263,8 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
         if self._taken and self._random.random() < 0.7:
             core.mark_processed(self._taken)
             self._taken.clear()
-        core.record_poll(self.client.cluster.now_ms)
-        taken = core.take(self._random.randint(1, 20))
+        core.reset_poll_timer(self.client.cluster.now_ms)
+        taken = core.take_records(self._random.randint(1, 20))
         self._taken += taken
         by_partition: dict[TopicPartition, list[tuple[int, bytes]]] = {}
         for consumed in taken:
@@ -294,7 +294,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
 
         return on_response
 
-    def _may_be_stale(self, outgoing: OutgoingRequest) -> bool:
+    def _is_coordinator_deposed(self, outgoing: OutgoingRequest) -> bool:
         broker_id = broker_of_connection(outgoing.broker_id)
         return self._coordinators.is_deposed(broker_id, self.plan.group)
 
@@ -356,7 +356,7 @@ def commit_request(
 
 
 def record_commit_results(
-    history: MemberHistory,
+    history: GroupMemberHistory,
     response: oc.OffsetCommitResponse,
     commits: Mapping[TopicPartition, CommitAttempt],
 ) -> None:
@@ -370,7 +370,7 @@ def record_commit_results(
 
 
 def record_fetched_offsets(
-    history: MemberHistory,
+    history: GroupMemberHistory,
     group: str,
     client_name: str,
     response: of.OffsetFetchResponse,
@@ -395,7 +395,7 @@ def find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int 
     return None if is_failed else int(response.coordinators[0].node_id)
 
 
-class GroupLoad:
+class GroupWorkload:
     """The consumer groups of a simulation. Each reads all topics."""
 
     def __init__(self, cluster: SimCluster, topics: dict[str, int]) -> None:
@@ -403,7 +403,7 @@ class GroupLoad:
         self.groups: list[str] = []
         self.members: list[SimGroupMember] = []
         self.coordinators = CoordinatorTracker(cluster)
-        EarlyExpiryChecker(cluster)
+        SessionExpiryChecker(cluster)
         self._cluster = cluster
         cluster.listeners.append(self._on_trace)
 
@@ -420,9 +420,9 @@ class GroupLoad:
         if group not in self.groups:
             self.groups.append(group)
         self.members.append(member)
-        self._cluster.scheduler.after(after_ms * MS, member.start)
+        self._cluster.scheduler.call_later(after_ms * MS, member.start)
 
-    def start_classic_group(self, plan: GroupPlan, make_client: ClientFactory) -> None:
+    def start_classic_group(self, plan: ClassicGroupPlan, make_client: ClientFactory) -> None:
         """Start the first member at once, and the others one after another."""
         for number in range(plan.members):
             client = make_client(f"{plan.group}/{number}")

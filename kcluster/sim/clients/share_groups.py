@@ -14,10 +14,14 @@ from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.checks.dead_letters import LETTERS
 from kcluster.sim.checks.rare_states import RareStateCounter
-from kcluster.sim.checks.share_observer import STATE_PARTITIONS, ShareClient, ShareGroupObserver
+from kcluster.sim.checks.share_observer import (
+    STATE_PARTITIONS,
+    ObservedShareClient,
+    ShareGroupObserver,
+)
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import find_coordinator
-from kcluster.sim.clients.share_members import ShareMember, SharePlan
+from kcluster.sim.clients.share_members import ShareGroupPlan, ShareMember
 from kcluster.sim.clients.sim_client import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
@@ -44,14 +48,16 @@ EMPTY_WITHIN_MS: Final = 3_000
 expire."""
 
 
-class ShareLoad:
+class ShareGroupWorkload:
     """The share groups of a simulation. Each reads all topics that have producers."""
 
     def __init__(self, count: int, choice: Random) -> None:
         lock_ms, deliveries, locks = (choice.choice(values) for values in LIMITS.values())
         self._limits = lock_ms, deliveries, locks
         self.plans = [
-            SharePlan.draw(f"shares-{number}", choice, self._limits, number >= PLAIN_GROUPS)
+            ShareGroupPlan.draw_random(
+                f"shares-{number}", choice, self._limits, number >= PLAIN_GROUPS
+            )
             for number in range(count)
         ]
         self._members: list[ShareMember] = []
@@ -98,14 +104,16 @@ class ShareLoad:
         for plan in self.plans:
             members = []
             for number in range(plan.members):
-                client = ShareClient(watch.cluster, f"{plan.group}/{number}", ClientHistory())
+                client = ObservedShareClient(
+                    watch.cluster, f"{plan.group}/{number}", ClientHistory()
+                )
                 client.watch = self._watch
                 members.append(ShareMember(client, plan, topics))
-                client.run_task(members[-1].task(number * client.random.randint(0, 2000)))
+                client.run_task(members[-1].lifecycle_loop(number * client.random.randint(0, 2000)))
             self._members += members
             if plan.is_administered:
                 admin = make_client(f"{plan.group}/admin")
-                admin.run_task(self._run_administrator(admin, members, partitions))
+                admin.run_task(self._offset_reset_loop(admin, members, partitions))
         admin = make_client("share state topic")
         admin.run_task(alter_config(admin, SHARE_STATE_TOPIC, "segment.ms", "2000"))
         return [member.client for member in self._members]
@@ -120,16 +128,18 @@ class ShareLoad:
             return ""
         for plan in self.plans:
             for tp in partitions:
-                if unfinished := self._watch.state(plan.group, tp).describe_unfinished():
+                if unfinished := self._watch.share_partition_state(
+                    plan.group, tp
+                ).describe_unfinished():
                     return f"SHR-4, SHR-11: {unfinished}"
-        for state in self._watch.states():
+        for state in self._watch.share_partition_states():
             if state.current_lifetime is not None and self._watch.is_topic_deleted(state):
                 return f"SHR-12: {state.key.group} has a state of the deleted {state.log.tp}"
         return ""
 
     # --- the administrator ----------------------------------------------------------------
 
-    def _run_administrator(
+    def _offset_reset_loop(
         self,
         client: SimClient,
         members: list[ShareMember],
@@ -165,14 +175,18 @@ class ShareLoad:
         way, asked = choice.choice(["reset", "reset", "offsets", "group"]), next(watch.moments)
         start = None
         if way == "reset":
-            states = [watch.state(group, tp)]
+            states = [watch.share_partition_state(group, tp)]
             start = choice.randint(-1, states[0].log.committed_end)
             states[0].resets.add(start)
             part = alter.AlterShareGroupOffsetsRequestPartition(tp.partition, start)
             topic = alter.AlterShareGroupOffsetsRequestTopic(tp.topic, [part])
             call = SimRequest(coordinator, alter.AlterShareGroupOffsetsRequest(group, [topic]), 0)
         else:
-            states = [watch.state(group, other) for other in partitions if other.topic == tp.topic]
+            states = [
+                watch.share_partition_state(group, other)
+                for other in partitions
+                if other.topic == tp.topic
+            ]
             named = delete.DeleteShareGroupOffsetsRequestTopic(tp.topic)
             call = SimRequest(coordinator, delete.DeleteShareGroupOffsetsRequest(group, [named]), 0)
             if way == "group":
@@ -186,6 +200,6 @@ class ShareLoad:
         if (result.partitions[0] if way == "reset" else result).error_code:
             return False
         for state in states:
-            state.check_reset(start, asked)
+            state.check_reset_is_committed(start, asked)
         watch.reached["share offsets reset" if way == "reset" else "share offsets deleted"] += 1
         return True

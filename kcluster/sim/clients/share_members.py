@@ -26,7 +26,7 @@ POISON: Final = 37
 
 
 @dataclass(frozen=True, slots=True)
-class SharePlan:
+class ShareGroupPlan:
     """The randomly chosen properties of one share group."""
 
     group: str
@@ -42,13 +42,13 @@ class SharePlan:
     """Whether an administrator resets and deletes its offsets, and deletes the group."""
 
     @staticmethod
-    def draw(
+    def draw_random(
         group: str, random: Random, limits: tuple[int, int, int], has_dead_letters: bool
-    ) -> SharePlan:
+    ) -> ShareGroupPlan:
         """Choose the properties of a group at random. `limits` are the first three fields of
         `ShareGroupSettings`, which all groups have in common."""
         is_earliest, is_read_committed = random.random() < 0.6, random.random() < 0.5
-        return SharePlan(
+        return ShareGroupPlan(
             group,
             ShareGroupSettings(*limits, is_earliest, is_read_committed, has_dead_letters),
             random.choice([1, 2, 3, 4]),
@@ -62,7 +62,7 @@ class SharePlan:
 class ShareMember(SimApplication[ShareConsumerCore]):
     """A process that is a member of a share group. With each start it gets a new member id."""
 
-    def __init__(self, client: SimClient, plan: SharePlan, topics: list[str]) -> None:
+    def __init__(self, client: SimClient, plan: ShareGroupPlan, topics: list[str]) -> None:
         super().__init__(client)
         self.plan = plan
         self.is_settled = False
@@ -72,7 +72,7 @@ class ShareMember(SimApplication[ShareConsumerCore]):
         self._busy_until_ms = 0
         self._starts = 0
 
-    def task(self, after_ms: int) -> Task:
+    def lifecycle_loop(self, after_ms: int) -> Task:
         chance = self._random
         yield Sleep(after_ms)
         while True:
@@ -85,7 +85,7 @@ class ShareMember(SimApplication[ShareConsumerCore]):
                     broker = chance.choice(self.client.cluster.broker_ids)
                     self.client.disconnect(broker, noticed_ms=chance.randint(1, 1500))
                 else:
-                    self._interrupt_randomly()
+                    self._close_kill_or_pause()
                     if self._missed is not None:
                         yield Sleep(chance.choice([300, 3_000]))
                         if not self._is_away:
@@ -96,14 +96,14 @@ class ShareMember(SimApplication[ShareConsumerCore]):
         """Close, kill or pause the member, and keep it inactive until `resume_membership`."""
         self._is_away = True
         if self.core is not None and self._missed is None:
-            self._interrupt_randomly()
+            self._close_kill_or_pause()
 
     def resume_membership(self) -> None:
         self._is_away = False
         if self._missed is not None:
             self._resume()
 
-    def _interrupt_randomly(self) -> None:
+    def _close_kill_or_pause(self) -> None:
         assert self.core is not None
         match self._random.choice(["close", "die", "stand still"]):
             case "close":
@@ -126,19 +126,19 @@ class ShareMember(SimApplication[ShareConsumerCore]):
             buffer_bytes=chance.choice([2_000, 1 << 20]),
             close_ms=2_000,
         )
-        exchange, id = self._new_exchange(), f"{self.client.name}/{self._starts}"
+        exchange, id = self._new_request_exchange(), f"{self.client.name}/{self._starts}"
         self.core = ShareConsumerCore(exchange, self.plan.group, self._topics, id, settings)
         self.core.join(self._now_ms)
         self._run_pending_work()
 
     def _run_pending_work(self) -> None:
         super()._run_pending_work()
-        if self.core is not None and (self.core.is_closed or self.core.problem is not None):
+        if self.core is not None and (self.core.is_closed or self.core.fatal_error is not None):
             self.die()
 
-    def _process_results(self, core: ShareConsumerCore) -> None:
+    def _handle_core_output(self, core: ShareConsumerCore) -> None:
         chance, now_ms = self._random, self._now_ms
-        problems = [*core.problems, *filter(None, [core.problem])]
+        problems = [*core.problems, *filter(None, [core.fatal_error])]
         self.client.unexpected_errors += [f"{self.client.name}: {problem}" for problem in problems]
         core.problems.clear()
         core.results.clear()

@@ -71,20 +71,20 @@ class _InFlightRequest:
     decoded: tuple[bytes, Any] = b"", None
     """The last reply frame that was decoded, and its message."""
 
-    def decode(self, frame: bytes) -> Any:
+    def decode_response(self, frame: bytes) -> Any:
         if self.decoded[0] is not frame:
             self.decoded = frame, decode_response(self.call.request, self.call.version, frame)
         return self.decoded[1]
 
 
-def request_key(connection: int, response: bytes) -> RequestId:
+def request_id_of_response(connection: int, response: bytes) -> RequestId:
     """Identify the request to which a response frame without its length prefix belongs."""
     return connection, int.from_bytes(response[:4], "big")
 
 
 def decode_response(request: Message, version: int, frame: bytes) -> Any:
     _, position = framing.parse_response_header(frame, request.KEY, version)
-    return decode(APIS[request.KEY].response, frame, version, position)
+    return decode(APIS[request.KEY].response_class, frame, version, position)
 
 
 class SimClient:
@@ -94,7 +94,7 @@ class SimClient:
         self.cluster = cluster
         self.name = name
         self.history = history
-        self.random = cluster.random(f"client {name}")
+        self.random = cluster.named_random(f"client {name}")
         self.leaders: dict[TopicPartition, int] = {}
         self.leader_epochs: dict[TopicPartition, int] = {}
         """The highest leader epoch in any metadata so far."""
@@ -129,7 +129,7 @@ class SimClient:
             self.running -= 1
             return
         if isinstance(step, Sleep):
-            self.cluster.scheduler.after(step.ms * MS, lambda: self._resume_task(task, None))
+            self.cluster.scheduler.call_later(step.ms * MS, lambda: self._resume_task(task, None))
         elif isinstance(step, SimRequest):
             self.send_request(step, lambda response: self._resume_task(task, response))
         else:
@@ -149,13 +149,13 @@ class SimClient:
     def send_request(self, call: SimRequest, on_response: Callable[[Any], None]) -> None:
         if call.late_ms:
             self._send_delayed_request(call)
-            self.cluster.scheduler.after(GIVES_UP_MS * MS, lambda: on_response(None))
+            self.cluster.scheduler.call_later(GIVES_UP_MS * MS, lambda: on_response(None))
             return
         connection = self._connections.get(call.broker)
         if connection is None:
             connection = self.cluster.connections.connect(broker_of_connection(call.broker), self)
             if connection is None:
-                self.cluster.scheduler.after(MS, lambda: on_response(None))
+                self.cluster.scheduler.call_later(MS, lambda: on_response(None))
                 return
             self._connections[call.broker] = connection
         self._correlation += 1
@@ -163,17 +163,17 @@ class SimClient:
         if call.has_response:
             self._waiting[connection, correlation] = _InFlightRequest(call, on_response)
         else:
-            self.cluster.scheduler.after(MS, lambda: on_response(None))
+            self.cluster.scheduler.call_later(MS, lambda: on_response(None))
         self.cluster.connections.send_request(connection, self._encode_request(call, correlation))
         on_timeout = partial(self._on_request_timeout, connection, correlation)
-        self.cluster.scheduler.after(call.timeout_ms * MS, on_timeout)
+        self.cluster.scheduler.call_later(call.timeout_ms * MS, on_timeout)
 
     def _send_delayed_request(self, call: SimRequest) -> None:
         connection = self.cluster.connections.connect(broker_of_connection(call.broker), self)
         if connection is not None:
             frame = self._encode_request(call, 0)
             send = partial(self.cluster.connections.send_request, connection, frame)
-            self.cluster.scheduler.after(call.late_ms * MS, send)
+            self.cluster.scheduler.call_later(call.late_ms * MS, send)
 
     def _encode_request(self, call: SimRequest, correlation: int) -> bytes:
         """Return the frame of a request without its length prefix."""
@@ -193,7 +193,7 @@ class SimClient:
         opens another."""
         connection = self._connections.get(broker)
         if connection is not None and noticed_ms:
-            self.cluster.scheduler.after(noticed_ms * MS, lambda: self._close(connection))
+            self.cluster.scheduler.call_later(noticed_ms * MS, lambda: self._close(connection))
             self.on_closed(connection)
         elif connection is not None:
             self._close(connection)
@@ -208,13 +208,13 @@ class SimClient:
     # --- ClientEndpoint ------------------------------------------------------------------------
 
     def on_response(self, connection: int, frame: bytes) -> None:
-        if waiting := self._waiting.pop(request_key(connection, frame), None):
-            waiting.done(waiting.decode(frame))
+        if waiting := self._waiting.pop(request_id_of_response(connection, frame), None):
+            waiting.done(waiting.decode_response(frame))
 
     def on_response_sent(self, connection: int, frame: bytes) -> None:
-        which = request_key(connection, frame)
+        which = request_id_of_response(connection, frame)
         if self.leaving is not None and (waiting := self._waiting.get(which)):
-            self.leaving(waiting.call.request, waiting.decode(frame), which)
+            self.leaving(waiting.call.request, waiting.decode_response(frame), which)
 
     def on_closed(self, connection: int) -> None:
         for broker, open in list(self._connections.items()):
@@ -311,7 +311,7 @@ class SimProducer:
     next_sequence: int = 0
     sent: int = 0
 
-    def task(self) -> Task:
+    def produce_loop(self) -> Task:
         has_values = bool(self.values)
         while not self.client.is_stopped and self.sent < self.limit:
             if has_values and not self.values:

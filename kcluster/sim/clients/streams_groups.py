@@ -14,17 +14,17 @@ from typing import Any, Final
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.check.streams_groups import StreamsGroupChecker
 from kcluster.client_core.assignors import RANGE
-from kcluster.core.coordinators.placement import partition_of
+from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.metadata.image import GROUP_RESOURCE
-from kcluster.core.metadata.records import GroupPlacement
+from kcluster.core.metadata.records import GroupHashScheme
 from kcluster.core.turn import Event
 from kcluster.errors import ErrorCode
-from kcluster.sim.changes import REPLICAS
+from kcluster.sim.admin_changes import REPLICAS
 from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import (
-    GroupLoad,
-    GroupPlan,
+    ClassicGroupPlan,
+    GroupWorkload,
     SimGroupMember,
     find_coordinator,
 )
@@ -43,14 +43,14 @@ STREAMS_SETTINGS: Final = {
 """Very short sessions, so that some expire during a simulation."""
 
 
-class StreamsLoad(GroupLoad):
+class StreamsWorkload(GroupWorkload):
     """A simulated Kafka Streams application with one streams group. The inherited `members` holds
     only the classic consumers from before its migration to that protocol."""
 
     def __init__(self, watch: ClusterObserver, group: str, reached: Counter[str]) -> None:
         """Choose the partitions, standby replicas and outage rate of the application at random.
         `reached` counts the rare states of `rare_states`."""
-        self._choice = choice = watch.cluster.random(f"streams group {group}")
+        self._choice = choice = watch.cluster.named_random(f"streams group {group}")
         self._inputs = {"0": f"{group}-input", "1": f"{group}-repartition"}
         self._partitions = choice.choice([2, 3, 4])
         super().__init__(watch.cluster, dict.fromkeys(self._inputs.values(), self._partitions))
@@ -62,7 +62,7 @@ class StreamsLoad(GroupLoad):
         """The chance of an outage, each time that there may be one."""
         self._processes: list[list[StreamsMember]] = []
         partitions = int(watch.cluster.settings["offsets.topic.num.partitions"])
-        index = partition_of(group, partitions, GroupPlacement.ABSOLUTE_HASH)
+        index = partition_of(group, partitions, GroupHashScheme.ABSOLUTE_HASH)
         self._log = TopicPartition(OFFSETS_TOPIC, index)
         self._batches_read = 0
         watch.cluster.watchers.append(self._on_turn_end)
@@ -76,13 +76,15 @@ class StreamsLoad(GroupLoad):
         if self.members:
             super()._on_trace(process, trace)
 
-    def run(self, client: SimClient, topics: dict[str, int], make_client: ClientFactory) -> Task:
+    def run_with_outages(
+        self, client: SimClient, topics: dict[str, int], make_client: ClientFactory
+    ) -> Task:
         """Start the application, and cause outages until `client` is stopped. A classic group from
         before the migration reads `topics`."""
         choice, group = self._choice, self._truth.group
         if choice.random() < 0.35:
             self.topics |= topics
-            plan = GroupPlan(group, 1, RANGE, restless=0.0)
+            plan = ClassicGroupPlan(group, 1, RANGE, restless=0.0)
             classic = make_client(f"{group}/classic")
             consumer = SimGroupMember(classic, plan, sorted(topics), self.coordinators)
             self.add_member(group, consumer, 0)
@@ -122,7 +124,7 @@ class StreamsLoad(GroupLoad):
         members = [member for threads in self._processes for member in threads]
         for member in members:
             member.restless = self._restless / 10
-            member.client.run_task(member.task())
+            member.client.run_task(member.heartbeat_and_commit_loop())
         return members
 
     def why_not_assigned(self) -> str:

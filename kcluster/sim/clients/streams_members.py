@@ -60,7 +60,7 @@ class StreamsMember:
         self._id, self._epoch = f"{client.name}/0", JOINS
         self._coordinator: int | None = None
 
-    def task(self) -> Task:
+    def heartbeat_and_commit_loop(self) -> Task:
         client = self.client
         while True:
             if self.outage is not None:
@@ -135,7 +135,7 @@ class StreamsMember:
             self._epoch, self._reported = response.member_epoch, self.owned
             ownership, (active, standby) = self._history.ownership, self.owned
             for partition in map(self._input_partition, active):
-                ownership.record_claim(partition, self._id, asked, responded)
+                ownership.record_heartbeat_claim(partition, self._id, asked, responded)
             if response.active_tasks is None:
                 return
             self._assigned = new = TasksByRole.from_assignment(response)

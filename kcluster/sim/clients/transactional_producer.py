@@ -23,7 +23,7 @@ from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.transaction_errors import FENCED
 from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
 from kcluster.errors import RETRIABLE, ErrorCode
-from kcluster.sim.checks.transactional_offsets import MARK
+from kcluster.sim.checks.exactly_once import MARK
 from kcluster.sim.clients.application import OnResponse
 from kcluster.sim.clients.group_members import CoordinatorTracker
 from kcluster.sim.clients.sim_client import SimClient, Sleep, Step, Task
@@ -59,7 +59,7 @@ FOR_EVER_MS: Final = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class TransactionPlan:
+class TransactionalIdPlan:
     """The randomly chosen behaviour of the producers of one transactional id."""
 
     id: str
@@ -78,7 +78,7 @@ class TransactionPlan:
     keys: int
     """The number of different keys; 0 when records have no key."""
     has_input: bool
-    """Whether each transaction also commits an offset, see `transactional_offsets`."""
+    """Whether each transaction also commits an offset, see `exactly_once`."""
     commits_max: int = 1_000_000
     """A producer ends after this number of committed transactions."""
 
@@ -87,7 +87,7 @@ class SimTransactionalProducer(ProducerApplication):
     def __init__(
         self,
         client: SimClient,
-        plan: TransactionPlan,
+        plan: TransactionalIdPlan,
         owners: ProducerEpochChecker,
         coordinators: dict[int, CoordinatorTracker],
         *,
@@ -132,17 +132,17 @@ class SimTransactionalProducer(ProducerApplication):
             or self.commits >= self.plan.commits_max
         )
 
-    def task(self) -> Task:
+    def transaction_loop(self) -> Task:
         core = self.core
         assert core is not None
         self._tick()
-        yield from self._wait_until(lambda: self._transactions.is_ready)
+        yield from self._wait_until(lambda: self._transactions.can_begin)
         if self.plan.has_input:
             yield from self._fetch_input_offset()
         while not self.has_stopped:
             yield from self._run_transaction(core)
             yield Sleep(self._random.randint(*self.plan.pause_ms))
-            yield from self._wait_until(lambda: self._transactions.is_ready)
+            yield from self._wait_until(lambda: self._transactions.can_begin)
         if self._transactions.problem is not None:
             self.client.cluster.log_line(f"{self.client.name}: {self._transactions.problem}")
         self.core = None
@@ -177,7 +177,7 @@ class SimTransactionalProducer(ProducerApplication):
             transactions.send_offsets(ConsumerGroupMetadata(plan.id), offsets)
             core.flush(self._now_ms)
             self._run_pending_work()
-            yield from self._wait_until(lambda: transactions.has_sent_offsets)
+            yield from self._wait_until(lambda: transactions.is_send_offsets_done)
         if self._gives_up:
             pass
         elif chance.random() < plan.stalls:
@@ -237,7 +237,7 @@ class SimTransactionalProducer(ProducerApplication):
             self._gives_up = self._random.random() < 0.5
         return late_ms
 
-    def _may_be_stale(self, outgoing: OutgoingRequest) -> bool:
+    def _is_coordinator_deposed(self, outgoing: OutgoingRequest) -> bool:
         if isinstance(outgoing.request, ProduceRequest):
             return False
         is_of_group = isinstance(outgoing.request, OffsetFetchRequest | TxnOffsetCommitRequest)

@@ -19,7 +19,10 @@ from kcluster.core.coordinators.transactions import transaction
 from kcluster.sim.clients.admin import alter_config
 from kcluster.sim.clients.group_members import CoordinatorTracker
 from kcluster.sim.clients.sim_client import ClientFactory, SimClient, Sleep, Task
-from kcluster.sim.clients.transactional_producer import SimTransactionalProducer, TransactionPlan
+from kcluster.sim.clients.transactional_producer import (
+    SimTransactionalProducer,
+    TransactionalIdPlan,
+)
 from kcluster.sim.mutants.mutant import Patch
 
 PAYMENTS: Final = "payments"
@@ -41,7 +44,7 @@ TRANSACTION_SETTINGS: Final = {
 EXPIRATION: Final = "transactional.id.expiration.ms"
 
 
-class TransactionLoad:
+class TransactionWorkload:
     """The transactional ids of a simulation."""
 
     def __init__(self, count: int, choice: Random, keys: int) -> None:
@@ -58,7 +61,7 @@ class TransactionLoad:
         self._expiration_ms = choice.choice(["4000", "604800000"])
         self._last_epoch = choice.choice([3, 10, transaction.LAST_EPOCH])
         self.plans = [
-            TransactionPlan(
+            TransactionalIdPlan(
                 f"transactions-{number}",
                 tuple(self.partitions),
                 version=choice.choice([1, 2]),
@@ -73,10 +76,10 @@ class TransactionLoad:
             for number in range(count)
         ]
 
-    def limit_producer_epochs(self) -> AbstractContextManager[None]:
+    def patch_max_producer_epoch(self) -> AbstractContextManager[None]:
         """Return a context that may lower the highest producer epoch, so that producers run out of
         epochs. That would take too long with 32,766 of them."""
-        return Patch(transaction, "LAST_EPOCH", lambda was: self._last_epoch).applied()
+        return Patch(transaction, "LAST_EPOCH", lambda was: self._last_epoch).apply_temporarily()
 
     def broker_settings(self, min_isr: str) -> dict[str, str]:
         """Return the broker settings for transactions, or none without transactional ids, because
@@ -92,7 +95,7 @@ class TransactionLoad:
             if TRANSACTION not in self._coordinators:
                 tracker = CoordinatorTracker(client.cluster, TRANSACTIONS_TOPIC, TOPIC_PARTITIONS)
                 self._coordinators[TRANSACTION] = tracker
-            client.run_task(self._run_producers(plan, client, make_client))
+            client.run_task(self._run_successive_producers(plan, client, make_client))
             for name, value in MANY_SEGMENTS.items():
                 client.run_task(alter_config(client, TRANSACTIONS_TOPIC, name, value))
 
@@ -101,10 +104,10 @@ class TransactionLoad:
         for plan in self.plans:
             last = replace(plan, aborts=0.0, stalls=0.0, delivery_ms=60_000, commits_max=1)
             client = make_client(f"{plan.id}/last")
-            client.run_task(self._commit_once(last, make_client))
+            client.run_task(self._commit_one_transaction(last, make_client))
 
     def _new_producer(
-        self, plan: TransactionPlan, make_client: ClientFactory
+        self, plan: TransactionalIdPlan, make_client: ClientFactory
     ) -> SimTransactionalProducer:
         """Create a producer. It and the previous one with its transactional id may fence each
         other."""
@@ -117,22 +120,24 @@ class TransactionLoad:
         )
         return self._latest[plan.id]
 
-    def _commit_once(self, plan: TransactionPlan, make_client: ClientFactory) -> Task:
+    def _commit_one_transaction(
+        self, plan: TransactionalIdPlan, make_client: ClientFactory
+    ) -> Task:
         """Start producers until one has committed a transaction. A late request of an earlier
         producer may fence the first one."""
         commits = 0
         while not commits:
             producer = self._new_producer(plan, make_client)
-            yield from producer.task()
+            yield from producer.transaction_loop()
             commits = producer.commits
 
-    def _run_producers(
-        self, plan: TransactionPlan, client: SimClient, make_client: ClientFactory
+    def _run_successive_producers(
+        self, plan: TransactionalIdPlan, client: SimClient, make_client: ClientFactory
     ) -> Task:
         """Start one producer after another, until `client` is stopped."""
         while not client.is_stopped:
             producer = self._new_producer(plan, make_client)
-            producer.client.run_task(producer.task())
+            producer.client.run_task(producer.transaction_loop())
             until_ms = client.cluster.now_ms + client.random.choice([300, 2_000, 6_000])
             while not (
                 client.is_stopped or producer.has_stopped or client.cluster.now_ms > until_ms

@@ -36,18 +36,20 @@ class ProducerApplication(SimApplication[ProducerCore]):
     _count = 0
 
     def _create_core(self, settings: ProducerSettings) -> ProducerCore:
-        self.core = core = ProducerCore(self._new_exchange(), settings, self._random)
+        self.core = core = ProducerCore(self._new_request_exchange(), settings, self._random)
         return core
 
-    def _send_record(self, tp: TopicPartition, keys: int, mark: bytes = b"") -> SentRecord:
+    def _send_record(
+        self, tp: TopicPartition, key_count: int, value_suffix: bytes = b""
+    ) -> SentRecord:
         """Pass a new record to the producer, and add it to the history. Its key is one of
         `key_count` random keys, or None if that is 0. Its value is unique and ends with
         `value_suffix`. A record with a key and no suffix may be sent as a tombstone instead."""
         assert self.core is not None
         chance, client = self._random, self.client
-        key = b"%d" % chance.randrange(keys) if keys else None
-        is_tombstone = key is not None and not mark and chance.random() < TOMBSTONES
-        value = f"{client.name}/{self._count}".encode() + mark
+        key = b"%d" % chance.randrange(key_count) if key_count else None
+        is_tombstone = key is not None and not value_suffix and chance.random() < TOMBSTONES
+        value = f"{client.name}/{self._count}".encode() + value_suffix
         self._count += 1
         acks = self.core.settings.acks
         sent = SentRecord(client.name, tp, value, acks, key=key, is_tombstone=is_tombstone)
@@ -72,7 +74,7 @@ class ProducerApplication(SimApplication[ProducerCore]):
         sent.tp = delivery.tp or sent.tp
         sent.offset = delivery.offset
 
-    def _process_results(self, core: ProducerCore) -> None:
+    def _handle_core_output(self, core: ProducerCore) -> None:
         callbacks, core.callbacks = core.callbacks, []
         for callback, delivery in callbacks:
             callback(delivery)
@@ -98,7 +100,7 @@ class SimTopicWriter(ProducerApplication):
             request_ms=REQUEST_MS,
         )
 
-    def task(self) -> Task:
+    def produce_loop(self) -> Task:
         core, chance = self._create_core(self.settings), self._random
         while not self.client.is_stopped:
             for _ in range(chance.randint(1, self._records_max)):
@@ -131,8 +133,8 @@ class SimTopicWriter(ProducerApplication):
 
         return on_response
 
-    def _process_results(self, core: ProducerCore) -> None:
-        super()._process_results(core)
+    def _handle_core_output(self, core: ProducerCore) -> None:
+        super()._handle_core_output(core)
         for event in core.events:
             if isinstance(event, FailedBatch) and event.code != ErrorCode.REQUEST_TIMED_OUT:
                 self.client.unexpected_errors.append(f"{self.client.name}: {event}")

@@ -32,7 +32,7 @@ from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.controller import CONTROLLER_MUTANTS
 from kcluster.sim.mutants.group import GROUP_MUTANTS
 from kcluster.sim.mutants.log import LOG_MUTANTS
-from kcluster.sim.mutants.mutant import ClientCounts, Mutant
+from kcluster.sim.mutants.mutant import Mutant, RequiredClientCounts
 from kcluster.sim.mutants.replication import REPLICATION_MUTANTS
 from kcluster.sim.mutants.share import SHARE_MUTANTS
 from kcluster.sim.mutants.streams import STREAMS_MUTANTS
@@ -131,17 +131,17 @@ class MutantDetection:
 
 def detect_mutant(mutant: Mutant, seed: int) -> MutantDetection | None:
     """Run one simulation with the mutant. Return None when it notices nothing."""
-    with mutant.applied():
+    with mutant.apply_temporarily():
         return _run_and_detect(seed, mutant.load)
 
 
 @cache
-def passes_unmutated(seed: int, load: ClientCounts) -> bool:
+def passes_unmutated(seed: int, load: RequiredClientCounts) -> bool:
     """Whether the seed passes without any mutant. A seed that fails by itself proves nothing."""
     return _run_and_detect(seed, load) is None
 
 
-def _run_and_detect(seed: int, load: ClientCounts) -> MutantDetection | None:
+def _run_and_detect(seed: int, load: RequiredClientCounts) -> MutantDetection | None:
     simulation = Simulation(seed, **load._asdict(), has_silent_kills=False)
     try:
         result = simulation.run()
@@ -170,7 +170,7 @@ def is_caused_by_mutant(error: Exception) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class MutantSearch:
+class SeedSearchResult:
     """The result of trying one seed after another until a simulation catches a mutant."""
 
     name: str
@@ -182,33 +182,33 @@ class MutantSearch:
     """None when no seed caught the mutant."""
 
 
-def search_seeds(name: str, start: int, seeds_max: int) -> MutantSearch:
+def find_seed_catching_mutant(name: str, start: int, seeds_max: int) -> SeedSearchResult:
     for seed in range(start, start + seeds_max):
         mutant = ALL_MUTANTS[name]
         detection = detect_mutant(mutant, seed)
         if detection is not None and passes_unmutated(seed, mutant.load):
-            return MutantSearch(name, seed - start + 1, seed, detection)
-    return MutantSearch(name, seeds_max, start + seeds_max - 1, None)
+            return SeedSearchResult(name, seed - start + 1, seed, detection)
+    return SeedSearchResult(name, seeds_max, start + seeds_max - 1, None)
 
 
 def _process_pool(processes: int) -> ProcessPoolExecutor:
     return ProcessPoolExecutor(processes, get_context("spawn"), initializer=exit_with_parent)
 
 
-def run_searches(
+def run_seed_searches(
     names: Sequence[str], starts: Sequence[int], seeds_max: int, processes: int
-) -> Iterator[tuple[Mutant, list[MutantSearch]]]:
+) -> Iterator[tuple[Mutant, list[SeedSearchResult]]]:
     """Yield the searches for each mutant, in the order of `names`, as soon as they have ended."""
     with _process_pool(processes) as pool:
         running = [
-            [pool.submit(search_seeds, name, start, seeds_max) for start in starts]
+            [pool.submit(find_seed_catching_mutant, name, start, seeds_max) for start in starts]
             for name in names
         ]
         for name, futures in zip(names, running, strict=True):
             yield ALL_MUTANTS[name], [future.result() for future in futures]
 
 
-def _format_seed_count(searches: Sequence[MutantSearch]) -> str:
+def _format_seed_count(searches: Sequence[SeedSearchResult]) -> str:
     """The median number of seeds, or how many searches never caught the mutant."""
     if missed := sum(search.catch is None for search in searches):
         return f"{missed} of {len(searches)} never"
@@ -221,11 +221,13 @@ def format_table_row(mutant: Mutant) -> str:
     return f"| `{mutant.name}` | {mutant.what} | {mutant.breaks} | {bugs} |"
 
 
-def format_impossible_bug(bug: str) -> str:
+def format_inapplicable_bug(bug: str) -> str:
     return f"- {bug}: {INEXPRESSIBLE[bug]}."
 
 
-def format_result(mutant: Mutant, searches: Sequence[MutantSearch], *, is_markdown: bool) -> str:
+def format_result(
+    mutant: Mutant, searches: Sequence[SeedSearchResult], *, is_markdown: bool
+) -> str:
     seeds = _format_seed_count(searches)
     detectors = "; ".join(dict.fromkeys(search.catch.by for search in searches if search.catch))
     if is_markdown:
@@ -234,7 +236,7 @@ def format_result(mutant: Mutant, searches: Sequence[MutantSearch], *, is_markdo
     return f"{mutant.name:32} {seeds:>12}  {mutant.breaks:26} {bugs:24} {detectors}"
 
 
-def cheapest_seeds(searches: Iterable[MutantSearch]) -> dict[str, dict[str, int]]:
+def cheapest_seeds(searches: Iterable[SeedSearchResult]) -> dict[str, dict[str, int]]:
     """For each mutant, the seed that catches it in the fewest steps."""
     cheapest: dict[str, dict[str, int]] = {}
     for search in searches:
@@ -244,7 +246,7 @@ def cheapest_seeds(searches: Iterable[MutantSearch]) -> dict[str, dict[str, int]
     return cheapest
 
 
-def find_stale_pins(
+def mutants_with_stale_seeds(
     names: Sequence[str], pinned: Mapping[str, Mapping[str, int]], processes: int
 ) -> list[str]:
     """Return the mutants that their stored (pinned) seed no longer detects. That happens because
@@ -260,7 +262,7 @@ def is_caught(name: str, seed: int) -> bool:
     return detect_mutant(ALL_MUTANTS[name], seed) is not None
 
 
-def _write_pinned_seeds(path: Path, searches: Iterable[MutantSearch]) -> None:
+def _write_pinned_seeds(path: Path, searches: Iterable[SeedSearchResult]) -> None:
     known = json.loads(path.read_text()) if path.exists() else {}
     known = {name: pin for name, pin in known.items() if name in ALL_MUTANTS}
     known |= cheapest_seeds(searches)
@@ -292,12 +294,14 @@ def main() -> int:
     starts = [int(start) for start in options.starts.split(",")]
     names = options.names or list(ALL_MUTANTS)
     if options.lost:
-        names = find_stale_pins(names, json.loads(options.pin.read_text()), options.processes)
+        names = mutants_with_stale_seeds(
+            names, json.loads(options.pin.read_text()), options.processes
+        )
     if options.markdown:
         _print_line("| mutant | what goes wrong | breaks | was | seeds | caught by |")
         _print_line("|---|---|---|---|---|---|")
-    everything: list[MutantSearch] = []
-    for mutant, searches in run_searches(names, starts, options.seeds, options.processes):
+    everything: list[SeedSearchResult] = []
+    for mutant, searches in run_seed_searches(names, starts, options.seeds, options.processes):
         _print_line(format_result(mutant, searches, is_markdown=options.markdown))
         if options.details:
             for search in searches:
@@ -309,5 +313,5 @@ def main() -> int:
     if options.markdown and not options.names:
         _print_line("\nThese bugs cannot occur in the design of kcluster:\n")
         for bug in INEXPRESSIBLE:
-            _print_line(format_impossible_bug(bug))
+            _print_line(format_inapplicable_bug(bug))
     return 0 if all(search.catch is not None for search in everything) else 1

@@ -11,12 +11,12 @@ from kcluster.core.broker import roles
 from kcluster.core.broker.replicas import LocalReplicas
 from kcluster.core.controller import reassignment
 from kcluster.core.controller.brokers import BrokerSessions
-from kcluster.core.controller.outbox import ControllerOutbox, PendingResponse
+from kcluster.core.controller.outbox import ControllerOutbox, UncommittedResponse
 from kcluster.core.controller.partitions import PartitionControl
 from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.replication.replica import Replica
-from kcluster.core.traces import Cause
+from kcluster.core.traces import ControllerCause
 from kcluster.core.turn import Delete, SyncCompleted
 from kcluster.sim.mutants.mutant import Mutant, always_return, index_by_name, patch, wrap
 from kcluster.wire.bus import servers as bus
@@ -44,7 +44,7 @@ def _forces_unclean_election(real: Any, self: Any, topic: Any, state: Any, **opt
 
 
 def _skips_fence_on_restart(real: Any, self: Any, decision: Any, brokers: Any, cause: str) -> Any:
-    if cause != Cause.BROKER_RESTARTED:
+    if cause != ControllerCause.BROKER_RESTARTED:
         real(self, decision, brokers, cause)
 
 
@@ -65,7 +65,7 @@ def _responds_before_sync(
 ) -> Any:
     if isinstance(message, bus.Registered | bus.Forwarded):
         return real(self, target, message, payload)
-    self.pending.appendleft(PendingResponse(0, target, message, payload))
+    self.pending.appendleft(UncommittedResponse(0, target, message, payload))
     return None
 
 
@@ -77,11 +77,11 @@ def _commits_before_sync(real: Any, self: Any, turn: Any) -> Any:
     self._syncs_under_way = 0
 
 
-def _ignores_real_syncs(real: Any) -> Any:
+def _ignores_sync_completion(real: Any) -> Any:
     return lambda self, turn, event: real(self, turn, event) if not event.path else None
 
 
-def _responds_before_applied(real: Any, self: Any, turn: Any) -> Any:
+def _responds_before_brokers_apply(real: Any, self: Any, turn: Any) -> Any:
     while self._unapplied:
         respond = self._unapplied.popleft().pending
         turn.send(respond.target, respond.message, respond.payload)
@@ -94,10 +94,10 @@ def _deletes_stray_replicas(real: Any, self: Any, turn: Any, directory: str, cau
 def _completes_reassignment_early(real: Any, assignment: Any, isr: Any, min_isr: int) -> Any:
     if not (assignment.adding or assignment.removing):
         return None
-    return ReplicaAssignment(assignment.target, [], []), assignment.target
+    return ReplicaAssignment(assignment.target_replicas, [], []), assignment.target_replicas
 
 
-def _accepts_stale_messages(real: Any) -> Any:
+def _accepts_dead_incarnations(real: Any) -> Any:
     return lambda envelope, address, *_: envelope.target == address
 
 
@@ -112,19 +112,19 @@ CONTROLLER_MUTANTS = index_by_name(
         "fenced-replica-joins",
         "the controller adds a fenced replica to an ISR",
         "INV-9, INV-10", ("KAFKA-13916",),
-        wrap(PartitionControl, "_may_be_in_sync", _admits_fenced_replica),
+        wrap(PartitionControl, "_is_isr_eligible", _admits_fenced_replica),
     ),
     Mutant(
         "stale-broker-epoch-joins",
         "the controller does not compare the broker epochs of the replicas in a proposed ISR",
         "INV-10", ("KIP-903", "KAFKA-14617"),
-        wrap(PartitionControl, "_may_be_in_sync", _ignores_broker_epoch),
+        wrap(PartitionControl, "_is_isr_eligible", _ignores_broker_epoch),
     ),
     Mutant(
         "takes-messages-of-the-dead",
         "a process accepts messages for its previous incarnation, or from one that has exited",
         "INV-10", ("KIP-380", "KAFKA-7235"),
-        patch(bus, "accepts_envelope", _accepts_stale_messages),
+        patch(bus, "accepts_envelope", _accepts_dead_incarnations),
     ),
     Mutant(
         "lossy-restart-keeps-trust",
@@ -151,14 +151,14 @@ CONTROLLER_MUTANTS = index_by_name(
     Mutant(
         "answers-before-the-sync",
         "the controller responds before its decision is synced to disk",
-        "INV-17, REP-7", (), wrap(ControllerOutbox, "respond", _responds_before_sync),
+        "INV-17, REP-7", (), wrap(ControllerOutbox, "queue_response", _responds_before_sync),
     ),
     Mutant(
         "applies-before-the-sync",
         "the metadata log counts records as committed before they are synced to disk",
         "INV-17", ("KAFKA-10533",),
         wrap(MetadataLog, "start_sync", _commits_before_sync)
-        + patch(MetadataLog, "on_synced", _ignores_real_syncs),
+        + patch(MetadataLog, "on_synced", _ignores_sync_completion),
     ),
     Mutant(
         "deletes-what-it-does-not-know",
@@ -184,6 +184,7 @@ CONTROLLER_MUTANTS = index_by_name(
     Mutant(
         "creates-before-all-know",
         "CreateTopics gets its response before the brokers have applied the change",
-        "REP-10", (), wrap(ControllerOutbox, "_release_applied", _responds_before_applied),
+        "REP-10", (),
+        wrap(ControllerOutbox, "_send_applied_responses", _responds_before_brokers_apply),
     ),
 )  # fmt: skip

@@ -12,16 +12,16 @@ from kcluster.core.coordinators.groups.offsets import GroupOffsetStore
 from kcluster.core.coordinators.shard import Shard
 from kcluster.errors import ErrorCode
 from kcluster.sim.mutants.mutant import (
-    ClientCounts,
     Mutant,
+    RequiredClientCounts,
     always_return,
     index_by_name,
     patch,
     wrap,
 )
 
-GROUPS = ClientCounts(groups=2)
-CONSUMER_GROUPS = ClientCounts(consumer_groups=2)
+GROUPS = RequiredClientCounts(groups=2)
+CONSUMER_GROUPS = RequiredClientCounts(consumer_groups=2)
 
 
 def _responds_before_commit(
@@ -41,7 +41,7 @@ def _starts_at_log_end(
     real: Any, self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int
 ) -> None:
     if tp in self.membership.owned:
-        self.consumer.add(tp, OffsetSpec(OffsetSpecType.END), now_ms)
+        self.consumer.add_partition(tp, OffsetSpec(OffsetSpecType.END), now_ms)
 
 
 GROUP_MUTANTS = index_by_name(

@@ -8,19 +8,19 @@ from typing import Any
 from kcluster.core.broker.apis import produce
 from kcluster.core.broker.controller_channel import ControllerChannel
 from kcluster.core.broker.fast_path import repeated_produce
-from kcluster.core.broker.peers import Peers
+from kcluster.core.broker.peers import PeerProcesses
 from kcluster.core.log import reading, retention, truncation
 from kcluster.core.log.compaction import plan
+from kcluster.core.log.fsyncs import FsyncTracker
 from kcluster.core.log.log_state import LogState
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producer_snapshots import ProducerSnapshots
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.log.syncs import LogSyncs
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.mutants.mutant import (
-    ClientCounts,
     Mutant,
     Patch,
+    RequiredClientCounts,
     always_return,
     index_by_name,
     patch,
@@ -64,30 +64,30 @@ def _refuses_after_append(
 
 
 def _reads_torn_snapshot_as_empty(real: Any) -> Any:
-    def buggy_decode(cls: Any, data: bytes, *rest: Any) -> Any:
+    def decode_corrupt_as_empty(cls: Any, data: bytes, *rest: Any) -> Any:
         try:
             return real.__func__(cls, data, *rest)
         except CorruptLogError:
             return cls(*rest)
 
-    return classmethod(buggy_decode)
+    return classmethod(decode_corrupt_as_empty)
 
 
 _STAGING: list[Any] = []
 """The headers and base offsets of the batches that are being staged for the next write."""
 
 
-def _tracks_staged_batches(real: Any) -> Any:
+def _spy_on_staged_batches(real: Any) -> Any:
     _STAGING.clear()
 
-    def buggy_stage(self: Any, turn: Any, batch: Any, *rest: Any) -> Any:
+    def stage_and_remember_batch(self: Any, turn: Any, batch: Any, *rest: Any) -> Any:
         _STAGING.append((HEADER.unpack_from(batch), self.log_end_offset))
         try:
             return real(self, turn, batch, *rest)
         finally:
             _STAGING.pop()
 
-    return buggy_stage
+    return stage_and_remember_batch
 
 
 def _trusts_every_snapshot(real: Any, snapshots: Any, offset: int) -> Any:
@@ -131,7 +131,7 @@ def _reads_sealed_segments_to_their_end(
     return real(self, offset, max_bytes, upto, *rest, **options)
 
 
-def _drops_oversized_batch(
+def _fetch_omits_oversized_batch(
     real: Any, self: Any, offset: int, max_bytes: int, *rest: Any, **options: Any
 ) -> Any:
     result = real(self, offset, max_bytes, *rest, **options)
@@ -149,8 +149,8 @@ def _compacts_uncommitted(real: Any, log: Any, turn: Any) -> Any:
         log.high_watermark = high_watermark
 
 
-def _skips_segment_roll(real: Any, log: Any, turn: Any, offset: int) -> None:
-    with Patch(retention, "_roll_if_below_start", always_return(None)).applied():
+def _skips_roll_at_new_log_start(real: Any, log: Any, turn: Any, offset: int) -> None:
+    with Patch(retention, "_roll_if_below_start", always_return(None)).apply_temporarily():
         real(log, turn, offset)
 
 
@@ -174,14 +174,15 @@ LOG_MUTANTS = index_by_name(
         "snapshot-of-what-is-to-come",
         "the producer snapshot for a new segment already contains that segment's first batch",
         "INV-14", ("KAFKA-6683",),
-        patch(PartitionLog, "_stage_batch", _tracks_staged_batches)
-        + wrap(LogState, "take_snapshot", _snapshots_staged_batches)
+        patch(PartitionLog, "_stage_batch", _spy_on_staged_batches)
+        + wrap(LogState, "snapshot_producers", _snapshots_staged_batches)
         + wrap(ProducerSnapshots, "read", _trusts_every_snapshot),
     ),
     Mutant(
         "truncation-keeps-producers",
         "the producer state keeps batches that a truncation has removed from the log",
-        "INV-14", ("KAFKA-12153",), patch(ProducerStates, "reaches_offset", always_return(False)),
+        "INV-14", ("KAFKA-12153",),
+        patch(ProducerStates, "has_batch_at_or_after", always_return(False)),
     ),
     Mutant(
         "acks-all-at-write",
@@ -218,13 +219,13 @@ LOG_MUTANTS = index_by_name(
     Mutant(
         "gives-no-more-than-asked",
         "a fetch whose limit is smaller than the next batch returns nothing",
-        "REP-11", (), wrap(PartitionLog, "read", _drops_oversized_batch),
+        "REP-11", (), wrap(PartitionLog, "read", _fetch_omits_oversized_batch),
     ),
     Mutant(
         "session-is-not-woken",
         "a fetch session does not read an idle partition again when its log changes",
         "REP-14", (), patch(LogState, "wake_watchers", always_return(None)),
-        ClientCounts(session_consumers=2),
+        RequiredClientCounts(session_consumers=2),
     ),
     Mutant(
         "compacts-above-high-watermark",
@@ -235,13 +236,13 @@ LOG_MUTANTS = index_by_name(
         "followers-keep-the-active-segment",
         "a follower moves its log start offset to the end of its log, but deletes no records",
         "INV-20", (),
-        wrap(retention, "advance_log_start", _skips_segment_roll)
+        wrap(retention, "advance_log_start", _skips_roll_at_new_log_start)
         + wrap(PartitionLog, "apply_retention", _leaves_retention_to_leaders),
     ),
     Mutant(
         "sync-covers-too-much",
         "a completed fsync also counts for records that were written after it had begun",
-        "INV-18", (), wrap(LogSyncs, "on_synced", _counts_unsynced_as_flushed),
+        "INV-18", (), wrap(FsyncTracker, "on_synced", _counts_unsynced_as_flushed),
     ),
     Mutant(
         "serves-after-standing-still",
@@ -253,7 +254,7 @@ LOG_MUTANTS = index_by_name(
         "names-the-dead",
         "Metadata gets its response before the election, with a leader that is known to be dead",
         "REP-9", (),
-        patch(Peers, "is_dead", always_return(False))
-        + patch(Peers, "has_dead_brokers", always_return(False)),
+        patch(PeerProcesses, "is_dead", always_return(False))
+        + patch(PeerProcesses, "has_dead_brokers", always_return(False)),
     ),
 )  # fmt: skip

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 
-class ClientCounts(NamedTuple):
+class RequiredClientCounts(NamedTuple):
     """How many clients of each kind a mutant needs. The fields are arguments of `Simulation`."""
 
     groups: int | None = None
@@ -37,7 +37,7 @@ class Patch:
     """Gets the original attribute, and returns its replacement."""
 
     @contextmanager
-    def applied(self) -> Iterator[None]:
+    def apply_temporarily(self) -> Iterator[None]:
         real = self.owner.__dict__[self.attribute]
         setattr(self.owner, self.attribute, self.change(real))
         try:
@@ -57,13 +57,13 @@ class Mutant:
     bugs: tuple[str, ...]
     """The bug reports of Kafka or other systems; empty for a bug that has no such report."""
     patches: tuple[Patch, ...]
-    load: ClientCounts = field(default_factory=ClientCounts)
+    load: RequiredClientCounts = field(default_factory=RequiredClientCounts)
 
     @contextmanager
-    def applied(self) -> Iterator[None]:
+    def apply_temporarily(self) -> Iterator[None]:
         with ExitStack() as stack:
             for patch in self.patches:
-                stack.enter_context(patch.applied())
+                stack.enter_context(patch.apply_temporarily())
             yield
 
 
@@ -86,7 +86,7 @@ def always_return(value: Any) -> Callable[[Any], Any]:
     return lambda real: lambda *_, **__: value
 
 
-def always_property(value: Any) -> Callable[[Any], Any]:
+def constant_property(value: Any) -> Callable[[Any], Any]:
     """Return a `Patch.change` that replaces a property by one that is always `value`."""
     return lambda real: property(lambda self: value)
 

@@ -23,8 +23,8 @@ from kcluster.core.replication.replica import Replica
 from kcluster.errors import ErrorCode
 from kcluster.sim.mutants.mutant import (
     Mutant,
-    always_property,
     always_return,
+    constant_property,
     index_by_name,
     patch,
     wrap,
@@ -72,14 +72,14 @@ _LOOKED_AT: dict[Any, Any] = {}
 def _skips_watermark_on_isr_change(real: Any) -> Any:
     _LOOKED_AT.clear()
 
-    def buggy_advance_watermark(self: Any, *rest: Any) -> Any:
+    def advance_only_if_offsets_moved(self: Any, *rest: Any) -> Any:
         ends = self.position, *(follower.log_end for follower in self.followers.values())
         if _LOOKED_AT.get(self) == ends:
             return False
         _LOOKED_AT[self] = ends
         return real(self, *rest)
 
-    return buggy_advance_watermark
+    return advance_only_if_offsets_moved
 
 
 def _lowers_high_watermark(real: Any, self: Any, *rest: Any) -> Any:
@@ -116,9 +116,7 @@ def _accepts_old_leader_epoch(
     return real(self, source, incarnation, entry, turn)
 
 
-def _tracks_opening_follower(
-    real: Any, self: Any, source: int, incarnation: int, *rest: Any
-) -> Any:
+def _remember_stream_opener(real: Any, self: Any, source: int, incarnation: int, *rest: Any) -> Any:
     self._opener = source, incarnation
     return real(self, source, incarnation, *rest)
 
@@ -135,7 +133,7 @@ def _checks_divergence_once(real: Any, self: Any, replica: Any, entry: Any) -> A
     return found
 
 
-def _reports_empty_epoch(real: Any, self: Any, turn: Any) -> Any:
+def _reports_epoch_without_records(real: Any, self: Any, turn: Any) -> Any:
     logs = [replica.log for replica in self.to_open]
     before = [log.last_epoch for log in logs]
     for log in logs:
@@ -151,7 +149,7 @@ def _forgets_epoch_0(real: Any, self: Any, log: Any) -> Any:
     return real(self, log)
 
 
-def _numbers_streams_by_partition(real: Any, self: Any, turn: Any) -> Any:
+def _reuses_stream_ids(real: Any, self: Any, turn: Any) -> Any:
     to_open = self.to_open
     for replica in list(to_open):
         self.to_open = {replica: None}
@@ -170,22 +168,22 @@ def _accepts_old_stream_number(
     return real(self, source, inc, entry, replica, turn)
 
 
-def _keeps_old_high_watermark(real: Any, self: Any, turn: Any, *arguments: Any) -> Any:
+def _keeps_watermark_on_log_reset(real: Any, self: Any, turn: Any, *arguments: Any) -> Any:
     before = self.log.high_watermark
     changed = real(self, turn, *arguments)
     self.log.high_watermark = min(before, self.log.log_end_offset)
     return changed
 
 
-def _maps_error_code(error: ErrorCode, other: ErrorCode) -> Any:
+def _confuses_isr_error_codes(error: ErrorCode, other: ErrorCode) -> Any:
     """Return a wrapper that makes the leader handle the error code `error` like `other`."""
 
-    def on_isr_outcome(real: Any, self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
+    def swap_isr_error_code(real: Any, self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
         if outcome.error == error:
             outcome = msgspec.structs.replace(outcome, error=other)
         return real(self, proposal, outcome, now_ms)
 
-    return on_isr_outcome
+    return swap_isr_error_code
 
 
 def _counts_unflushed_records(real: Any) -> Any:
@@ -246,13 +244,13 @@ REPLICATION_MUTANTS = index_by_name(
         "high-watermark-below-the-start",
         "a follower that restarts its log at the leader's log start keeps a lower high watermark",
         "INV-5", ("KAFKA-9491",),
-        wrap(Replica, "truncate_to_leader", _keeps_old_high_watermark),
+        wrap(Replica, "truncate_to_leader", _keeps_watermark_on_log_reset),
     ),
     Mutant(
         "commits-below-min-isr",
         "the high watermark moves although the ISR is smaller than min.insync.replicas",
         "INV-6, REP-12", ("KAFKA-15583",),
-        patch(LeaderState, "has_enough_replicas", always_property(True)),
+        patch(LeaderState, "has_enough_replicas", constant_property(True)),
     ),
     Mutant(
         "opens-in-any-epoch",
@@ -264,7 +262,7 @@ REPLICATION_MUTANTS = index_by_name(
         "asks-once-where-to-truncate",
         "a leader that has compared logs with a follower does not do so again in a later epoch",
         "INV-7", ("KAFKA-7164",),
-        wrap(OutgoingStreams, "open", _tracks_opening_follower)
+        wrap(OutgoingStreams, "open", _remember_stream_opener)
         + wrap(OutgoingStreams, "_find_divergence", _checks_divergence_once),
     ),
     Mutant(
@@ -280,13 +278,14 @@ REPLICATION_MUTANTS = index_by_name(
     Mutant(
         "states-empty-epochs",
         "a follower reports an epoch that has no records, which truncation can never remove",
-        "INV-8", ("KAFKA-10706",), wrap(IncomingStreams, "_send_opens", _reports_empty_epoch),
+        "INV-8", ("KAFKA-10706",),
+        wrap(IncomingStreams, "_send_opens", _reports_epoch_without_records),
     ),
     Mutant(
         "forgets-epoch-0",
         "recovery leaves leader epoch 0 out of the epoch cache",
         "INV-8", ("KAFKA-10432", "KAFKA-20961"),
-        wrap(RecoveredEpochs, "finish", _forgets_epoch_0),
+        wrap(RecoveredEpochs, "install_in_log", _forgets_epoch_0),
     ),
     Mutant(
         "rolls-back-what-is-unclear",
@@ -294,7 +293,8 @@ REPLICATION_MUTANTS = index_by_name(
         "INV-4, INV-9", ("KAFKA-14144",),
         wrap(
             LeaderState, "on_isr_outcome",
-            _maps_error_code(ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.INELIGIBLE_REPLICA),
+            _confuses_isr_error_codes(ErrorCode.INVALID_UPDATE_VERSION,
+                ErrorCode.INELIGIBLE_REPLICA),
         ),
     ),
     Mutant(
@@ -303,20 +303,21 @@ REPLICATION_MUTANTS = index_by_name(
         "INV-9", (),
         wrap(
             LeaderState, "on_isr_outcome",
-            _maps_error_code(ErrorCode.INELIGIBLE_REPLICA, ErrorCode.INVALID_UPDATE_VERSION),
+            _confuses_isr_error_codes(ErrorCode.INELIGIBLE_REPLICA,
+                ErrorCode.INVALID_UPDATE_VERSION),
         ),
     ),
     Mutant(
         "one-stream-number",
         "all replication streams of a partition have the same id",
         "INV-8, REP-3", (),
-        wrap(IncomingStreams, "_send_opens", _numbers_streams_by_partition)
+        wrap(IncomingStreams, "_send_opens", _reuses_stream_ids)
         + wrap(OutgoingStreams, "open", _accepts_old_stream_number),
     ),
     Mutant(
         "marks-need-data",
         "followers learn of a new high watermark only with the next record",
-        "REP-4", (), patch(OutgoingStreams, "_push_watermarks", always_return(None)),
+        "REP-4", (), patch(OutgoingStreams, "_queue_watermark_pushes", always_return(None)),
     ),
     Mutant(
         "counts-before-the-flush",

@@ -16,11 +16,11 @@ from kcluster.core.coordinators import share_state
 from kcluster.core.coordinators.groups.share import offsets
 from kcluster.core.coordinators.share_state import ShareStateShard
 from kcluster.core.purgatory import DelayedCall
-from kcluster.core.traces import ReturnCause
+from kcluster.core.traces import ShareReleaseCause
 from kcluster.errors import ErrorCode
 from kcluster.sim.mutants.mutant import (
-    ClientCounts,
     Mutant,
+    RequiredClientCounts,
     always_return,
     index_by_name,
     patch,
@@ -29,14 +29,14 @@ from kcluster.sim.mutants.mutant import (
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import NO_START
 
-_share_mutant = partial(Mutant, load=ClientCounts(groups=0, share_groups=2))
+_share_mutant = partial(Mutant, load=RequiredClientCounts(groups=0, share_groups=2))
 
 
-def _change_accepted_state(self: Any, runs: Any, before: Any, after: Any) -> None:
+def _set_state_of_accepted_records(self: Any, runs: Any, before: Any, after: Any) -> None:
     """Change the state of the accepted records among `runs`."""
     for first, end, kind in runs:
         if kind == AcknowledgeType.ACCEPT and self.flight is not None:
-            for entry in self.flight.ranges_between(first, end):
+            for entry in self.flight.split_out_ranges(first, end):
                 entry.state = after if entry.state is before else entry.state
             self._mark_changed()
 
@@ -44,12 +44,12 @@ def _change_accepted_state(self: Any, runs: Any, before: Any, after: Any) -> Non
 def _frees_records_until_stored(
     real: Any, self: Any, holder: Any, runs: Any, turn: Any, done: Any
 ) -> None:
-    def on_stored(later: Any, error: ErrorCode) -> None:
-        _change_accepted_state(self, runs, AVAILABLE, ACKNOWLEDGED)
+    def mark_acked_once_stored(later: Any, error: ErrorCode) -> None:
+        _set_state_of_accepted_records(self, runs, AVAILABLE, ACKNOWLEDGED)
         done(later, error)
 
-    real(self, holder, runs, turn, on_stored)
-    _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE)
+    real(self, holder, runs, turn, mark_acked_once_stored)
+    _set_state_of_accepted_records(self, runs, ACKNOWLEDGED, AVAILABLE)
 
 
 def _acquires_whole_batches(real: Any, log: Any, free: Any, known_end: int, *rest: Any) -> Any:
@@ -59,9 +59,13 @@ def _acquires_whole_batches(real: Any, log: Any, free: Any, known_end: int, *res
     return found
 
 
-def _keeps_lock_timer(real: Any, self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
+def _lock_timer_frees_acked(
+    real: Any, self: Any, holder: Any, runs: Any, turn: Any, done: Any
+) -> None:
     real(self, holder, runs, turn, done)
-    timer = DelayedCall(lambda later: _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE))
+    timer = DelayedCall(
+        lambda later: _set_state_of_accepted_records(self, runs, ACKNOWLEDGED, AVAILABLE)
+    )
     self._context.locks.add(turn, self.settings.lock_duration_ms, timer)
 
 
@@ -72,7 +76,7 @@ def _confirms_before_storing(
     done(turn, ErrorCode.NONE)
 
 
-def _archives_gaps(real: Any, self: Any, *arguments: Any) -> None:
+def _archives_undelivered_records(real: Any, self: Any, *arguments: Any) -> None:
     real(self, *arguments)
     for entry in self.ranges:
         entry.state = entry.state if entry.count else ARCHIVED
@@ -80,7 +84,7 @@ def _archives_gaps(real: Any, self: Any, *arguments: Any) -> None:
 
 def _ignores_expiry_after_a_store(real: Any, self: Any, lock: Any, cause: str, turn: Any) -> None:
     was_stored = self._confirmed_ms > lock.until_ms - self.settings.lock_duration_ms
-    if cause != ReturnCause.LOCK_EXPIRED or not was_stored:
+    if cause != ShareReleaseCause.LOCK_EXPIRED or not was_stored:
         real(self, lock, cause, turn)
 
 
@@ -92,7 +96,7 @@ def _omits_archived_records(real: Any) -> Any:
     return lambda self: [batch for batch in real(self) if batch.delivery_state != ARCHIVED]
 
 
-def _archives_on_load(real: Any, self: Any, snapshot: Any) -> None:
+def _skips_dead_letters_on_load(real: Any, self: Any, snapshot: Any) -> None:
     real(self, snapshot)
     if self.flight is not None:
         self._archive([(run.first, run.end) for run in self.flight.archiving_ranges(1, 0)])
@@ -102,15 +106,15 @@ def _overshoots_lock_limit(real: Any) -> Any:
     return lambda self, flight: 1 << 62 if flight.end < real(self, flight) else real(self, flight)
 
 
-def _keeps_state_epoch(real: Any, self: Any, turn: Any, command: Any, stored: Any) -> Any:
+def _reset_keeps_state_epoch(real: Any, self: Any, turn: Any, command: Any, stored: Any) -> Any:
     new = real(self, turn, command, stored)
     old = stored or new
     return replace(new, state_epoch=old.state_epoch, decision_offset=old.decision_offset)
 
 
-def _stops_at_a_foreign_record(real: Any, self: Any, lock: Any, cause: str, turn: Any) -> None:
+def _release_stops_at_other_member(real: Any, self: Any, lock: Any, cause: str, turn: Any) -> None:
     first = next(iter(self._active_locks()))
-    if cause != ReturnCause.SESSION_ENDED or first.holder is lock.holder:
+    if cause != ShareReleaseCause.SESSION_ENDED or first.holder is lock.holder:
         real(self, lock, cause, turn)
 
 
@@ -124,22 +128,22 @@ def _keeps_the_first_connection(
     return session
 
 
-def _confirmation_flags(fetch: Any) -> Any:
+def _awaits_coordinator_by_fetch(fetch: Any) -> Any:
     """Return a dict that says for each waiting share fetch of this broker whether it waits for the
     share coordinator to confirm the partition's state. The fetch itself has no attribute for
     that."""
     return vars(fetch._shares).setdefault("confirming", {})
 
 
-def _tracks_wait_reason(real: Any, self: Any, *arguments: Any) -> Any:
+def _remember_why_fetch_waits(real: Any, self: Any, *arguments: Any) -> Any:
     ready, is_confirming = real(self, *arguments)
-    _confirmation_flags(self)[self] = is_confirming
+    _awaits_coordinator_by_fetch(self)[self] = is_confirming
     return ready, is_confirming
 
 
-def _wakes_only_for_confirmations(real: Any, self: Any) -> None:
+def _skips_fetch_wakeup_on_release(real: Any, self: Any) -> None:
     for fetch in self.fetches:
-        if _confirmation_flags(fetch).get(fetch, True):
+        if _awaits_coordinator_by_fetch(fetch).get(fetch, True):
             fetch.wake()
 
 
@@ -163,7 +167,7 @@ SHARE_MUTANTS = index_by_name(
     _share_mutant(
         "lock-timer-goes-on",
         "the timer of a lock releases records that were accepted",
-        "SHR-2", ("KAFKA-19476",), wrap(SharePartition, "acknowledge", _keeps_lock_timer),
+        "SHR-2", ("KAFKA-19476",), wrap(SharePartition, "acknowledge", _lock_timer_frees_acked),
     ),
     _share_mutant(
         "accepts-before-it-stores",
@@ -174,12 +178,12 @@ SHARE_MUTANTS = index_by_name(
         "delivers-without-confirmation",
         "a leader delivers records without asking the share coordinator whether its state is valid",
         "SHR-2, SHR-7, SHR-8", (),
-        patch(SharePartition, "is_confirmed", lambda real: lambda self, since: real(self, 0)),
+        patch(SharePartition, "is_state_checked", lambda real: lambda self, since: real(self, 0)),
     ),
     _share_mutant(
         "skips-between-stored-ranges",
         "a new leader archives the records between the ranges of the stored state",
-        "SHR-3", ("KAFKA-18494",), wrap(InFlightRecords, "__init__", _archives_gaps),
+        "SHR-3", ("KAFKA-18494",), wrap(InFlightRecords, "__init__", _archives_undelivered_records),
     ),
     _share_mutant(
         "added-partitions-begin-at-the-end",
@@ -196,7 +200,7 @@ SHARE_MUTANTS = index_by_name(
         "stores-an-earlier-state",
         "the share coordinator stores a snapshot that arrives after a later one",
         "SHR-2, SHR-5", ("KAFKA-19476",),
-        patch(share_state, "check_write", _accepts_stale_snapshot),
+        patch(share_state, "reject_stale_snapshot", _accepts_stale_snapshot),
     ),
     _share_mutant(
         "forgets-archived-records",
@@ -217,12 +221,14 @@ SHARE_MUTANTS = index_by_name(
     _share_mutant(
         "reset-keeps-the-epoch",
         "a reset of offsets does not fence the leaders that have the state from before it",
-        "SHR-8", ("KAFKA-20910",), wrap(ShareStateShard, "_initial_snapshot", _keeps_state_epoch),
+        "SHR-8", ("KAFKA-20910",),
+        wrap(ShareStateShard, "_initial_snapshot", _reset_keeps_state_epoch),
     ),
     _share_mutant(
         "release-stops-at-a-foreign-record",
         "the end of a session releases no records that follow those of another member",
-        "SHR-9", ("KAFKA-19953",), wrap(SharePartition, "release_lock", _stops_at_a_foreign_record),
+        "SHR-9", ("KAFKA-19953",),
+        wrap(SharePartition, "release_lock", _release_stops_at_other_member),
     ),
     _share_mutant(
         "old-connection-ends-the-session",
@@ -234,8 +240,8 @@ SHARE_MUTANTS = index_by_name(
         "share-fetch-is-not-woken",
         "a waiting fetch is not woken when records are released",
         "SHR-10", ("KAFKA-19567",),
-        wrap(SharePartition, "_wake_fetches", _wakes_only_for_confirmations)
-        + wrap(DelayedShareFetch, "_find_ready_partitions", _tracks_wait_reason),
+        wrap(SharePartition, "_wake_fetches", _skips_fetch_wakeup_on_release)
+        + wrap(DelayedShareFetch, "_find_ready_partitions", _remember_why_fetch_waits),
     ),
     _share_mutant(
         "compacted-batches-stay-available",
@@ -252,7 +258,7 @@ SHARE_MUTANTS = index_by_name(
     _share_mutant(
         "new-leader-writes-no-letters",
         "a new leader archives the records that are stored as archiving, without dead letters",
-        "SHR-13", (), wrap(SharePartition, "_load_snapshot", _archives_on_load),
-        load=ClientCounts(groups=0, share_groups=3),  # The third group has a dead-letter topic.
+        "SHR-13", (), wrap(SharePartition, "_load_snapshot", _skips_dead_letters_on_load),
+        load=RequiredClientCounts(groups=0, share_groups=3),  # The third has dead letters.
     ),
 )  # fmt: skip

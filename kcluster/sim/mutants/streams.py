@@ -13,8 +13,8 @@ from kcluster.core.coordinators.groups.streams.assignor import TaskPlacement
 from kcluster.core.coordinators.groups.streams.group import StreamsGroup
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.sim.mutants.mutant import (
-    ClientCounts,
     Mutant,
+    RequiredClientCounts,
     always_return,
     index_by_name,
     patch,
@@ -22,7 +22,7 @@ from kcluster.sim.mutants.mutant import (
 )
 from kcluster.wire.records.group_records import STREAMS_TYPES, decode_key
 
-_mutant = partial(Mutant, load=ClientCounts(groups=0, streams_groups=2))
+_mutant = partial(Mutant, load=RequiredClientCounts(groups=0, streams_groups=2))
 
 
 def _fences_rejoining_member(
@@ -49,14 +49,14 @@ def _lags_assignment_epoch(real: Any) -> Any:
     return lambda group, epoch, at_ms: real(group, epoch if at_ms else max(epoch - 1, 1), at_ms)
 
 
-def _considers_one_standby(real: Any) -> Any:
+def _considers_one_former_standby(real: Any) -> Any:
     return lambda self, task, holders: real(self, task, holders[:1])
 
 
 STREAMS_MUTANTS = index_by_name(
     _mutant(
         "compares-epoch-0", "a member that is still in its streams group cannot join again",
-        "STR-1", ("KAFKA-19233",), wrap(transitions, "find_member", _fences_rejoining_member),
+        "STR-1", ("KAFKA-19233",), wrap(transitions, "resolve_member", _fences_rejoining_member),
     ),
     _mutant(
         "only-the-current-epoch-commits", "a member cannot commit its task in an earlier epoch",
@@ -74,7 +74,8 @@ STREAMS_MUTANTS = index_by_name(
     ),
     _mutant(
         "asks-one-standby", "the assignor considers only one former standby of a task",
-        "STR-5", ("KAFKA-20899",), patch(TaskPlacement, "keep_with_holder", _considers_one_standby),
+        "STR-5", ("KAFKA-20899",),
+        patch(TaskPlacement, "try_sticky_assign", _considers_one_former_standby),
     ),
     _mutant(
         "gives-unreleased-tasks", "a task is assigned before its previous owner has released it",

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from kcluster.core.broker.apis.fetch import DelayedFetch
-from kcluster.core.broker.transactional_produce import TransactionalProduce
+from kcluster.core.broker.transactional_produce import TransactionalProduceQueue
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore
 from kcluster.core.coordinators.groups.shard import GroupShard
 from kcluster.core.coordinators.transactions import transaction
@@ -21,16 +21,16 @@ from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.unfinished_transactions import UnfinishedTransactions
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.sim.mutants.mutant import (
-    ClientCounts,
     Mutant,
     Patch,
+    RequiredClientCounts,
     always_return,
     index_by_name,
     patch,
     wrap,
 )
 
-_transaction_mutant = partial(Mutant, load=ClientCounts(groups=0, transactions=2))
+_transaction_mutant = partial(Mutant, load=RequiredClientCounts(groups=0, transactions=2))
 
 
 def _skips_storing_partitions(
@@ -49,25 +49,25 @@ def _includes_the_first_unstable_offset(real: Any) -> Any:
 
 
 def _forgets_open_transactions(real: Any) -> Any:
-    def buggy_decode(cls: Any, *rest: Any) -> Any:
+    def decode_dropping_open_txns(cls: Any, *rest: Any) -> Any:
         producers = real.__func__(cls, *rest)
         producers.transactions.open.clear()
         return producers
 
-    return classmethod(buggy_decode)
+    return classmethod(decode_dropping_open_txns)
 
 
 def _forgets_producers_without_batches(real: Any) -> Any:
-    def buggy_decode(cls: Any, *rest: Any) -> Any:
+    def decode_dropping_empty_producers(cls: Any, *rest: Any) -> Any:
         producers = real.__func__(cls, *rest)
         for id in [id for id, known in producers.items() if not known.batches]:
             del producers._producers[id]
         return producers
 
-    return classmethod(buggy_decode)
+    return classmethod(decode_dropping_empty_producers)
 
 
-def _omits_aborts_after_waiting(real: Any, self: Any, turn: Any, reading: Any) -> None:
+def _delayed_fetch_omits_aborts(real: Any, self: Any, turn: Any, reading: Any) -> None:
     if self.roles:
         for topic in reading.response.responses:
             for part in topic.partitions:
@@ -117,7 +117,7 @@ def _raises_the_epoch_of_a_failed_fence(
         raise
 
 
-def _fences_with_two_epochs(real: Any, old: Any, *rest: Any, **options: Any) -> Any:
+def _fence_bumps_epoch_twice(real: Any, old: Any, *rest: Any, **options: Any) -> Any:
     new = real(old, *rest, **options)
     id, epoch = new.producer
     return msgspec.structs.replace(new, producer=ProducerIdAndEpoch(id, epoch + 1))
@@ -133,7 +133,7 @@ def _ignores_marker_errors(
     real(self, turn, decided, partitions, response)
 
 
-def _misses_cross_segment_aborts(real: Any, self: Any, *rest: Any) -> Any:
+def _compaction_misses_aborts(real: Any, self: Any, *rest: Any) -> Any:
     planned = real(self, *rest)
     inside = [
         (id, first, last)
@@ -164,7 +164,7 @@ def _refuses_a_repeated_marker(
 
 
 def _hands_out_reserved_epoch(real: Any, *rest: Any) -> Any:
-    with Patch(transaction, "LAST_EPOCH", lambda last: last + 1).applied():
+    with Patch(transaction, "LAST_EPOCH", lambda last: last + 1).apply_temporarily():
         return real(*rest)
 
 
@@ -193,7 +193,7 @@ TRANSACTION_MUTANTS = index_by_name(
         "new-coordinator-sends-no-markers",
         "a new coordinator writes no markers for transactions that the last one has decided",
         "TXN-2, TXN-7", ("KAFKA-5131",),
-        patch(TransactionShard, "_rewrite_decision", always_return(None)),
+        patch(TransactionShard, "_reappend_prepare_record", always_return(None)),
     ),
     _transaction_mutant(
         "reads-the-first-unstable-offset",
@@ -210,12 +210,13 @@ TRANSACTION_MUTANTS = index_by_name(
     _transaction_mutant(
         "names-no-aborts-after-waiting",
         "a fetch that has waited for records gets a response without the aborted transactions",
-        "TXN-4", ("KAFKA-5376",), wrap(DelayedFetch, "respond", _omits_aborts_after_waiting),
+        "TXN-4", ("KAFKA-5376",), wrap(DelayedFetch, "respond", _delayed_fetch_omits_aborts),
     ),
     _transaction_mutant(
         "times-out-without-a-new-epoch",
         "a producer is not fenced when its transaction is aborted after the timeout",
-        "TXN-5", ("KAFKA-6119",), wrap(transaction, "time_out", _times_out_without_a_new_epoch),
+        "TXN-5", ("KAFKA-6119",),
+        wrap(transaction, "abort_on_timeout", _times_out_without_a_new_epoch),
     ),
     _transaction_mutant(
         "any-epoch-ends",
@@ -226,7 +227,7 @@ TRANSACTION_MUTANTS = index_by_name(
         "verifies-nothing",
         "a leader appends transactional batches without asking the coordinator",
         "TXN-6", ("KAFKA-12671",),
-        patch(TransactionalProduce, "_unverified_partitions", always_return([])),
+        patch(TransactionalProduceQueue, "_unverified_partitions", always_return([])),
     ),
     _transaction_mutant(
         "markers-remove-no-guard",
@@ -266,13 +267,13 @@ TRANSACTION_MUTANTS = index_by_name(
     _transaction_mutant(
         "fences-with-two-epochs",
         "the epoch rises by two when a producer is fenced",
-        "TXN-8", ("KAFKA-19367",), wrap(transaction, "_abort_and_fence", _fences_with_two_epochs),
+        "TXN-8", ("KAFKA-19367",), wrap(transaction, "_abort_and_fence", _fence_bumps_epoch_twice),
     ),
     _transaction_mutant(
         "compacts-segments-one-by-one",
         "compaction does not know that a transaction was aborted in a later segment",
         "TXN-4, TXN-10", ("KAFKA-8351",),
-        wrap(CompactionPlan, "make_job", _misses_cross_segment_aborts),
+        wrap(CompactionPlan, "make_job", _compaction_misses_aborts),
     ),
     _transaction_mutant(
         "new-coordinator-forgets-pending-offsets",

@@ -41,10 +41,10 @@ class BenchTarget:
     security: ClientSecurity | None = None
 
     @property
-    def client_target(self) -> connect.Target:
+    def connection_target(self) -> connect.ConnectionTarget:
         """The address and security settings of this cluster, as the library's clients take them."""
         where = [format_address(*address) for address in self.addresses]
-        return connect.Target(where, security=self.security)
+        return connect.ConnectionTarget(where, security=self.security)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,11 +66,11 @@ class ClusterResult:
     batch_bytes: int
     records_in_batch: int
 
-    def median(self, figure: Callable[[RoundResult], float]) -> float:
-        return statistics.median(map(figure, self.rounds))
+    def median(self, metric: Callable[[RoundResult], float]) -> float:
+        return statistics.median(map(metric, self.rounds))
 
-    def spread(self, figure: Callable[[RoundResult], float]) -> float:
-        return relative_spread([figure(result) for result in self.rounds])
+    def spread(self, metric: Callable[[RoundResult], float]) -> float:
+        return relative_spread([metric(result) for result in self.rounds])
 
 
 def relative_spread(values: list[float]) -> float:
@@ -88,7 +88,7 @@ def run_benchmark(
     """Measure the targets, and return one result for each. `progress` is called after each round.
     Raises UsageError or ApiError if a cluster does not respond or refuses the load."""
     with ExitStack() as stack:
-        loads = [stack.enter_context(open_producer(target, plan)) for target in targets]
+        loads = [stack.enter_context(open_produce_benchmark(target, plan)) for target in targets]
         outcomes = [
             ClusterResult(target, [], round(load.batch_bytes), load.records_in_batch)
             for target, load in zip(targets, loads, strict=True)
@@ -105,15 +105,15 @@ def run_benchmark(
 
 
 @contextmanager
-def open_producer(target: BenchTarget, plan: BenchPlan) -> Iterator[ProduceBenchmark]:
+def open_produce_benchmark(target: BenchTarget, plan: BenchPlan) -> Iterator[ProduceBenchmark]:
     """Create a topic, and yield a `ProduceBenchmark` that is connected to its leaders. At the end,
     close the connections, and delete the topic unless the plan keeps it."""
     name, partitions = f"kcluster-bench-{os.getpid()}-{next(_serial)}", plan.load.partitions
     with ExitStack() as stack:
-        with connect_admin(target.client_target) as admin:
+        with connect_admin(target.connection_target) as admin:
             topic.create(admin, name, partitions, plan.replication_factor, _topic_configs(plan))
             if not plan.keep_topic:
-                stack.callback(topic.delete, target.client_target, name)
+                stack.callback(topic.delete, target.connection_target, name)
             leaders = topic.wait_for_leaders(admin, name, partitions)
         load = ProduceBenchmark(plan.load, name, leaders, target.security)
         stack.callback(load.close)

@@ -30,9 +30,9 @@ def open_connection(
         if security is None:
             opened = socket.create_connection(address, CONNECT_S)
         else:
-            from kcluster.client.security.connection_security import open_socket  # noqa: PLC0415 - it imports ssl
+            from kcluster.client.security.connection_security import open_broker_socket  # noqa: PLC0415 - it imports ssl
 
-            opened = open_socket(address, security, CONNECT_S)
+            opened = open_broker_socket(address, security, CONNECT_S)
     except OSError as error:
         raise NotRunning(
             f"cannot connect to {format_address(*address)}",

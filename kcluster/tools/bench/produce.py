@@ -190,7 +190,7 @@ class ProduceBenchmark:
                     partition,
                     frames,
                     4 + response_size(topic),
-                    error_position(topic),
+                    error_code_position(topic),
                     security is not None and security.is_encrypted,
                 )
                 self._connections[connection.socket.fileno()] = connection
@@ -265,7 +265,7 @@ def encode_produce_head(topic: str, partition: int, acks: int, batch: bytearray)
     return b"".join(request_frame(request, VERSION, 0, CLIENT_ID))[: -len(batch)]
 
 
-def error_position(topic: str) -> int:
+def error_code_position(topic: str) -> int:
     """Position of the error code in a response, counted after the length prefix. Before it are the
     correlation id, the number of topics, the topic's name, the number of partitions, and the
     partition's index."""
@@ -275,4 +275,4 @@ def error_position(topic: str) -> int:
 def response_size(topic: str) -> int:
     """Size of a response without its length prefix. After the error code follow the base offset,
     the append time, the log start offset, and the throttle time."""
-    return error_position(topic) + 2 + 8 + 8 + 8 + 4
+    return error_code_position(topic) + 2 + 8 + 8 + 8 + 4

@@ -8,7 +8,7 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.runners.driver import LOGGER
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation
 from kcluster.errors import ApiError, ErrorCode, TimedOut, UsageError
@@ -28,7 +28,7 @@ def create(
         raise UsageError(what, error.message or "") from None
 
 
-def delete(target: Target, topic: str) -> None:
+def delete(target: ConnectionTarget, topic: str) -> None:
     """Delete the topic. A failure is only logged, so that the results are not lost."""
     try:
         with connect_admin(target) as admin:
@@ -37,7 +37,7 @@ def delete(target: Target, topic: str) -> None:
         logging.getLogger(LOGGER).warning("topic %s was not deleted: %s", topic, error.with_code)
 
 
-def brokers(admin: Admin) -> list[Address]:
+def broker_addresses(admin: Admin) -> list[Address]:
     """The addresses of all brokers of the cluster. Raises TimedOut when no broker responds."""
     try:
         return [(broker.host, broker.port) for broker in admin.cluster().brokers]
@@ -59,7 +59,7 @@ def wait_for_leaders(admin: Admin, topic: str, partitions: int) -> dict[int, Add
 
 
 def _await_in_sync(topic: str, partitions: int) -> Operation[dict[int, Address]]:
-    with ops.RetryReason() as reason:
+    with ops.LastRetryError() as reason:
         while True:
             metadata = yield from ops.fetch_metadata([topic])
             addresses = {broker.node_id: (broker.host, broker.port) for broker in metadata.brokers}
@@ -71,7 +71,7 @@ def _await_in_sync(topic: str, partitions: int) -> Operation[dict[int, Address]]
             }
             if len(ready) == partitions:
                 return ready
-            yield from reason.wait(
+            yield from reason.record_and_back_off(
                 ErrorCode.LEADER_NOT_AVAILABLE,
                 f"only {len(ready)} of {partitions} partitions of {topic} have a leader and all"
                 " replicas in sync",

@@ -21,7 +21,12 @@ from typing import Final
 from kcluster.client.admin import connect_admin
 from kcluster.errors import ApiError
 from kcluster.tools.bench import server_cpu, topic
-from kcluster.tools.bench.compare import BenchPlan, BenchTarget, open_producer, relative_spread
+from kcluster.tools.bench.compare import (
+    BenchPlan,
+    BenchTarget,
+    open_produce_benchmark,
+    relative_spread,
+)
 from kcluster.tools.bench.connection import Address
 from kcluster.tools.bench.fetch import FetchBenchmark
 from kcluster.tools.bench.produce import ProduceSettings, RoundResult
@@ -95,8 +100,8 @@ def standard_workloads(round_s: float) -> list[BenchWorkload]:
 class MeasuredCluster:
     def __init__(self, target: BenchTarget) -> None:
         self.target = target
-        with connect_admin(target.client_target) as admin:
-            self.pids = server_cpu.find_broker_pids(topic.brokers(admin))
+        with connect_admin(target.connection_target) as admin:
+            self.pids = server_cpu.find_broker_pids(topic.broker_addresses(admin))
 
     @contextmanager
     def prepare_workload(
@@ -106,7 +111,7 @@ class MeasuredCluster:
         `Measurements`."""
         load = workload.load
         with ExitStack() as stack:
-            writer = stack.enter_context(open_producer(self.target, BenchPlan(load)))
+            writer = stack.enter_context(open_produce_benchmark(self.target, BenchPlan(load)))
             run: Callable[[], RoundResult] = writer.run
             if workload.is_reading:
                 writer.run(load.round_s / 2)
@@ -196,12 +201,12 @@ def _warm_up(
         while time.monotonic() < deadline:
             for run, measured in zip(runs, done, strict=True):
                 run(measured)
-            if all(map(_is_steady, done)):
+            if all(map(_is_throughput_steady, done)):
                 return
     note("the throughput still changes from round to round; the figures may be too low")
 
 
-def _is_steady(done: Measurements) -> bool:
+def _is_throughput_steady(done: Measurements) -> bool:
     last = THROUGHPUT[2](done)[-STEADY_ROUNDS:]
     return len(last) == STEADY_ROUNDS and relative_spread(last) < STEADY_SPREAD
 

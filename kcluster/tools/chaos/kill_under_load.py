@@ -27,12 +27,12 @@ def kill_under_load(
     load.start()
     clock.wait_until(lambda: load.take_figures().acknowledged or is_over(), FIRST_RECORD_S, POLL_S)
     result = kill()
-    load.stop()
+    load.stop_writing()
     on_note("writing has ended; waiting for acknowledgements and until all replicas are in sync")
     killed = {id for timeline in result.timelines for id in timeline.victims if id >= 0}
     down = sorted(killed) if plan.restart_after_ms is None else []
     if down:
         load.notes.append(f"{process_names(down)} stayed down; try --restart-after 1s")
-    load.finish(down)
+    load.stop_and_drain(down)
     on_note("reading every replica to look for lost records")
-    return result, load.check_replicas()
+    return result, load.check_and_report()

@@ -64,33 +64,33 @@ class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
         return msgspec.json.encode(self).decode()
 
     @property
-    def source(self) -> int:
+    def next_source_offset(self) -> int:
         """The next offset to read from the source."""
         return self.sources[-1]
 
     @property
-    def target(self) -> int:
+    def next_target_offset(self) -> int:
         """The offset that the next record gets in the target."""
         return self.targets[-1]
 
     @property
     def producer_id(self) -> int:
         """The producer id with which the copy writes to this partition. Each process computes the
-        same id, and counts `sequence` in offsets of the target. So the broker accepts only one
+        same id, and counts `next_sequence` in offsets of the target. So the broker accepts only one
         batch for each offset, whichever process sends it (KIP-98). An id from InitProducerId would
         differ between two processes that begin at the same time."""
         return FIRST_PRODUCER_ID + self.targets[0]
 
     @property
-    def sequence(self) -> int:
-        return (self.target - self.targets[0]) & 0x7FFFFFFF
+    def next_sequence(self) -> int:
+        return (self.next_target_offset - self.targets[0]) & 0x7FFFFFFF
 
     def advance(self, source: int, target: int) -> None:
         """Add a checkpoint with these source and target offsets. Beyond PAIRS_MAX, remove the one
         whose neighbours are closest together."""
         sources, targets = self.sources, self.targets
-        assert 0 <= target - self.target <= source - self.source
-        if source == self.source:
+        assert 0 <= target - self.next_target_offset <= source - self.next_source_offset
+        if source == self.next_source_offset:
             return
         if len(sources) > 1 and source - sources[-2] == target - targets[-2]:
             del sources[-1], targets[-1]
@@ -109,7 +109,7 @@ class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
     def target_upper_bound(self, source: int) -> int:
         """Return a target offset such that every record that was copied from below the offset
         `source` lies below it in the target."""
-        if source >= self.source:
-            return self.target
+        if source >= self.next_source_offset:
+            return self.next_target_offset
         before, target, _, target_after = self.enclosing_checkpoints(source)
         return min(target + source - before, target_after)

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from kcluster.basics.model import pluralize
-from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.admin import Operation, OperationError
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.client_core.partition_requests import LATEST
 from kcluster.tools.copy.partition import PartitionCopy
@@ -37,7 +37,7 @@ class _RecordCursor:
         self._digests: set[int] | None = None
 
     @property
-    def may_lack_record(self) -> bool:
+    def may_have_removed_record(self) -> bool:
         return self.excused < self.reader.absent
 
     def read_next(self, *, decodes: bool) -> Operation[None]:
@@ -85,8 +85,8 @@ class PartitionComparison:
         pairs = copy.pairs
         assert pairs is not None
         self._copy = copy
-        self._first, self._target_end = pairs.sources[0], pairs.target
-        self.total = pairs.source - self._first
+        self._first, self._target_end = pairs.sources[0], pairs.next_target_offset
+        self.total = pairs.next_source_offset - self._first
         self.done = 0
         """`total` and `done` count offsets of the source."""
         self._pairs = pairs
@@ -95,11 +95,11 @@ class PartitionComparison:
         keys. A later tombstone in the target removes its key."""
 
     def run(self) -> Operation[None]:
-        """Compare the source's records with the target's, and raise `OperationStopped` at the first
+        """Compare the source's records with the target's, and raise `OperationError` at the first
         difference."""
         copy = self._copy
-        source = _RecordCursor(copy.read_source(self._first, self._first + self.total))
-        target = _RecordCursor(copy.read_target(self._pairs.targets[0], self._target_end))
+        source = _RecordCursor(copy.source_reader(self._first, self._first + self.total))
+        target = _RecordCursor(copy.target_reader(self._pairs.targets[0], self._target_end))
         deleted = 0
         while True:
             self.done = source.reader.position - self._first
@@ -119,26 +119,26 @@ class PartitionComparison:
                 if _skip_removed_record(source, target):
                     deleted += is_trimmed
                 elif first is not None:
-                    yield from self._note_removed(first, source.reader.log_start)
+                    yield from self._remember_compacted_key(first, source.reader.log_start)
             while ours and theirs and not _differing_field(ours[0], theirs[0]):
                 ours.popleft()
                 theirs.popleft()
         if deleted:
-            raise OperationStopped(
+            raise OperationError(
                 f"the target has deleted its first {target.reader.trimmed:,} copied records, of"
                 f" which the source still has {deleted:,}",
                 "look at retention.ms and retention.bytes of the topic in the target",
             )
-        yield from self._check_deleted_keys(most=0)
+        yield from self._check_missed_tombstones(most=0)
         end = (yield copy.target.submit(LIST, copy.tp, LATEST)).offset
         if end > self._target_end and copy.is_certain:
-            raise OperationStopped(
+            raise OperationError(
                 f"the target has records from offset {self._target_end} on that this process has"
                 " not written",
                 "another program or a second copy writes to the topic",
             )
 
-    def _note_removed(self, record: Record, log_start: int) -> Operation[None]:
+    def _remember_compacted_key(self, record: Record, log_start: int) -> Operation[None]:
         """Remember the key of a target record that the source's compaction has removed. Records
         removed by retention are ignored."""
         if record.key is None or record.offset < self._pairs.target_upper_bound(log_start):
@@ -149,22 +149,22 @@ class PartitionComparison:
         self._compacted[hash(record.key)] = record.offset
         if len(self._compacted) >= KEYS_MAX:
             # Tombstones may follow for the keys that remain, so a part of them has to stay.
-            yield from self._check_deleted_keys(most=KEYS_MAX // 2)
+            yield from self._check_missed_tombstones(most=KEYS_MAX // 2)
 
-    def _check_deleted_keys(self, *, most: int) -> Operation[None]:
+    def _check_missed_tombstones(self, *, most: int) -> Operation[None]:
         """Check that the target has no keys that the source has deleted. Of the keys whose records
-        the source has compacted, drop those that it still has, and raise `OperationStopped` if more
+        the source has compacted, drop those that it still has, and raise `OperationError` if more
         than `most` remain."""
         copy, keys = self._copy, self._compacted
         if not keys:
             return
         end = (yield copy.source.submit(LIST_COMMITTED, copy.tp, LATEST)).offset
-        reader = copy.read_source(self._first, end)
+        reader = copy.source_reader(self._first, end)
         while keys and (part := (yield from reader.next_records())):
             for record in part:
                 keys.pop(hash(record.key), None)
         if len(keys) > most:
-            raise OperationStopped(
+            raise OperationError(
                 f"the target has {pluralize(len(keys), 'key')} that the source has deleted, the"
                 f" first at offset {min(keys.values())}; compaction has removed the tombstones"
                 " before they were copied",
@@ -175,11 +175,11 @@ class PartitionComparison:
 def _skip_removed_record(source: _RecordCursor, target: _RecordCursor) -> bool:
     """Resolve a mismatch by skipping the next record of one cluster, if retention or compaction may
     have removed it from the other. Return whether the skipped record is the source's. Raises
-    OperationStopped if no removal explains the mismatch."""
+    OperationError if no removal explains the mismatch."""
     ours = source.records[0] if source.records else None
     theirs = target.records[0] if target.records else None
-    skips_ours = ours is not None and target.may_lack_record
-    skips_theirs = theirs is not None and source.may_lack_record
+    skips_ours = ours is not None and target.may_have_removed_record
+    skips_theirs = theirs is not None and source.may_have_removed_record
     if ours is not None and theirs is not None and skips_ours and skips_theirs:
         skips_ours = source.has_buffered(theirs) or (
             not target.has_buffered(ours) and ours.timestamp < theirs.timestamp
@@ -196,4 +196,4 @@ def _skip_removed_record(source: _RecordCursor, target: _RecordCursor) -> bool:
     else:
         offsets = f"offset {ours.offset} of the source and offset {theirs.offset} of the target"
         text = f"{offsets} differ in their {_differing_field(ours, theirs)}"
-    raise OperationStopped(text, DELETE_IT)
+    raise OperationError(text, DELETE_IT)

@@ -13,12 +13,12 @@ import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
+from kcluster.client_core.group_descriptions import KNOWN_TYPES
 from kcluster.client_core.group_operations import (
     fetch_group_offsets,
-    fetch_listed_offsets,
+    fetch_offsets_of_groups,
     share_start_offsets,
 )
-from kcluster.client_core.group_types import KNOWN_TYPES
 from kcluster.client_core.operations import raise_for_error
 from kcluster.client_core.results import SHARE
 from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
@@ -54,7 +54,7 @@ def read_group_offsets(source: Admin, topics: Container[str]) -> dict[str, Sourc
 
     Raises ApiError when this user may describe none of the listed groups."""
     listed = [group for group in source.groups() if group.group != GROUP and group.type != SHARE]
-    fetched = source.do(fetch_listed_offsets(listed))
+    fetched = source.do(fetch_offsets_of_groups(listed))
     chosen, denials = {}, []
     for listing in listed:
         group, parts = SourceGroupOffsets(), fetched.get(listing.group)
@@ -117,7 +117,7 @@ def write_group_offsets(
             result.note = f"it has read further than the copy in {min(ahead)}"
         try:
             if wanted:
-                _commit_forward(target, result, wanted, group.metadata)
+                _commit_if_ahead(target, result, wanted, group.metadata)
         except ApiError as error:
             if error.code is ErrorCode.REQUEST_TIMED_OUT:
                 raise
@@ -127,7 +127,7 @@ def write_group_offsets(
     return results
 
 
-def _commit_forward(
+def _commit_if_ahead(
     target: Admin,
     result: GroupCopyResult,
     wanted: Mapping[TopicPartition, int],

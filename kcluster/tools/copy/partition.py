@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.admin import Operation, OperationError
 from kcluster.client_core.concurrent import Semaphore
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED, PRODUCE
 from kcluster.client_core.partition_requests import EARLIEST, LATEST
@@ -51,7 +51,7 @@ OVERTAKEN: Final = frozenset(
 )
 
 
-def _other_copy_error(saved: CopyFingerprint | None, own: CopyFingerprint) -> OperationStopped:
+def _other_copy_error(saved: CopyFingerprint | None, own: CopyFingerprint) -> OperationError:
     """The error for a target that has records, but no checkpoints of this copy."""
     hint = f"if they are not needed, {DELETE_IT}"
     if saved is None or saved.target != own.target:
@@ -61,7 +61,7 @@ def _other_copy_error(saved: CopyFingerprint | None, own: CopyFingerprint) -> Op
     else:
         what = "records of a copy with another selection or other masks"
         hint = f"give the same options as then, or {DELETE_IT}"
-    return OperationStopped(f"the target has {what}", hint)
+    return OperationError(f"the target has {what}", hint)
 
 
 class PartitionCopy:
@@ -109,7 +109,9 @@ class PartitionCopy:
 
     @property
     def is_caught_up(self) -> bool:
-        has_all = self.pairs is not None and self.is_certain and self.pairs.source >= self.end
+        has_all = (
+            self.pairs is not None and self.is_certain and self.pairs.next_source_offset >= self.end
+        )
         is_done = (has_all or self._keeps_up) and not self._waits_for_transaction
         return is_done or self.stopped is not None
 
@@ -126,34 +128,34 @@ class PartitionCopy:
         return self.is_held_back and self.source.now_ms < (self._waits_until_ms or 0)
 
     def run_catching_stop(self, operation: Operation[object]) -> Operation[None]:
-        """Run an operation. If it raises `OperationStopped`, only this partition stops, and the
+        """Run an operation. If it raises `OperationError`, only this partition stops, and the
         others go on."""
         try:
             yield from operation
-        except OperationStopped as stopped:
+        except OperationError as stopped:
             self.stopped = self.stopped or PartitionProblem(self.tp, stopped.text, stopped.hint)
 
-    def read_source(self, start: int, end: int) -> RangeReader:
+    def source_reader(self, start: int, end: int) -> RangeReader:
         assert self.pairs is not None
         selection = RecordFilter.for_task(self.task, self.pairs.since_ms)
         return RangeReader(self.source, self.tp, start, end, selection)
 
-    def read_target(self, start: int, end: int) -> RangeReader:
+    def target_reader(self, start: int, end: int) -> RangeReader:
         return RangeReader(self.target, self.tp, start, end)
 
     # --- before the first record
 
-    def check_target(self) -> Operation[None]:
-        """Raise `OperationStopped` if the target has records that this copy did not write. This
+    def check_no_foreign_records(self) -> Operation[None]:
+        """Raise `OperationError` if the target has records that this copy did not write. This
         writes nothing."""
         if (yield from self._is_target_empty()):
             return
         yield from self._load_checkpoints(is_empty=False)
         assert self.pairs is not None
-        unsaved = self.read_target(self.pairs.target, self._target_end)
+        unsaved = self.target_reader(self.pairs.next_target_offset, self._target_end)
         yield from self.turns.run(resuming.hashes_after_checkpoint(unsaved, self.pairs))
 
-    def load_state(self) -> Operation[None]:
+    def load_offsets_and_checkpoints(self) -> Operation[None]:
         """Read the start and end offsets of the source, and the checkpoints of an earlier run."""
         self._high_watermark = (yield self.source.submit(LIST, self.tp, LATEST)).offset
         self.start = (yield self.source.submit(LIST, self.tp, EARLIEST)).offset
@@ -180,11 +182,11 @@ class PartitionCopy:
 
     def _load_checkpoints(self, *, is_empty: bool) -> Operation[None]:
         """Load the saved checkpoints if they belong to this copy. Otherwise raise
-        `OperationStopped`, unless the target is empty."""
+        `OperationError`, unless the target is empty."""
         saved = OffsetCheckpoints.parse((yield self.target.submit(LOAD, self.tp)).metadata)
         origin = self._fingerprint()
         if saved is not None and saved.origin == origin:
-            if saved.target > self._target_end:
+            if saved.next_target_offset > self._target_end:
                 yield from self._is_target_empty()  # A second copy may have written since.
             yield from self._check_target_not_truncated(saved)
             self.pairs = saved
@@ -192,10 +194,11 @@ class PartitionCopy:
             raise _other_copy_error(saved.origin if saved else None, origin)
 
     def _check_target_not_truncated(self, pairs: OffsetCheckpoints) -> Operation[None]:
-        if self._target_end < pairs.target:
-            yield from self.target.ensure_same_topic(self.tp.topic)
-            lost = f"it ends at offset {self._target_end}, and has acknowledged {pairs.target}"
-            raise OperationStopped(f"the target has lost copied records: {lost}", DELETE_IT)
+        if self._target_end < pairs.next_target_offset:
+            yield from self.target.check_topic_not_deleted(self.tp.topic)
+            acknowledged = pairs.next_target_offset
+            lost = f"it ends at offset {self._target_end}, and has acknowledged {acknowledged}"
+            raise OperationError(f"the target has lost copied records: {lost}", DELETE_IT)
 
     # --- copying
 
@@ -208,17 +211,17 @@ class PartitionCopy:
         while not self.is_ending:
             assert self.pairs is not None
             if self._failing_since_ms is not None:
-                yield self.source.pause()
+                yield self.source.retry_pause()
             if not self.is_certain:
-                yield from self._sync_with_target()
-            elif self.pairs.source < self.end:
+                yield from self._recover_copy_position()
+            elif self.pairs.next_source_offset < self.end:
                 yield from self.turns.run(self._copy_next_chunk(self.pairs))
-                self._keeps_up = self._keeps_up and self.pairs.source >= self.end
+                self._keeps_up = self._keeps_up and self.pairs.next_source_offset >= self.end
             elif self.has_open_transaction and self._checked_end != self.end:
-                yield from self.turns.run(self._check_held_back_records())
+                yield from self.turns.run(self._check_records_behind_lso())
             elif follows or self._waits_for_transaction:
                 self._keeps_up = follows
-                yield self.source.pause()
+                yield self.source.retry_pause()
                 latest = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
                 if latest > self.end:
                     # The records that were held back have to arrive before it has caught up.
@@ -226,50 +229,50 @@ class PartitionCopy:
                     self.end, self.is_held_back = latest, False
             else:
                 return
-            yield from self._save_if_due()
+            yield from self._save_checkpoints_if_due()
 
-    def _check_held_back_records(self) -> Operation[None]:
+    def _check_records_behind_lso(self) -> Operation[None]:
         behind = has_committed_records(self.source, self.tp, self.end, self._high_watermark)
         self.is_held_back, self._checked_end = (yield from behind), self.end
         if self._waits_until_ms is None:
             self._waits_until_ms = self.source.now_ms + TRANSACTION_WAIT_MS
 
-    def _sync_with_target(self) -> Operation[None]:
+    def _recover_copy_position(self) -> Operation[None]:
         assert self.pairs is not None
         known = self.pairs
         self._target_end = (yield self.target.submit(LIST, self.tp, LATEST)).offset
         yield from self._check_target_not_truncated(known)
         if self._in_doubt is not None and self._in_doubt[0] == self._target_end:
             self._count_written(*self._in_doubt[1:])
-        elif self._target_end - known.target > SAVE_RECORDS:
+        elif self._target_end - known.next_target_offset > SAVE_RECORDS:
             # A second copy may have saved later checkpoints.
             yield from self._load_checkpoints(is_empty=False)
         pairs, self._in_doubt = self.pairs, None
-        if self._target_end > pairs.target:
+        if self._target_end > pairs.next_target_offset:
             end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
-            source = self.read_source(pairs.source, end)
-            target = self.read_target(pairs.target, self._target_end)
-            yield from self.turns.run(resuming.find_resume_offset(source, target, pairs))
+            source = self.source_reader(pairs.next_source_offset, end)
+            target = self.target_reader(pairs.next_target_offset, self._target_end)
+            yield from self.turns.run(resuming.advance_to_resume_offset(source, target, pairs))
             self._failing_since_ms = None
-        if pairs.source > self.end:
+        if pairs.next_source_offset > self.end:
             end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
-            if end < pairs.source:
-                yield from self.source.ensure_same_topic(self.tp.topic)
-                lost = f"it ends at offset {end}, and was copied up to {pairs.source}"
-                raise OperationStopped(f"the source has lost records: {lost}", DELETE_IT)
+            if end < pairs.next_source_offset:
+                yield from self.source.check_topic_not_deleted(self.tp.topic)
+                lost = f"it ends at offset {end}, and was copied up to {pairs.next_source_offset}"
+                raise OperationError(f"the source has lost records: {lost}", DELETE_IT)
         self.is_certain = True
 
     def _copy_next_chunk(self, pairs: OffsetCheckpoints) -> Operation[None]:
         packer = BatchPacker(min(self._bytes_max, self.target.produce_bytes_max))
         try:
             yield from self._read_and_write(packer, pairs)
-        except OperationStopped:
+        except OperationError:
             # These records are before the cause. The packer is empty while a batch is written.
             yield from self._write_batches(pairs, packer.flush())
             raise
 
     def _read_and_write(self, packer: BatchPacker, pairs: OffsetCheckpoints) -> Operation[None]:
-        reader = self.read_source(pairs.source, self.end)
+        reader = self.source_reader(pairs.next_source_offset, self.end)
         reader.fetches_left = FETCHES_PER_TURN
         while not self.is_ending:
             batch = yield from reader.next_batch()
@@ -278,7 +281,7 @@ class PartitionCopy:
                     return
                 pairs.overtaken, reader.trimmed = pairs.overtaken + reader.trimmed, 0
                 after = reader.position if batch is None else batch.header.base_offset
-                pairs.advance(max(after, pairs.source), pairs.target)
+                pairs.advance(max(after, pairs.next_source_offset), pairs.next_target_offset)
             if batch is None:
                 return
             is_last = reader.position >= reader.end
@@ -291,17 +294,17 @@ class PartitionCopy:
         """Produce the batches to the target. Return False if the copy has to read again from the
         last checkpoint."""
         for packed in batches:
-            batch = packed.with_producer(pairs.producer_id, pairs.sequence)
+            batch = packed.with_producer(pairs.producer_id, pairs.next_sequence)
             response = yield self.target.submit(PRODUCE, self.tp, batch)
             if code := response.error_code:
                 self._handle_produce_error(pairs, packed, code, response.error_message)
                 return False
-            if response.base_offset != pairs.target:
-                raise foreign_write_error(pairs.target)
+            if response.base_offset != pairs.next_target_offset:
+                raise foreign_write_error(pairs.next_target_offset)
             self._failing_since_ms = None
             self._count_written(packed.count, len(batch))
-            pairs.advance(packed.after, pairs.target + packed.count)
-            yield from self._save_if_due()
+            pairs.advance(packed.after, pairs.next_target_offset + packed.count)
+            yield from self._save_checkpoints_if_due()
         return True
 
     def _count_written(self, records: int, size: int) -> None:
@@ -318,7 +321,7 @@ class PartitionCopy:
             self._bytes_max = min(self._bytes_max, size) // 2
             return
         if code in TOO_LARGE:
-            raise OperationStopped(
+            raise OperationError(
                 f"the record at offset {packed.after - 1} needs {size:,} bytes, which is more than"
                 " the target allows",
                 f"raise max.message.bytes of the topic in the target; then {AGAIN}",
@@ -330,23 +333,24 @@ class PartitionCopy:
             message = f"it closes the connection, perhaps because {size:,} bytes are too many"
         if is_late or code not in RETRIABLE | OVERTAKEN:
             why = f"{error_name(code)}: {message}" if message else error_name(code)
-            what = f"the target refuses the records from offset {pairs.source} on with {why}"
-            raise OperationStopped(what, AGAIN)
+            first = pairs.next_source_offset
+            what = f"the target refuses the records from offset {first} on with {why}"
+            raise OperationError(what, AGAIN)
         self.is_certain = False
         if code in RETRIABLE:
-            self._in_doubt = (pairs.target + packed.count, packed.count, size)
+            self._in_doubt = (pairs.next_target_offset + packed.count, packed.count, size)
 
-    def _save_if_due(self) -> Operation[None]:
+    def _save_checkpoints_if_due(self) -> Operation[None]:
         assert self.pairs is not None
         age_ms = self.source.now_ms - self._saved_ms
         if age_ms >= RENEW_MS:
             self._saved = (-1, -1)
-        if age_ms >= SAVE_MS or self.pairs.target - self._saved[1] >= SAVE_RECORDS:
+        if age_ms >= SAVE_MS or self.pairs.next_target_offset - self._saved[1] >= SAVE_RECORDS:
             yield from self._save_checkpoints()
 
     def _save_checkpoints(self) -> Operation[None]:
         pairs = self.pairs
         assert pairs is not None
-        if self._saved != (last := (pairs.source, pairs.target)):
-            yield self.target.submit(SAVE, self.tp, (pairs.target, pairs.to_json()))
+        if self._saved != (last := (pairs.next_source_offset, pairs.next_target_offset)):
+            yield self.target.submit(SAVE, self.tp, (pairs.next_target_offset, pairs.to_json()))
             self._saved, self._saved_ms = last, self.source.now_ms

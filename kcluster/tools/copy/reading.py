@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.admin import Future, Operation, OperationStopped
+from kcluster.client_core.admin import Future, Operation, OperationError
 from kcluster.client_core.fetch_requests import ResponseBatch, extract_batches
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
 from kcluster.client_core.partition_apis import FETCH, FETCH_UNCOMMITTED, LIST
@@ -21,7 +21,7 @@ from kcluster.wire.records.batches import (
     LOG_APPEND_TIME,
     BatchHeader,
     Record,
-    read_parts,
+    read_record_chunks,
 )
 from kcluster.wire.records.markers import read_marker
 
@@ -48,9 +48,9 @@ class RecordFilter:
     def for_task(task: TopicCopyTask, since_ms: int | None) -> RecordFilter:
         return RecordFilter(since_ms, task.selection.keys, task.selection.sample, task.change)
 
-    def apply(self, records: list[Record]) -> Iterator[list[Record]]:
+    def filter_and_mask(self, records: list[Record]) -> Iterator[list[Record]]:
         """Yield the selected and changed records as one list. If a record cannot be changed, yield
-        those before it, and then raise `OperationStopped`."""
+        those before it, and then raise `OperationError`."""
         if self.since_ms is not None:
             records = [record for record in records if record.timestamp >= self.since_ms]
         if self.keys:
@@ -67,7 +67,7 @@ class RecordFilter:
             except UsageError as error:
                 yield changed
                 why = f"{error.what}: {error.why}" if error.why else error.what
-                raise OperationStopped(why, error.hint) from None
+                raise OperationError(why, error.hint) from None
             changed.append(Record(new.value, new.key, new.headers, new.timestamp, record.offset))
         yield changed
 
@@ -151,7 +151,7 @@ class RangeReader:
         else:
             end = (yield cluster.submit(LIST, tp, LATEST)).offset
             lost = f"it ends at {end}, before {self.position}"
-            raise OperationStopped(f"{cluster.name} has lost records: {lost}")
+            raise OperationError(f"{cluster.name} has lost records: {lost}")
         batches = _parse_batches(cluster, self.position, part)
         fetched = batches[-1].header.last_offset + 1
         self.fetches_left -= 1
@@ -186,15 +186,15 @@ class RangeReader:
         self, header: BatchHeader, batch: memoryview, wanted: range | None
     ) -> Iterator[list[Record]]:
         try:
-            for part in read_parts(batch, name_errors="surrogateescape"):
+            for part in read_record_chunks(batch, name_errors="surrogateescape"):
                 inside = part if wanted is None else [one for one in part if one.offset in wanted]
-                yield from self._rule.apply(inside)
+                yield from self._rule.filter_and_mask(inside)
         except RemoteProtocolError as error:
             raise self._damage_error(header, str(error)) from None
 
-    def _damage_error(self, header: BatchHeader, why: str) -> OperationStopped:
+    def _damage_error(self, header: BatchHeader, why: str) -> OperationError:
         batch = f"the batch at offset {header.base_offset} of {self._cluster.name}"
-        return OperationStopped(f"{batch} is damaged: {why}")
+        return OperationError(f"{batch} is damaged: {why}")
 
 
 def has_committed_records(
@@ -231,5 +231,5 @@ def _parse_batches(
     batches, code = extract_batches(part)
     if not batches:
         why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
-        raise OperationStopped(f"the records of {cluster.name} from offset {position} on {why}")
+        raise OperationError(f"the records of {cluster.name} from offset {position} on {why}")
     return batches

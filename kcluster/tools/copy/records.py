@@ -15,8 +15,8 @@ from typing import Any, Final, Self
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.runners.driver import LOGGER, STEP_MS_MAX, Driver
-from kcluster.client.transport.connect import Target
-from kcluster.client_core.admin import Operation, OperationStopped, PendingOperation, StartOperation
+from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.client_core.admin import Operation, OperationError, PendingOperation, StartOperation
 from kcluster.client_core.concurrent import Semaphore, run_concurrently
 from kcluster.client_core.request_batcher import PATIENCE, PartitionRequestBatcher
 from kcluster.errors import UsageError
@@ -40,7 +40,12 @@ WARN_MS: Final = 5_000
 
 class RecordCopier:
     def __init__(
-        self, source: Target, target: Target, tasks: Sequence[TopicCopyTask], *, follows: bool
+        self,
+        source: ConnectionTarget,
+        target: ConnectionTarget,
+        tasks: Sequence[TopicCopyTask],
+        *,
+        follows: bool,
     ) -> None:
         """Connect to both clusters. With `follows`, the copier keeps copying new records until
         `finish` is called, and waits for brokers without a time limit."""
@@ -84,13 +89,13 @@ class RecordCopier:
         return has_started and all(copy.is_caught_up for copy in self._copies.values())
 
     @property
-    def stopped_partitions(self) -> list[PartitionProblem]:
+    def failed_partitions(self) -> list[PartitionProblem]:
         """The partitions that cannot go on."""
         stopped = [copy.stopped for copy in self._copies.values() if copy.stopped]
         return [*stopped, *self._lacking.values()]
 
     @property
-    def missed_offsets(self) -> list[PartitionProblem]:
+    def deleted_before_copy(self) -> list[PartitionProblem]:
         """The partitions in which the source deleted records before they were copied, in this run
         or an earlier one."""
         problems, hint = [], "raise retention.ms and retention.bytes of the topic in the source"
@@ -108,7 +113,7 @@ class RecordCopier:
         return {copy.tp: copy.end for copy in copies if copy.has_open_transaction}
 
     @property
-    def blocked_partitions(self) -> dict[TopicPartition, int]:
+    def blocked_by_transaction(self) -> dict[TopicPartition, int]:
         """The partitions in which an open transaction hides later committed records from the copy,
         each with the first offset of that transaction."""
         offsets = self.open_transactions
@@ -121,46 +126,46 @@ class RecordCopier:
         writes nothing."""
         self._run_until_done(self._refresh_metadata())
         copies = [
-            self._new_copy(task, index)
+            self._new_partition_copy(task, index)
             for task in self._tasks
             for index in range(self._target.partition_count(task.name))
         ]
-        checks = [copy.run_catching_stop(copy.check_target()) for copy in copies]
+        checks = [copy.run_catching_stop(copy.check_no_foreign_records()) for copy in copies]
         self._run_until_done(run_concurrently(checks))
         return [copy.stopped for copy in copies if copy.stopped]
 
-    def sample(self, on_record: Callable[[str, Record], object]) -> None:
+    def sample_masked_topics(self, on_record: Callable[[str, Record], object]) -> None:
         """Call `on_record` with the topic and the record, for the oldest and newest records of some
         partitions of each masked topic. This writes nothing."""
         self._run_until_done(self._refresh_metadata())
         for task in filter(lambda task: task.change, self._tasks):
             self._run_until_done(sample_records(self._turns, self._source, task, on_record))
 
-    def step(self, timeout_ms: int = STEP_MS_MAX) -> CopyProgress:
+    def copy_for(self, timeout_ms: int = STEP_MS_MAX) -> CopyProgress:
         """Copy records for about `timeout_ms`, or until the copy has caught up, and return the
         progress."""
         if self._starting is None:
-            self._starting = self._start(self._add_partitions())
+            self._starting = self._start(self._start_partition_copies())
         until_ms, was_caught_up = self._now_ms() + timeout_ms, self._follows and self.is_caught_up
         self._poll_clusters(0)
         while (left_ms := until_ms - self._now_ms()) > 0 and (
             was_caught_up or not self.is_caught_up
         ):
             self._poll_clusters(left_ms)
-        _raise_if_stopped(self._starting)
+        _raise_if_failed(self._starting)
         copies = self._copies.values()
         begun = [(copy.pairs, copy.end) for copy in copies if copy.pairs is not None]
         return CopyProgress(
             sum(copy.records for copy in copies),
             sum(copy.bytes for copy in copies),
-            sum(pairs.source - pairs.sources[0] for pairs, _ in begun),
-            sum(max(end, pairs.source) - pairs.sources[0] for pairs, end in begun),
+            sum(pairs.next_source_offset - pairs.sources[0] for pairs, _ in begun),
+            sum(max(end, pairs.next_source_offset) - pairs.sources[0] for pairs, end in begun),
         )
 
-    def add_new_partitions(self) -> None:
+    def discover_new_partitions(self) -> None:
         """Have the next steps copy the partitions that were added on both sides."""
         if self._starting is not None and self._starting.is_done:
-            self._starting = self._start(self._add_partitions())
+            self._starting = self._start(self._start_partition_copies())
 
     def finish(self) -> None:
         """Stop reading, wait for the batches that are on their way, and save the checkpoints."""
@@ -180,8 +185,8 @@ class RecordCopier:
         def translate_one(copy: PartitionCopy, offset: int) -> Operation[None]:
             is_whole = copy.is_caught_up and not (copy.stopped or copy.is_held_back)
             if self._is_finished and copy.pairs and is_whole:
-                offset = min(offset, copy.pairs.source)
-            with contextlib.suppress(OperationStopped):
+                offset = min(offset, copy.pairs.next_source_offset)
+            with contextlib.suppress(OperationError):
                 if (new := (yield from translate_offset(copy, offset))) is not None:
                     results[copy.tp] = new
 
@@ -213,19 +218,21 @@ class RecordCopier:
         return [
             PartitionProblem(tp, running.error.text, running.error.hint)
             for tp, running in started.items()
-            if isinstance(running.error, OperationStopped)
+            if isinstance(running.error, OperationError)
         ]
 
     # --- topics
 
-    def _new_copy(self, task: TopicCopyTask, index: int) -> PartitionCopy:
+    def _new_partition_copy(self, task: TopicCopyTask, index: int) -> PartitionCopy:
         return PartitionCopy(self._turns, self._source, self._target, task, index)
 
     def _refresh_metadata(self) -> Operation[None]:
         names = [task.name for task in self._tasks]
-        yield from run_concurrently([self._source.refresh(names), self._target.refresh(names)])
+        yield from run_concurrently(
+            [self._source.refresh_metadata(names), self._target.refresh_metadata(names)]
+        )
 
-    def _add_partitions(self) -> Operation[None]:
+    def _start_partition_copies(self) -> Operation[None]:
         source, target = self._source, self._target
         until_ms = source.now_ms + PATIENCE.topic_ms
         yield from self._refresh_metadata()
@@ -235,15 +242,17 @@ class RecordCopier:
             for task in self._tasks
             if task.name not in self._lacking
         ):
-            yield source.pause()
+            yield source.retry_pause()
             yield from self._refresh_metadata()
-        whole = [self._add_topic(task) for task in self._tasks if task.selection.last is None]
+        whole = [
+            self._start_topic_copy(task) for task in self._tasks if task.selection.last is None
+        ]
         yield from run_concurrently(whole)
         for task in self._tasks:
             if task.selection.last is not None:  # One at a time, because each needs memory.
-                yield from self._add_topic(task)
+                yield from self._start_topic_copy(task)
 
-    def _add_topic(self, task: TopicCopyTask) -> Operation[None]:
+    def _start_topic_copy(self, task: TopicCopyTask) -> Operation[None]:
         wanted = self._source.partition_count(task.name)
         there = self._target.partition_count(task.name)
         known = 0
@@ -256,13 +265,13 @@ class RecordCopier:
         elif max(there, known) < wanted:
             text = f"the topic has {wanted} partitions in the source, and {there} in the target"
             self._lacking[task.name] = PartitionProblem(TopicPartition(task.name, there), text)
-        new = [self._new_copy(task, index) for index in range(known, min(wanted, there))]
+        new = [self._new_partition_copy(task, index) for index in range(known, min(wanted, there))]
         if not new or self._is_finished:
             return
         self._copies.update((copy.tp, copy) for copy in new)
         try:
             yield from choose_start_offsets(new, self._copies[TopicPartition(task.name, 0)])
-        except OperationStopped as stopped:
+        except OperationError as stopped:
             for copy in new:
                 copy.stopped = copy.stopped or PartitionProblem(copy.tp, stopped.text, stopped.hint)
         for copy in new:
@@ -283,7 +292,7 @@ class RecordCopier:
         running = self._start(operation)
         while not running.is_done:
             self._poll_clusters(STEP_MS_MAX)
-        _raise_if_stopped(running)
+        _raise_if_failed(running)
 
     def _poll_clusters(self, timeout_ms: int) -> None:
         """Wait until one of the clusters responds or a deadline is due, and let the waiting
@@ -306,8 +315,8 @@ class RecordCopier:
         self._warnings[core] = why
 
 
-def _raise_if_stopped(running: PendingOperation[Any]) -> None:
-    if isinstance(running.error, OperationStopped):
+def _raise_if_failed(running: PendingOperation[Any]) -> None:
+    if isinstance(running.error, OperationError):
         raise UsageError("the copy cannot go on", running.error.text, running.error.hint)
     if running.error is not None:
         raise running.error

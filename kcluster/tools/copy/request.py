@@ -8,11 +8,11 @@ from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 
 from kcluster.basics import quantities
-from kcluster.client.positions import parse_position
+from kcluster.client.position_parser import parse_position
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import ArgumentError, InvalidInput
-from kcluster.registry.client import RegistryClient, local_registry
+from kcluster.registry.client import RegistryClient, local_registry_client
 from kcluster.tools.copy.task import RecordSelection
 
 
@@ -22,7 +22,7 @@ class CopyEndpoint:
 
     name: str
     """What messages call the cluster."""
-    brokers: Target
+    brokers: ConnectionTarget
     registry: RegistryClient | None = None
     options: str = ""
     """The options with which other commands reach this cluster, such as "-c prod". A hint always
@@ -37,9 +37,11 @@ class CopyEndpoint:
         client = RegistryClient(registry) if registry else None
         if ":" in name:
             first_address = name.partition(",")[0]
-            return CopyEndpoint(first_address, Target(name, None, security), client, f"-b {name}")
-        client = client or local_registry(name)
-        return CopyEndpoint(name, Target(None, name, security), client, f"-c {name}")
+            return CopyEndpoint(
+                first_address, ConnectionTarget(name, None, security), client, f"-b {name}"
+            )
+        client = client or local_registry_client(name)
+        return CopyEndpoint(name, ConnectionTarget(None, name, security), client, f"-c {name}")
 
     def command_hint(self, command: str) -> str:
         """Return a command such as "topic ls" with the options that select this cluster, or "" if
@@ -89,11 +91,11 @@ class CopyRequest:
         object.__setattr__(self, "selection", selection)
 
     @property
-    def is_partial(self) -> bool:
+    def has_record_filter(self) -> bool:
         return self.selection != RecordSelection()
 
     @property
-    def label(self) -> str:
+    def filter_options_text(self) -> str:
         """The options that select records, as a command line in a fixed order. An interrupted copy
         resumes only with the same label."""
         chosen = self.selection

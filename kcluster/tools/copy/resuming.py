@@ -9,16 +9,16 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.admin import Operation, OperationError
 from kcluster.tools.copy.checkpoints import OffsetCheckpoints
 from kcluster.tools.copy.reading import RangeReader, record_hash
 
 DELETE_IT = "delete the topic in the target, and copy it again"
 
 
-def foreign_write_error(offset: int) -> OperationStopped:
+def foreign_write_error(offset: int) -> OperationError:
     what = f"another program has written to the target, at offset {offset}"
-    return OperationStopped(what, f"if these records are not needed, {DELETE_IT}")
+    return OperationError(what, f"if these records are not needed, {DELETE_IT}")
 
 
 def hashes_after_checkpoint(
@@ -39,20 +39,21 @@ def hashes_after_checkpoint(
     return digests
 
 
-def find_resume_offset(
+def advance_to_resume_offset(
     source: RangeReader, target: RangeReader, pairs: OffsetCheckpoints
 ) -> Operation[None]:
     """Find the source offset that matches the end of the target, and add this checkpoint. Both
     readers begin at the last checkpoint."""
     unsaved = yield from hashes_after_checkpoint(target, pairs)
-    count, kept = target.end - pairs.target, unsaved.total()
+    count, kept = target.end - pairs.next_target_offset, unsaved.total()
     if kept:
         position = yield from _skip_equal_records(source, unsaved, count - kept)
     else:
         position = yield from _skip_by_count(source, count)
-    if unsaved.total() > source.absent or position - pairs.source < count:
-        what = f"the target's records from offset {pairs.target} on are not those of the source"
-        raise OperationStopped(what, DELETE_IT)
+    if unsaved.total() > source.absent or position - pairs.next_source_offset < count:
+        first = pairs.next_target_offset
+        what = f"the target's records from offset {first} on are not those of the source"
+        raise OperationError(what, DELETE_IT)
     if unsaved.total() == kept:
         pairs.overtaken += max(source.trimmed - count, 0)
     pairs.advance(position, target.end)

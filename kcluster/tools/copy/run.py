@@ -40,7 +40,7 @@ from kcluster.tools.copy.resuming import DELETE_IT
 from kcluster.tools.copy.schema_follower import SchemaFollower
 from kcluster.tools.copy.schemas import SchemaCopy
 from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
-from kcluster.tools.copy.topics import TargetTopics, TopicPlan, final_alter_options, is_internal
+from kcluster.tools.copy.topics import TargetTopics, TopicPlan, final_alter_cli_args, is_internal
 from kcluster.tools.copy.transactions import describe_open_transactions
 from kcluster.wire.acl import Acl
 
@@ -144,14 +144,14 @@ class ClusterCopy:
         if self._masks is not None:
             plan.masks = self._masks.plan_lines()
             in_source = [topic.name for topic in here]
-            unused = self._masks.check_unused_tables(in_source, self._topic_names)
+            unused = self._masks.unused_rule_table_warnings(in_source, self._topic_names)
             self._classify_warnings(unused, plan.refusals, plan.notes)
-        if self._request.is_partial:
+        if self._request.has_record_filter:
             text = "not copied with a part of the records, so programs can read all of that part"
             self._add_plan_note("groups", text)
         else:
             self._plan_groups()
-            self._note_share_groups()
+            self._note_skipped_share_groups()
         if self._request.acls:
             self._plan_acls()
 
@@ -184,10 +184,10 @@ class ClusterCopy:
         plans = [self._topics.plan_topic(topic, target_topics.get(topic.name)) for topic in topics]
         reasons = {plan.name: plan.refusal for plan in plans if plan.refusal}
         refusals = [CopyProblem(name, text) for name, text in reasons.items()]
-        with self._record_copier([plan for plan in plans if not plan.refusal]) as records:
+        with self._open_record_copier([plan for plan in plans if not plan.refusal]) as records:
             foreign = records.find_foreign_records()
             if self._masks is not None:
-                records.sample(self._masks.try_record)
+                records.sample_masked_topics(self._masks.dry_run_on_record)
         for finding in foreign:
             if finding.tp.topic not in reasons:
                 reasons[finding.tp.topic] = finding.text
@@ -196,7 +196,7 @@ class ClusterCopy:
             names = [plan.name for plan in plans if not plan.refusal]
             self._classify_warnings(self._masks.check_rules(names), refusals, warnings)
             for name in names:
-                if text := self._masks.lookalike_warning(name):
+                if text := self._masks.unmasked_duplicates_warning(name):
                     warnings.append(CopyProblem(name, text))
         return plans, refusals
 
@@ -261,7 +261,7 @@ class ClusterCopy:
             note(CopyProblem("groups", f"not copied, since this user may not read them: {error}"))
             return {}
 
-    def _note_share_groups(self) -> None:
+    def _note_skipped_share_groups(self) -> None:
         if any(note.subject == "groups" for note in self.plan.notes):
             return  # This user may not read groups.
         if names := groups.find_share_groups(self._source, set(self._topic_names)):
@@ -271,12 +271,15 @@ class ClusterCopy:
             )
             self._add_plan_note("share groups", text)
 
-    def _record_copier(self, plans: Sequence[TopicPlan], *, follows: bool = False) -> RecordCopier:
+    def _open_record_copier(
+        self, plans: Sequence[TopicPlan], *, follows: bool = False
+    ) -> RecordCopier:
         masks, request = self._masks, self._request
         tasks = []
         for plan in plans:
             mask = masks.mask_function(plan.name) if masks else None
-            label = f"{request.label} {masks.rules_fingerprint(plan.name) if masks else ''}"
+            rules = masks.rules_fingerprint(plan.name) if masks else ""
+            label = f"{request.filter_options_text} {rules}"
             tasks.append(TopicCopyTask(plan.name, request.selection, mask, label.strip()))
         return RecordCopier(self._from.brokers, self._to.brokers, tasks, follows=follows)
 
@@ -293,7 +296,7 @@ class ClusterCopy:
             for topic in self.plan.topics:
                 self._topics.prepare_topic(topic)
             if not self._request.follow or self._follow_source():
-                self._finish_copy()
+                self._copy_verify_and_finalize()
         if self._masks is not None:
             notes = self._masks.result_notes(self._topic_names)
             self._result.notes += [CopyProblem(name, text) for name, text in notes]
@@ -305,7 +308,7 @@ class ClusterCopy:
         has_caught_up, due = False, 0.0
         with SchemaFollower(self._schemas, SYNC_S) as schemas:
             while not self._watcher.wants_end():
-                with self._record_copier(self.plan.topics, follows=True) as records:
+                with self._open_record_copier(self.plan.topics, follows=True) as records:
                     for _ in self._copy_in_steps(records):
                         if records.is_caught_up and not has_caught_up:
                             has_caught_up, due = True, 0.0
@@ -313,7 +316,7 @@ class ClusterCopy:
                         if self._watcher.wants_end():
                             break
                         if clock.monotonic() >= due:
-                            has_new_topics = self._sync_metadata(records, schemas)
+                            has_new_topics = self._sync_topics_and_groups(records, schemas)
                             due = clock.monotonic() + SYNC_S
                             if has_new_topics:
                                 break
@@ -325,26 +328,28 @@ class ClusterCopy:
     def _report_caught_up(self, records: RecordCopier) -> None:
         """Tell the user that all records are copied, or which open transactions hold some back.
         Users stop their programs when they read that all are copied."""
-        held_back = records.blocked_partitions
+        held_back = records.blocked_by_transaction
         if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
             self._held_back.update(new.items())
             for problem in self._describe_transactions(new, is_held_back=True):
-                self._notify(problem)
+                self._notify_watcher(problem)
         if not held_back:
-            copied = "those of the other partitions" if records.stopped_partitions else "all"
-            self._notify(CopyProblem("records", f"{copied} are copied, and new ones follow"))
+            copied = "those of the other partitions" if records.failed_partitions else "all"
+            self._notify_watcher(
+                CopyProblem("records", f"{copied} are copied, and new ones follow")
+            )
 
-    def _sync_metadata(self, records: RecordCopier, schemas: SchemaFollower) -> bool:
+    def _sync_topics_and_groups(self, records: RecordCopier, schemas: SchemaFollower) -> bool:
         """Copy new topics, partitions and group offsets, and report problems with schemas. Return
         whether topics were added to the plan."""
         count = len(self.plan.topics)
         if error := schemas.error:
-            self._notify(CopyProblem("schemas", f"{error.what}: {error.why}"))
+            self._notify_watcher(CopyProblem("schemas", f"{error.what}: {error.why}"))
         for note in self._schema_notes():
-            self._notify(note)
+            self._notify_watcher(note)
         try:
             self._add_new_topics()
-            records.add_new_partitions()
+            records.discover_new_partitions()
             self._write_groups(records)
         except (ApiError, UsageError) as error:
             self._watcher.on_problem(CopyProblem("follow", f"{error}; this is tried again"))
@@ -358,7 +363,7 @@ class ClusterCopy:
             if plan is not None and plan.id == topic.id and len(topic.partitions) > plan.partitions:
                 self._topics.grow_topic(plan, len(topic.partitions))
                 text = f"it has {pluralize(plan.partitions, 'partition')}"
-                self._notify(CopyProblem(plan.name, text))
+                self._notify_watcher(CopyProblem(plan.name, text))
             elif plan is None and not (self._request.topics or is_internal(topic)):
                 self._add_topic(topic)
 
@@ -369,23 +374,23 @@ class ClusterCopy:
         self._refused_topics[topic.name] = refusals
         for problem in refusals:
             text = f"this new topic is not copied: {problem.text}"
-            self._notify(CopyProblem(problem.subject, text))
+            self._notify_watcher(CopyProblem(problem.subject, text))
         if not refusals:
             unmasked = ", unmasked" if self._masks and not self._masks.has_masks(plan.name) else ""
             self._topics.prepare_topic(plan)
             self.plan.topics.append(plan)
             texts = (f"this new topic is copied, too{unmasked}", *plan.notes)
             for note in (*(CopyProblem(plan.name, text) for text in texts), *warnings):
-                self._notify(note)
+                self._notify_watcher(note)
 
-    def _finish_copy(self) -> None:
+    def _copy_verify_and_finalize(self) -> None:
         """Copy up to the current end offsets, compare both clusters, and then copy the group
         offsets, the final topic settings and the ACLs. An interruption skips all that follows the
         records."""
         result, follows = self._result, self._request.follow
         if follows:
             self._add_new_topics()
-        with self._record_copier(self.plan.topics) as records:
+        with self._open_record_copier(self.plan.topics) as records:
             for _ in self._copy_in_steps(records):
                 if records.is_caught_up or (self._watcher.wants_end() and not follows):
                     break
@@ -396,20 +401,20 @@ class ClusterCopy:
             result.differences += self._write_schemas()
             result.notes += self._schema_notes()
             differences = records.compare(self._watcher.on_compare_progress)
-            problems = [*records.stopped_partitions, *records.missed_offsets, *differences]
+            problems = [*records.failed_partitions, *records.deleted_before_copy, *differences]
             result.differences += map(self._to_problem, problems)
-            self._report_transactions(records)
+            self._report_open_transactions(records)
             self._write_groups(records)
         missing = [group for group in result.groups if group.is_missing]
         result.differences += [CopyProblem(f"group {group.name}", group.note) for group in missing]
-        self._finalize_topics()
+        self._apply_final_topic_configs()
         self._write_acls()
         for refusals in self._refused_topics.values():
             result.differences += refusals
         result.is_complete = True
 
-    def _report_transactions(self, records: RecordCopier) -> None:
-        held_back = records.blocked_partitions
+    def _report_open_transactions(self, records: RecordCopier) -> None:
+        held_back = records.blocked_by_transaction
         others = {tp: at for tp, at in records.open_transactions.items() if tp not in held_back}
         self._result.differences += self._describe_transactions(held_back, is_held_back=True)
         self._result.notes += self._describe_transactions(others, is_held_back=False)
@@ -418,11 +423,11 @@ class ClusterCopy:
         result = self._result
         before = result.records, result.bytes
         while True:
-            now = records.step(STEP_MS)
+            now = records.copy_for(STEP_MS)
             result.records, result.bytes = before[0] + now.records, before[1] + now.bytes
             self._watcher.on_copy_progress(replace(now, records=result.records, bytes=result.bytes))
-            for finding in (*records.stopped_partitions, *records.missed_offsets):
-                self._notify(self._to_problem(finding))
+            for finding in (*records.failed_partitions, *records.deleted_before_copy):
+                self._notify_watcher(self._to_problem(finding))
             yield
 
     def _write_schemas(self) -> list[CopyProblem]:
@@ -439,22 +444,22 @@ class ClusterCopy:
         return [CopyProblem("schemas", text) for text in notes]
 
     def _write_groups(self, records: RecordCopier) -> None:
-        if not self._request.is_partial:
-            offsets, translate = self._read_groups(self._notify), records.translate_offsets
+        if not self._request.has_record_filter:
+            offsets, translate = self._read_groups(self._notify_watcher), records.translate_offsets
             self._result.groups = groups.write_group_offsets(self._target, translate, offsets)
 
-    def _finalize_topics(self) -> None:
+    def _apply_final_topic_configs(self) -> None:
         """Give the copied topics their final settings. A topic with differences stays without
         retention: the target may have the only copy of its records."""
         subjects = {problem.subject for problem in self._result.differences}
         for plan in self.plan.topics:
             if subjects.isdisjoint(f"{plan.name}-{index}" for index in range(plan.partitions)):
-                notes, difference = self._topics.finalize_topic(plan)
+                notes, difference = self._topics.apply_final_configs(plan)
                 self._result.notes += [CopyProblem(plan.name, note) for note in notes]
                 if difference:
                     hint = "create the topic in the target with these settings, and copy it again"
                     self._result.differences.append(CopyProblem(plan.name, difference, hint))
-            elif words := final_alter_options(plan):
+            elif words := final_alter_cli_args(plan):
                 text = "it differs, so the target keeps it without retention and compaction"
                 hint = self._to.command_hint(f"topic alter {plan.name} {shlex.join(words)}")
                 hint = hint and f"if its old records may be deleted: {hint}"
@@ -466,7 +471,7 @@ class ClusterCopy:
             for text in acls.write_acls(self._target, unwritten):
                 if (problem := CopyProblem("ACLs", text)) not in self._notified:
                     self._result.differences.append(problem)
-                    self._notify(problem)
+                    self._notify_watcher(problem)
 
     def _to_problem(self, finding: PartitionProblem) -> CopyProblem:
         hint, command = finding.hint, self._to.command_hint(f"topic delete {finding.tp.topic}")
@@ -474,7 +479,7 @@ class ClusterCopy:
             hint = f"{hint}: {command}"
         return CopyProblem(str(finding.tp), finding.text, hint)
 
-    def _notify(self, problem: CopyProblem) -> None:
+    def _notify_watcher(self, problem: CopyProblem) -> None:
         if problem not in self._notified:
             self._notified.add(problem)
             self._watcher.on_problem(problem)

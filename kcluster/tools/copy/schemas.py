@@ -87,7 +87,7 @@ class SchemaCopy:
         self._unread: list[str] = []
         """The notes of the last comparison that tell of schemas which the source did not give."""
         self._compare_registries(is_full=True)
-        self._note_other_subjects()
+        self._note_skipped_subjects()
         self._planned = frozenset(self._notes)
 
     def plan_lines(self) -> list[str]:
@@ -142,7 +142,7 @@ class SchemaCopy:
         except RegistryRefused as refusal:
             if refusal.status != 403:
                 raise
-            self._note_unread(f"No schema is copied, since {refusal.what}: {refusal.why}")
+            self._note_unreadable(f"No schema is copied, since {refusal.what}: {refusal.why}")
             return []
         if any(name.startswith(":.") for name in names):
             self._add_note("Subjects outside the default context are left out.")
@@ -168,7 +168,7 @@ class SchemaCopy:
             self._add_note(f"The source has no subject for the values of {', '.join(without)}.")
         return chosen
 
-    def _note_other_subjects(self) -> None:
+    def _note_skipped_subjects(self) -> None:
         """Note the skipped subjects that the topics may use. A subject with another name than
         `TOPIC-key` or `TOPIC-value` can serve any topic."""
         rest = [name for name in self._names if name not in self._wanted and self._topics]
@@ -191,7 +191,7 @@ class SchemaCopy:
             self._raise_if_cancelled()
             seen.add(name)
             listed = listing.get(name, {})
-            if is_full or not self._is_copied(name, listed if is_whole else {}):
+            if is_full or not self._is_subject_up_to_date(name, listed if is_whole else {}):
                 subjects[name] = self._read_source_subject(name, listed)
             for number in (subjects.get(name) or self._done[name]).versions:
                 references = self._entries[name, number].references or ()
@@ -200,12 +200,14 @@ class SchemaCopy:
             # A subject may just have been deleted for good. Or a proxy responds with 404 for a `/`
             # in it.
             for name in sorted(empty.intersection(self._choose_subjects())):
-                self._note_unread(f"{name} is left out, since the source shows no version of it.")
+                self._note_unreadable(
+                    f"{name} is left out, since the source shows no version of it."
+                )
         for name in self._done.keys() - seen if not self._unread else ():
             self._add_note(f"The source no longer shows {name}. The target keeps it.")
         return {name: subject for name, subject in subjects.items() if subject.versions}
 
-    def _is_copied(self, name: str, listed: dict[int, SchemaEntry]) -> bool:
+    def _is_subject_up_to_date(self, name: str, listed: dict[int, SchemaEntry]) -> bool:
         """Whether the source has no other versions of a subject than those that were copied. This
         takes one request, unless `listed` has exactly those versions."""
         if name not in self._done:
@@ -296,7 +298,7 @@ class SchemaCopy:
     def _add_note(self, text: str) -> None:
         self._notes[text] = None
 
-    def _note_unread(self, text: str) -> None:
+    def _note_unreadable(self, text: str) -> None:
         self._add_note(text)
         self._unread.append(text)
 
@@ -314,8 +316,8 @@ class SchemaCopy:
             self._found[name] = self._fetch_subject(target, name, self._there.get(name, ()))
             self._modes[name] = self._read_setting(target, "mode", name)
         self._ordered = self._sort_by_references()
-        self._missing = [place for place in self._ordered if self._is_missing(place)]
-        self._levels = self._levels_to_set() if wanted else {}
+        self._missing = [place for place in self._ordered if self._is_missing_in_target(place)]
+        self._levels = self._compatibility_changes() if wanted else {}
         for name, mode in self._modes.items():
             if mode == "IMPORT":
                 text = f"The target has {name} in the mode IMPORT. The copy ends that mode."
@@ -323,14 +325,14 @@ class SchemaCopy:
         self.conflicts = [printable(text) for text in dict.fromkeys(self._find_conflicts())]
         """Why the target cannot take the schemas with their ids. Then nothing is written."""
 
-    def _is_missing(self, place: SubjectVersion) -> bool:
+    def _is_missing_in_target(self, subject_version: SubjectVersion) -> bool:
         """Whether the target lacks this version. A version that only the target has soft-deleted
         counts as missing."""
-        name, number = place
+        name, number = subject_version
         found = self._found[name]
         return number not in (found.live if number in self._wanted[name].live else found.versions)
 
-    def _levels_to_set(self) -> dict[str, str]:
+    def _compatibility_changes(self) -> dict[str, str]:
         """Return the compatibility level to set for each subject. The target's global level stays
         as it is, because it also applies to other subjects."""
         ours, theirs = (self._read_setting(x, "config", None) for x in (self._source, self._target))
@@ -429,9 +431,9 @@ class SchemaCopy:
             for subject, mode in self._modes.items():
                 if mode == "IMPORT" or subject in importing:
                     self._raise_if_cancelled()
-                    modes.callback(self._end_import, subject, mode)
+                    modes.callback(self._restore_mode, subject, mode)
                 if subject in importing:
-                    self._begin_import(subject)
+                    self._set_import_mode(subject)
             for place in self._missing:
                 self._raise_if_cancelled()
                 self._import_version(self._entries[place])
@@ -440,7 +442,7 @@ class SchemaCopy:
             self._raise_if_cancelled()
             versions = self._wanted[subject].versions
             self._found[subject] = self._fetch_subject(self._target, subject, versions)
-        for subject, number in filter(self._is_missing, self._missing):
+        for subject, number in filter(self._is_missing_in_target, self._missing):
             what = printable(f"version {number} of {subject} cannot be copied")
             raise UsageError(what, "the target has accepted it, but does not list this version")
 
@@ -448,29 +450,33 @@ class SchemaCopy:
         path = f"{subject_path(subject)}/versions/{number}"
         try:
             # The first attempt of a request that was repeated may have deleted it.
-            self._write_ignoring("DELETE", path, None, RegistryErrorCode.VERSION_SOFT_DELETED)
+            self._request_ignoring_errors(
+                "DELETE", path, None, RegistryErrorCode.VERSION_SOFT_DELETED
+            )
         except RegistryRefused as refusal:
             if refusal.code != RegistryErrorCode.STILL_REFERENCED:
                 raise
             what = f"Version {number} of {subject} is not deleted in the target"
             self._add_note(f"{what}, since a schema there refers to it.")
 
-    def _begin_import(self, subject: str) -> None:
+    def _set_import_mode(self, subject: str) -> None:
         # Redpanda before 25.3 lacks the mode, and takes ids without it (redpanda#9691).
         path = f"{subject_path(subject, 'mode')}?force=true"
         unsupported = RegistryErrorCode.INVALID_MODE, 404, 405
-        self._write_ignoring("PUT", path, {"mode": "IMPORT"}, *unsupported)
+        self._request_ignoring_errors("PUT", path, {"mode": "IMPORT"}, *unsupported)
 
-    def _end_import(self, subject: str, earlier: str | None) -> None:
+    def _restore_mode(self, subject: str, earlier: str | None) -> None:
         """Restore the subject's earlier mode. If that was IMPORT, a killed copy left it so, and the
         mode is removed."""
         path = subject_path(subject, "mode")
         if not earlier or earlier == "IMPORT":
-            self._write_ignoring("DELETE", path, None, 404, 405)
+            self._request_ignoring_errors("DELETE", path, None, 404, 405)
         else:
             self._target.request("PUT", path, {"mode": earlier})
 
-    def _write_ignoring(self, method: str, path: str, body: object, *harmless: int) -> None:
+    def _request_ignoring_errors(
+        self, method: str, path: str, body: object, *harmless: int
+    ) -> None:
         """Send a request to the target, and ignore a refusal with one of these error codes or HTTP
         statuses."""
         try:

@@ -7,7 +7,7 @@ from collections import deque
 from dataclasses import replace
 from typing import Final
 
-from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.admin import Operation, OperationError
 from kcluster.client_core.concurrent import run_concurrently
 from kcluster.client_core.partition_apis import LIST_COMMITTED
 from kcluster.tools.copy.partition import PartitionCopy
@@ -25,12 +25,15 @@ def choose_start_offsets(new: list[PartitionCopy], first: PartitionCopy) -> Oper
     Its checkpoint is saved last. So if it has one, the choice is complete, and partitions without
     one were added to the topic later.
     """
-    yield from run_concurrently([copy.run_catching_stop(copy.load_state()) for copy in new])
+    yield from run_concurrently(
+        [copy.run_catching_stop(copy.load_offsets_and_checkpoints()) for copy in new]
+    )
     usable = [copy for copy in new if copy.stopped is None]
     selection = first.task.selection
     since_ms = selection.since_ms if first.pairs is None else first.pairs.since_ms
     is_chosen = first.pairs is not None or any(
-        copy.pairs is not None and copy.pairs.target > copy.pairs.targets[0] for copy in usable
+        copy.pairs is not None and copy.pairs.next_target_offset > copy.pairs.targets[0]
+        for copy in usable
     )
     fresh = [copy for copy in usable if copy.pairs is None or not is_chosen]
     starts = yield from run_concurrently([_first_offset_since(copy, since_ms) for copy in fresh])
@@ -38,7 +41,7 @@ def choose_start_offsets(new: list[PartitionCopy], first: PartitionCopy) -> Oper
         for copy in new:
             if copy.stopped is not None:
                 text = f"the last records cannot be chosen without {copy.tp}: {copy.stopped.text}"
-                raise OperationStopped(text, copy.stopped.hint)
+                raise OperationError(text, copy.stopped.hint)
         rule = replace(RecordFilter.for_task(first.task, since_ms), change=None)
         starts = yield from _offsets_of_last_records(fresh, starts, rule, selection.last)
     saves = [

@@ -68,7 +68,7 @@ def is_internal(topic: Topic) -> bool:
     return topic.is_internal or is_marked or name == "_schemas"
 
 
-def final_alter_options(plan: TopicPlan) -> list[str]:
+def final_alter_cli_args(plan: TopicPlan) -> list[str]:
     """Return the options of `kcluster topic alter` that give a topic its final cleanup and
     timestamp settings."""
     late = [f"{name}={value}" for name, value in plan.settings.items() if name in settings.OPEN]
@@ -96,12 +96,12 @@ class TargetTopics:
         elif 0 < before < count:
             plan.notes.append(f"the target gets {count:,} partitions in place of {before:,}")
         try:
-            defaults = self._defaults if target_topic else self._plan_replicas(plan, topic)
+            defaults = self._default_configs if target_topic else self._plan_replicas(plan, topic)
         except ApiError as error:
             _raise_if_temporary(error)
             plan.refusal = f"the target does not create it: {_error_text(error)}"
             return plan
-        self._plan_records(plan, self._plan_settings(plan, defaults))
+        self._count_and_warn_of_retention(plan, self._plan_settings(plan, defaults))
         return plan
 
     def _plan_replicas(self, plan: TopicPlan, topic: Topic) -> Values:
@@ -127,7 +127,7 @@ class TargetTopics:
             return result.configs or {}
 
     @functools.cached_property
-    def _defaults(self) -> Values:
+    def _default_configs(self) -> Values:
         """The defaults of the target's topics; none if it does not tell them."""
         try:
             return self._validate_creation(TopicPlan(PROBE, "", 1, -1, 0), {}).configs or {}
@@ -204,7 +204,7 @@ class TargetTopics:
                 plan.notes.append(f"{text}, so it is left out: {_error_text(error)}")
         return {name: value for name, value in sorted(values.items()) if name not in refused}
 
-    def _plan_records(self, plan: TopicPlan, values: Values) -> None:
+    def _count_and_warn_of_retention(self, plan: TopicPlan, values: Values) -> None:
         """Count the offsets, and warn of retention that deletes records after the copy."""
         partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
         ends = self._source.offsets(partitions)
@@ -233,7 +233,7 @@ class TargetTopics:
         if old > 0:
             loss = f"up to {pluralize(old, 'record')} will be deleted right after the copy"
             plan.notes.append(f"{loss}, as older than {retention}; {keep}")
-        elif self._request.is_partial:
+        elif self._request.has_record_filter:
             plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
 
     def _validate_creation(self, plan: TopicPlan, values: Values) -> CreatedTopic:
@@ -263,28 +263,28 @@ class TargetTopics:
         plan.partitions = count
         self._target.do(_wait_for_leaders(plan))
 
-    def finalize_topic(self, plan: TopicPlan) -> tuple[list[str], str]:
+    def apply_final_configs(self, plan: TopicPlan) -> tuple[list[str], str]:
         """Give the target's topic its final settings. The cleanup policy and retention are set only
         if the settings that protect its records are in effect. Return a sentence for each refused
         setting, and why the cleanup was not turned on (or "")."""
 
-        def alter(some: Mapping[str, str | None]) -> None:
-            changes = {name: value for name, value in some.items() if value is not None}
-            self._target.alter_configs(plan.name, changes, sorted(some.keys() - changes.keys()))
+        def alter_configs(configs: Mapping[str, str | None]) -> None:
+            changes = {name: value for name, value in configs.items() if value is not None}
+            self._target.alter_configs(plan.name, changes, sorted(configs.keys() - changes.keys()))
 
         values: dict[str, str | None] = {**dict.fromkeys(plan.settings_reset), **plan.settings}
         policy = {name: values.pop(name) for name in [POLICY] if name in values}
         retention = {name: values.pop(name) for name in RETENTION if name in values}
-        refused = _try_settings(values, alter)
+        refused = _try_settings(values, alter_configs)
         lacking = plan.settings_unprotected or self._ineffective_settings(plan, [*values], refused)
         if not lacking:
             if "," in plan.settings.get(POLICY, ""):
                 # Confluent Cloud changes from delete to both policies only by way of compact.
-                _try_settings({POLICY: "compact"}, alter)
-            refused |= _try_settings(policy, alter)
+                _try_settings({POLICY: "compact"}, alter_configs)
+            refused |= _try_settings(policy, alter_configs)
             lacking = self._ineffective_settings(plan, [*policy], refused)
         if not lacking:
-            refused |= _try_settings(retention, alter)
+            refused |= _try_settings(retention, alter_configs)
             lacking = self._ineffective_settings(plan, [*retention], refused)
         values |= policy | retention
         notes = [
@@ -299,12 +299,12 @@ class TargetTopics:
         """Return those of these final settings that protect records and are not in effect. A
         service may also accept a setting and ignore it, so the settings are read again."""
         final = dict(plan.settings)
-        if POLICY in plan.settings_reset and POLICY in self._defaults:
-            final[POLICY] = self._defaults[POLICY]
+        if POLICY in plan.settings_reset and POLICY in self._default_configs:
+            final[POLICY] = self._default_configs[POLICY]
         wanted = {name: final[name] for name in names if name in final}
         lacking = {x: wanted[x] for x in wanted if x in settings.CLEANUP_DEFAULTS and x in refused}
 
-        def wait_until_visible() -> Operation[None]:
+        def await_visible_configs() -> Operation[None]:
             nonlocal lacking
             while True:
                 configs = yield from ops.configs(plan.name)
@@ -317,7 +317,7 @@ class TargetTopics:
 
         if not wanted.keys().isdisjoint(settings.CLEANUP_DEFAULTS):
             try:
-                self._target.do(wait_until_visible(), SHOWN_MS)
+                self._target.do(await_visible_configs(), SHOWN_MS)
             except ApiError as error:
                 if not lacking:
                     _raise_if_temporary(error)

@@ -20,11 +20,11 @@ def translate_offset(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     """Return the target's offset for an offset of the source, or None if the copy has not reached
     it."""
     pairs = copy.pairs
-    if pairs is None or offset > pairs.source:
+    if pairs is None or offset > pairs.next_source_offset:
         return None
     offset = max(offset, pairs.sources[0])
-    if offset == pairs.source:
-        return pairs.target
+    if offset == pairs.next_source_offset:
+        return pairs.next_target_offset
     source, target, source_end, target_end = pairs.enclosing_checkpoints(offset)
     if source_end - source == target_end - target:
         return target + offset - source
@@ -34,15 +34,17 @@ def translate_offset(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     if offset == source or target == target_end:
         return target
     # Several records, because the target may have removed the first ones.
-    following = yield from copy.read_source(offset, source_end).next_records()
+    following = yield from copy.source_reader(offset, source_end).next_records()
     wanted = [record_hash(record) for record in following]
     if not wanted:
         return target_end
-    before = copy.read_source(source, offset)
+    before = copy.source_reader(source, offset)
     while batch := (yield from before.next_batch()):
         target += batch.header.record_count if batch.is_whole else sum(map(len, batch.parts))
     if before.absent:
-        found = yield from _first_matching_record(set(wanted), copy.read_target(target, target_end))
+        found = yield from _first_matching_record(
+            set(wanted), copy.target_reader(target, target_end)
+        )
         if found is None or record_hash(found) != wanted[0]:
             return target if found is None else found.offset
         target = found.offset

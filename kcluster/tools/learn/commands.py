@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.basics import interpreter
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.tools.chaos.load.status_files import list_loads
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, command_starts_with
 
@@ -74,7 +74,7 @@ class CommandRunner:
         self._is_closed = False
 
     @property
-    def running(self) -> list[str]:
+    def running_commands(self) -> list[str]:
         with self._lock:
             return list(self._running.values())
 
@@ -84,26 +84,29 @@ class CommandRunner:
         return any(thread.is_alive() for thread in self._threads)
 
     @property
-    def is_ready(self) -> bool:
-        """Whether the lesson's setup commands (see `prepare`) have finished."""
+    def is_setup_done(self) -> bool:
+        """Whether the lesson's setup commands (see `start_setup`) have finished."""
         return self._preparing is None or not self._preparing.is_alive()
 
-    def prepare(self, commands: Sequence[str], after: CommandRunner | None = None) -> None:
+    def start_setup(
+        self, commands: Sequence[str], previous_runner: CommandRunner | None = None
+    ) -> None:
         """Start a lesson's setup commands in the background; no other command can start until they
-        end. `after` is the runner of the previous lesson, whose commands are ended first."""
+        end. `previous_runner` is the runner of the previous lesson, whose commands are ended
+        first."""
 
-        def run_preparation() -> None:
-            if after is not None:
-                after.close()
+        def run_setup_commands() -> None:
+            if previous_runner is not None:
+                previous_runner.close()
             self._run_in_order(commands)
 
-        self._preparing = self._start_thread(run_preparation)
+        self._preparing = self._start_thread(run_setup_commands)
 
     def run(self, commands: Sequence[str]) -> bool:
         """Run the commands one after the other in the background, until one fails. Return False if
         too many run already, or the lesson is not ready."""
         self._threads = [thread for thread in self._threads if thread.is_alive()]
-        if self._is_closed or not self.is_ready or len(self._threads) >= RUNNING_MAX:
+        if self._is_closed or not self.is_setup_done or len(self._threads) >= RUNNING_MAX:
             return False
         self._start_thread(lambda: self._run_in_order(commands))
         return True
@@ -133,7 +136,7 @@ class CommandRunner:
             if command_starts_with(rest, HOLD):
                 return shlex.join([sys.executable, "-m", *self._module_and_arguments(rest)])
             rest = _expand_variables(rest, [sys.executable, "-m", BILLING])
-            return f"{numbers}{bar}{rewrite_commands(f'kcluster {rest}')}"
+            return f"{numbers}{bar}{make_hints_runnable(f'kcluster {rest}')}"
         process = self._newest_process(kill[2])
         return f"kill -{kill[1]} {process.pid if process is not None else 'PID'}"
 

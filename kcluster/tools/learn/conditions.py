@@ -112,7 +112,7 @@ class EventCondition(msgspec.Struct, frozen=True):
     event: str
     wanted: dict[str, str | int | bool]
 
-    def find(self, happening: Happening) -> Figures | None:
+    def match_event(self, happening: Happening) -> Figures | None:
         """Return the event's fields as values for the lesson's texts, or None if it does not
         match."""
         if not isinstance(happening, ClusterEvent) or happening.event != self.event:
@@ -141,7 +141,7 @@ class CommandCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The command is a load that has to reach its verdict. Texts can show the number of its lost
     records under this name. Without this and `says`, the command has to end without an error."""
 
-    def check(self) -> None:
+    def validate_output_pattern(self) -> None:
         """Raise ValueError if the placeholders in `says` do not make a valid search pattern."""
         try:
             re.compile(_output_pattern(self.says))
@@ -149,7 +149,7 @@ class CommandCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             why = "a name in braces must begin with a letter, and occur only once"
             raise ValueError(f"{self.says!r}: {why}") from None
 
-    def find(self, happening: Happening) -> Figures | None:
+    def match_event(self, happening: Happening) -> Figures | None:
         if not isinstance(happening, CommandOutput | CommandExited):
             return None
         if not command_starts_with(happening.command, self.ran):
@@ -170,13 +170,13 @@ def _output_pattern(template: str) -> str:
     )
 
 
-class KeyCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class KeyPressCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     did: str
     page: str = ""
     about: str = ""
     """Without one of these two, any page or subject counts."""
 
-    def find(self, happening: Happening) -> Figures | None:
+    def match_event(self, happening: Happening) -> Figures | None:
         if not isinstance(happening, LearnerAction) or happening.action != self.did:
             return None
         is_match = self.page in ("", happening.page) and self.about in ("", happening.about)
@@ -217,7 +217,7 @@ class TopicCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             and (not self.unconfirmed or above_watermark >= self.unconfirmed)
         )
 
-    def figures(self, now: ClusterView, before: ClusterView) -> Figures:
+    def new_record_placeholders(self, now: ClusterView, before: ClusterView) -> Figures:
         """Return how many records were written, and to which partitions, if the condition has
         `new_records`."""
         if not self.new_records:
@@ -264,7 +264,7 @@ class GroupCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             return False
         return (
             self.members in (None, len(group.members))
-            and self.idle in (None, idle_members(group))
+            and self.idle in (None, count_idle_members(group))
             and (self.lag_at_least is None or lag >= self.lag_at_least)
             and (self.lag_at_most is None or lag <= self.lag_at_most)
         )
@@ -279,7 +279,7 @@ def lag_of(group: Group) -> int:
     return sum(part.lag or 0 for part in group.partitions)
 
 
-def idle_members(group: Group) -> int:
+def count_idle_members(group: Group) -> int:
     return sum(not member.partitions for member in group.members)
 
 
@@ -295,13 +295,13 @@ class BrokerCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return len(down) == self.brokers_down
 
 
-HappeningCondition = EventCondition | CommandCondition | KeyCondition
+HappeningCondition = EventCondition | CommandCondition | KeyPressCondition
 StateCondition = TopicCondition | GroupCondition | BrokerCondition
 Condition = HappeningCondition | StateCondition
 
 KINDS: Final[Mapping[str, type[Condition]]] = {
-    "event": EventCondition, "ran": CommandCondition, "did": KeyCondition, "group": GroupCondition,
-    "topic": TopicCondition, "brokers_down": BrokerCondition,
+    "event": EventCondition, "ran": CommandCondition, "did": KeyPressCondition,
+    "group": GroupCondition, "topic": TopicCondition, "brokers_down": BrokerCondition,
 }  # fmt: skip
 """The class of each kind of condition, by the field that a condition of this kind has. The first
 one that a condition has counts."""
@@ -316,7 +316,7 @@ def parse_condition(raw: RawCondition) -> Condition:
     if kind != "event":
         condition = msgspec.convert(raw, KINDS[kind])
         if isinstance(condition, CommandCondition):
-            condition.check()
+            condition.validate_output_pattern()
         return condition
     name = raw["event"]
     if not isinstance(name, str) or name not in EVENTS:
@@ -371,7 +371,7 @@ class ConditionTracker:
             if not has_changed or not condition.holds(now, self.before):
                 return
             if isinstance(condition, TopicCondition):
-                self.figures.update(condition.figures(now, self.before))
+                self.figures.update(condition.new_record_placeholders(now, self.before))
             self.reached += 1
 
     def _note_unmet_conditions(self, now: ClusterView) -> None:
@@ -392,7 +392,7 @@ class ConditionTracker:
             condition = self.conditions[place]
             if isinstance(condition, StateCondition):
                 continue
-            found = condition.find(happening)
+            found = condition.match_event(happening)
             if found is None:
                 continue
             self.figures.update(found)

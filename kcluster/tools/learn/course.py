@@ -24,7 +24,7 @@ from kcluster.tools.learn.conditions import (
     Happening,
     LearnerAction,
 )
-from kcluster.tools.learn.lesson import CheckedLesson, Lesson, LessonStep
+from kcluster.tools.learn.lesson import Lesson, LessonStep, ValidatedLesson
 from kcluster.tools.learn.placeholders import fill_in_command, fill_placeholders
 from kcluster.tools.learn.progress import CourseProgress
 from kcluster.wire.bus.events import ClusterEvent
@@ -52,7 +52,7 @@ class OpenLesson:
     """The learner's progress in the open lesson. `place` is 0 at the opening question, the number
     of the step during the steps, and one more at the final explanation."""
 
-    read: CheckedLesson
+    read: ValidatedLesson
     place: int = 0
     chosen: int = 0
     """The number of the choice that the learner has guessed, from 1; 0 for none yet."""
@@ -78,15 +78,15 @@ class OpenLesson:
         return self.read.name
 
     @property
-    def last_position(self) -> int:
+    def ending_position(self) -> int:
         """The value of `place` at the final explanation, which follows the last step."""
         return len(self.lesson.steps) + 1
 
     @property
-    def step(self) -> LessonStep | None:
+    def current_step(self) -> LessonStep | None:
         """The current step of the lesson; None at the opening question and at the final
         explanation."""
-        return self.lesson.steps[self.place - 1] if 0 < self.place < self.last_position else None
+        return self.lesson.steps[self.place - 1] if 0 < self.place < self.ending_position else None
 
     @property
     def is_complete(self) -> bool:
@@ -94,7 +94,9 @@ class OpenLesson:
 
     def skipped_steps_note(self) -> str:
         """Return a sentence that lists the skipped steps, or "" if the lesson is complete."""
-        steps = [str(place) for place in range(1, self.last_position) if place not in self.noticed]
+        steps = [
+            str(place) for place in range(1, self.ending_position) if place not in self.noticed
+        ]
         if not steps:
             return ""
         noun = "steps" if len(steps) > 1 else "step"
@@ -111,13 +113,13 @@ class OpenLesson:
 
 
 class LessonCourse:
-    def __init__(self, lessons: Sequence[CheckedLesson], progress: CourseProgress) -> None:
+    def __init__(self, lessons: Sequence[ValidatedLesson], progress: CourseProgress) -> None:
         self.lessons = lessons
         self.progress = progress
         self.open: OpenLesson | None = None
         self.state = ClusterView()
 
-    def next_lesson(self) -> str:
+    def next_unfinished_lesson(self) -> str:
         """The lesson with which the learner may go on: the last one if it is not done, or else the
         first one after it that is not."""
         names = [lesson.name for lesson in self.lessons]
@@ -160,7 +162,7 @@ class LessonCourse:
         skipped. After the explanation, the lesson is closed."""
         lesson = self.open
         assert lesson is not None
-        if lesson.place == lesson.last_position:
+        if lesson.place == lesson.ending_position:
             self.open = None
             return
         self._go_to_position(lesson, lesson.place + 1, now_ns)
@@ -168,7 +170,7 @@ class LessonCourse:
     def start_commands(self, run: Callable[[Sequence[str]], bool], now_ns: int) -> str:
         """Start the commands of this step with `run`, which returns False when it cannot. Returns
         why they were not started, or ""."""
-        lesson, commands = self.open, self.commands()
+        lesson, commands = self.open, self.current_step_commands()
         if lesson is None or not commands:
             return "there is no command to run now"
         if lesson.started:
@@ -187,7 +189,7 @@ class LessonCourse:
     def _go_to_position(self, lesson: OpenLesson, place: int, now_ns: int) -> None:
         lesson.place = place
         lesson.waiting, lesson.started = None, []
-        if lesson.step is not None and place not in lesson.noticed:
+        if lesson.current_step is not None and place not in lesson.noticed:
             conditions = lesson.read.conditions[place - 1]
             lesson.waiting = ConditionTracker(conditions, self.state, now_ns)
 
@@ -199,11 +201,11 @@ class LessonCourse:
         """Take the cluster's new state and events, and return the step that they complete, if
         any."""
         self.state = replace(self.state, snapshot=snapshot)
-        return self._check_step(events, now_ns)
+        return self._complete_step_if_met(events, now_ns)
 
     def update_groups(self, groups: Sequence[Group], now_ns: int) -> StepCompleted | None:
         self.state = replace(self.state, groups={group.group: group for group in groups})
-        return self._check_step((), now_ns)
+        return self._complete_step_if_met((), now_ns)
 
     def on_event(
         self, happening: CommandOutput | CommandExited | LearnerAction, now_ns: int
@@ -218,11 +220,13 @@ class LessonCourse:
             started = [command.removesuffix(" &") for command in self.open.started]
             if happening.command in started:
                 self.open.started = []
-        return self._check_step((happening,), now_ns)
+        return self._complete_step_if_met((happening,), now_ns)
 
-    def _check_step(self, happenings: Sequence[Happening], now_ns: int) -> StepCompleted | None:
+    def _complete_step_if_met(
+        self, happenings: Sequence[Happening], now_ns: int
+    ) -> StepCompleted | None:
         lesson = self.open
-        if lesson is None or lesson.waiting is None or lesson.step is None:
+        if lesson is None or lesson.waiting is None or lesson.current_step is None:
             return None
         waiting = lesson.waiting
         for happening in happenings:
@@ -233,7 +237,9 @@ class LessonCourse:
         if not waiting.are_all_met:
             return None
         number = lesson.place
-        text = fill_placeholders(lesson.step.then, self.state, lesson.figures, lesson.output)
+        text = fill_placeholders(
+            lesson.current_step.then, self.state, lesson.figures, lesson.output
+        )
         lesson.noticed[number] = text
         if lesson.is_complete:
             self.progress.mark_done(lesson.name)
@@ -249,9 +255,9 @@ class LessonCourse:
 
     def current_task(self) -> str:
         """What the learner has to do now; "" when no step is open."""
-        if self.open is None or self.open.step is None:
+        if self.open is None or self.open.current_step is None:
             return ""
-        return self.fill_in(self.open.step.do)
+        return self.resolve_placeholders(self.open.current_step.do)
 
     def slow_step_advice(self, now_ns: int) -> str:
         """What to do when this step takes longer than usual; "" while it does not."""
@@ -267,16 +273,16 @@ class LessonCourse:
         parts.append("If nothing helps, press d and begin the lesson again.")
         return " ".join(parts)
 
-    def commands(self) -> list[str]:
+    def current_step_commands(self) -> list[str]:
         """The commands that the key x runs now, without the word kcluster. A command is left out
         while it cannot run, for example because the partition that it names has no leader."""
-        if self.open is None or self.open.step is None:
+        if self.open is None or self.open.current_step is None:
             return []
-        templates, figures = self.open.step.commands, self.open.figures
+        templates, figures = self.open.current_step.commands, self.open.figures
         filled = (fill_in_command(template, self.state, figures) for template in templates)
         return [command for command in filled if command is not None]
 
-    def fill_in(self, text: str) -> str:
+    def resolve_placeholders(self, text: str) -> str:
         """Return the text with its placeholders replaced by values from this cluster."""
         assert self.open is not None
         return fill_placeholders(text, self.state, self.open.figures, self.open.output)

@@ -28,11 +28,11 @@ from kcluster.tools.learn.conditions import (
     parse_condition,
 )
 from kcluster.tools.learn.lesson import (
-    CheckedLesson,
     Lesson,
     LessonEnding,
     LessonStep,
     OpeningQuestion,
+    ValidatedLesson,
 )
 
 SHIPPED: Final = Path(__file__).with_name("lessons")
@@ -63,7 +63,7 @@ def builtin_lessons_dir() -> Path:
     return found if name[:2].isalpha() and found.is_dir() else SHIPPED / ENGLISH
 
 
-def read_lessons(directory: Path) -> list[CheckedLesson]:
+def read_lessons(directory: Path) -> list[ValidatedLesson]:
     """The lessons of a directory. Raises UsageError when it has none, or one with a mistake."""
     try:
         paths = sorted(directory.glob("*.toml"))
@@ -75,7 +75,7 @@ def read_lessons(directory: Path) -> list[CheckedLesson]:
     return [read_lesson(path) for path in paths]
 
 
-def read_lesson(path: Path) -> CheckedLesson:
+def read_lesson(path: Path) -> ValidatedLesson:
     """Read a file. Raises UsageError that names the place of the first mistake."""
     try:
         with path.open("rb") as file:
@@ -97,7 +97,7 @@ def read_lesson(path: Path) -> CheckedLesson:
     own = [one.ran for step in conditions for one in step if isinstance(one, CommandCondition)]
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
-    return CheckedLesson(path.stem, lesson, conditions, needs_groups, own)
+    return ValidatedLesson(path.stem, lesson, conditions, needs_groups, own)
 
 
 def _lesson_error(what: str, why: str) -> UsageError:

@@ -58,7 +58,7 @@ class Lesson(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Commands that run when the lesson begins, after its topics are deleted."""
 
 
-class CheckedLesson(msgspec.Struct, frozen=True):
+class ValidatedLesson(msgspec.Struct, frozen=True):
     """A lesson that was read from its file and checked."""
 
     name: str

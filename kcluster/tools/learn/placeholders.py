@@ -25,8 +25,8 @@ from kcluster.tools.learn.conditions import (
     ClusterView,
     Figures,
     command_starts_with,
+    count_idle_members,
     high_watermark,
-    idle_members,
     lag_of,
     log_end,
 )
@@ -47,15 +47,15 @@ def _record_count(partition: PartitionStatus) -> int | None:
     return leader.log_end - leader.log_start
 
 
-def _followers(partition: PartitionStatus) -> list[int]:
+def _in_sync_followers(partition: PartitionStatus) -> list[int]:
     in_sync = [replica.broker for replica in partition.replicas if replica.broker in partition.isr]
     return [id for id in in_sync if id != partition.leader]
 
 
 OF_PARTITION: Final[Mapping[str, Callable[[PartitionStatus], Value]]] = {
     "leader": lambda part: part.leader if part.leader != NO_LEADER else None,
-    "follower": lambda part: next(iter(_followers(part)), None),
-    "followers": _followers,
+    "follower": lambda part: next(iter(_in_sync_followers(part)), None),
+    "followers": _in_sync_followers,
     "isr": lambda part: part.isr,
     "log_end": lambda part: part.leader_replica.log_end,
     "last_offset": lambda part: log_end(part) - 1,
@@ -69,7 +69,7 @@ OF_PARTITION: Final[Mapping[str, Callable[[PartitionStatus], Value]]] = {
 OF_GROUP: Final[Mapping[str, Callable[[Group], Value]]] = {
     "lag": lag_of,
     "members": lambda group: len(group.members),
-    "idle": idle_members,
+    "idle": count_idle_members,
     "committed": lambda group: sum(part.committed or 0 for part in group.partitions),
 }
 """The figures of a consumer group, such as {lag learn-slow}."""

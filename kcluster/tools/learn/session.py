@@ -62,12 +62,12 @@ class CourseSession:
             return self.course.update_groups(self._admin.describe_groups(), time.monotonic_ns())
         return None
 
-    def begin(self, name: str) -> None:
+    def begin_lesson(self, name: str) -> None:
         """Open a lesson, and wait until the cluster is ready for it."""
         before, self.commands = self.commands, CommandRunner(self._cluster)
         self.poll()
-        self.commands.prepare(self.course.begin_lesson(name), before)
-        while not self.commands.is_ready:
+        self.commands.start_setup(self.course.begin_lesson(name), before)
+        while not self.commands.is_setup_done:
             self.poll()
         self.poll()
         self.printed.clear()

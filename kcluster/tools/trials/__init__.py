@@ -4,7 +4,7 @@ The program runs twice without faults, and then once for each trial, each time o
 
 engine        runs the references and the trials in parallel: begin here
 plan          what the user has asked for, and the records of the input files
-trials        the table of trials, with all that other modules know of each
+catalog       the table of trials, with all that other modules know of each
 *_trials      the functions of the trials: which fault each triggers, and at which moment
 trial_context the steps of which trials consist: portions of the input, faults and waits
 recovery      lets the program finish after a fault, with restarts, and waits for late results

@@ -78,13 +78,13 @@ def parse_address(text: str) -> DependencyAddress:
         before, after = text[: match.start("host")], text[match.end() :]
         address = DependencyAddress(before, match["host"].strip("[]"), ":", port, after)
     else:
-        address = _parse_keywords(text)
+        address = _parse_key_value_address(text)
     if not 0 < address.port < 1 << 16:
         raise ValueError("it needs a port from 1 to 65535")
     return address
 
 
-def _parse_keywords(text: str) -> DependencyAddress:
+def _parse_key_value_address(text: str) -> DependencyAddress:
     """Read the form of libpq, `host=db port=5432`, or that of ADO.NET, `Host=db;Port=5432`."""
     rest = re.sub(_PORT_KEYWORD, "", text).lstrip("; ")
     if not (host := re.search(_HOST_KEYWORD, rest)):

@@ -51,7 +51,7 @@ def break_then_repair(run: ProgramRun) -> Iterator[None]:
         run.log_step("the command of --break has run")
         yield
         was_started = run.instance.is_started
-    run.log_progress("the command of --repair has run")
+    run.log_step_with_offsets("the command of --repair has run")
     if was_started and not run.instance.is_started:  # The repair has killed it.
         run.restart()
 

@@ -38,7 +38,7 @@ def match_dead_letters(
     }
     inputs: set[Line] = set()
     others = [*letters]
-    for features in (_field_features, _word_features):
+    for features in (_field_value_pairs, _words_in_value):
         find = _make_matcher(values, features)
         matches = [(letter, find(letter)) for letter in others]
         inputs.update(line for _, lines in matches for line in lines)
@@ -65,11 +65,11 @@ def _make_matcher(
     return find_inputs
 
 
-def _field_features(result: ResultRecord) -> set[Hashable]:
+def _field_value_pairs(result: ResultRecord) -> set[Hashable]:
     return {(name.rpartition(".")[2], value) for name, value in result.fields.items()}
 
 
-def _word_features(result: ResultRecord) -> set[Hashable]:
+def _words_in_value(result: ResultRecord) -> set[Hashable]:
     texts = [value for name, value in result.fields.items() if name.startswith("value")]
     for text in texts[:]:
         with contextlib.suppress(ValueError):  # Go and Jackson write bytes in base64.

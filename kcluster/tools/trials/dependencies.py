@@ -29,7 +29,7 @@ BREAK: Final = "--break"
 _LOCAL: Final = ("localhost", *addresses.LOOPBACK)
 
 
-class DependencyAccess(enum.Enum):
+class DependencyFaultMethod(enum.Enum):
     """The way in which a trial makes a dependency fail: through a TCP or HTTP relay, or with
     commands."""
 
@@ -108,12 +108,12 @@ class DependencyRelays(contextlib.ExitStack[None]):
         """The relays of the last instance of the program."""
 
     @property
-    def variables(self) -> dict[str, str]:
+    def real_address_variables(self) -> dict[str, str]:
         """The variables with the real addresses."""
         return {name[1:]: text for name, text in self._real.items()}
 
     @property
-    def requests(self) -> int:
+    def request_count(self) -> int:
         return sum(relay.requests for relay in self.relays.values())
 
     def add_relays(self) -> dict[str, str]:
@@ -132,7 +132,7 @@ class DependencyRelays(contextlib.ExitStack[None]):
             name[1:]: relay.address.via_relay(relay.port) for name, relay in self.relays.items()
         }
 
-    def check(self) -> None:
+    def check_health(self) -> None:
         """Raises Unhealthy if a dependency does not work, although no trial has made it fail."""
         for name, relay in self.relays.items():
             if relay.error:
@@ -143,12 +143,15 @@ class DependencyRelays(contextlib.ExitStack[None]):
                 what = f"the requests to {name} are larger than {BYTES_MAX >> 20} MiB"
                 raise Unhealthy(what, "", "fewer records in the input")
 
-    def used_dependencies(self) -> Iterator[tuple[str, DependencyAccess]]:
+    def used_dependencies(self) -> Iterator[tuple[str, DependencyFaultMethod]]:
         """Yield the name and the kind of relay of each dependency that the program has used. Raises
         Unhealthy if it has not used one that the user has named."""
         for name, relay in self.relays.items():
             if relay.requests:
-                yield name, DependencyAccess.HTTP if relay.is_http else DependencyAccess.TCP
+                yield (
+                    name,
+                    DependencyFaultMethod.HTTP if relay.is_http else DependencyFaultMethod.TCP,
+                )
             elif name in self._named:
                 raise Unhealthy(
                     f"the program has sent nothing to {name} without a fault",

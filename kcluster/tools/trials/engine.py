@@ -24,7 +24,7 @@ import psutil
 from msgspec.structs import replace
 
 from kcluster.basics.model import join_with_and, printable, similar_names
-from kcluster.client.arguments import ArgumentChecker
+from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import Cluster
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, KclusterError, TimedOut, Unhealthy
@@ -33,9 +33,10 @@ from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.trials import dead_letters, dependencies, report_formats, verdict
 from kcluster.tools.trials.addresses import without_passwords
+from kcluster.tools.trials.catalog import NAMES, ROWS, TrialSpec
 from kcluster.tools.trials.feeders import CommandFeeder
 from kcluster.tools.trials.plan import Line, TrialPlan, read_input_file
-from kcluster.tools.trials.recovery import ProgramRecovery, TrialResult
+from kcluster.tools.trials.recovery import ProgramRecovery, RawTrialResult
 from kcluster.tools.trials.reference_runs import (
     FAULT_BEGINS,
     FAULT_ENDS,
@@ -49,7 +50,6 @@ from kcluster.tools.trials.report import Report, TrialReport
 from kcluster.tools.trials.results import ResultRecord
 from kcluster.tools.trials.run import CONFIG, POLL_S, ProgramExited, SharedSetup, open_run
 from kcluster.tools.trials.trial_context import FaultNotTriggered, TrialContext, TrialNotApplicable
-from kcluster.tools.trials.trials import NAMES, ROWS, TrialSpec
 from kcluster.world import platform
 
 T = TypeVar("T")
@@ -88,7 +88,7 @@ class TrialRunner(msgspec.Struct):
                 self._partial_results[key] = run_reference(self.setup, 0, lines).results
         return self._partial_results[key]
 
-    def run_all(self, trials: Sequence[TrialSpec], jobs: int) -> list[TrialResult]:
+    def run_all(self, trials: Sequence[TrialSpec], jobs: int) -> list[RawTrialResult]:
         """Run the trials, up to `jobs` in parallel. Trials of `--break` run one at a time, because
         that command may break something for all runs."""
         alone = [trial for trial in trials if trial.output == dependencies.BREAK]
@@ -102,28 +102,34 @@ class TrialRunner(msgspec.Struct):
                 tried += _run_in_parallel(self.setup, calls, at_once)
         return sorted(tried, key=lambda one: trials.index(one.trial))
 
-    def run_trial(self, trial: TrialSpec) -> TrialResult:
+    def run_trial(self, trial: TrialSpec) -> RawTrialResult:
         report = TrialReport(
             trial.name, trial.about, "same", topic=trial.output, variant=trial.variant
         )
         try:
             trial.check_applies(self.setup, self.reference)
-            portions = self._divide_input(trial)
+            portions = self._split_input_around_fault(trial)
             try:
                 tried = self._run_attempt(trial, report, portions, is_second_try=False)
             except (FaultNotTriggered, ProgramExited):
                 tried = self._run_attempt(trial, report, portions, is_second_try=True)
         except TrialNotApplicable as error:
-            return TrialResult(trial, replace(report, outcome="not-applicable", reason=str(error)))
+            return RawTrialResult(
+                trial, replace(report, outcome="not-applicable", reason=str(error))
+            )
         except TrialInconclusive as error:
-            tried = TrialResult(trial, replace(report, outcome="inconclusive", reason=str(error)))
+            tried = RawTrialResult(
+                trial, replace(report, outcome="inconclusive", reason=str(error))
+            )
         except (FaultNotTriggered, ProgramExited) as error:
-            tried = TrialResult(trial, replace(report, outcome="not-provoked", reason=str(error)))
+            tried = RawTrialResult(
+                trial, replace(report, outcome="not-provoked", reason=str(error))
+            )
         report = verdict.make_trial_report(self.setup, self.reference, tried)
         self.setup.on_progress(f"{tried.title}: {report_formats.describe_outcome(report)}")
         return tried
 
-    def _divide_input(self, trial: TrialSpec) -> InputPhases:
+    def _split_input_around_fault(self, trial: TrialSpec) -> InputPhases:
         """Divide the input into the records before, during and after the fault, so that losing
         those during the fault would change the results. Raises TrialInconclusive if this input
         cannot be divided like that."""
@@ -146,24 +152,27 @@ class TrialRunner(msgspec.Struct):
         # Find the last record that changes the results: look back in growing steps, and bisect.
         lines = before + portion(FAULT_BEGINS, 1)
 
-        def is_complete(count: int) -> bool:
+        def prefix_gives_all_results(count: int) -> bool:
             return not reference.differs(self.fault_free_results(lines[:count]), watched)
 
         low, high, step = len(lines) - 1, len(lines), 1
-        while is_complete(low):
+        while prefix_gives_all_results(low):
             if low == len(before):
                 raise TrialInconclusive(f"a loss of all but the first fifth of the records {blind}")
             low, high, step = max(low - step, len(before)), low, 2 * step
-        last = bisect.bisect_left(range(high), True, low + 1, key=is_complete) - 1
+        last = bisect.bisect_left(range(high), True, low + 1, key=prefix_gives_all_results) - 1
         return InputPhases(lines[:last], [lines[last]], [], is_single=True)
 
     def _run_attempt(
         self, trial: TrialSpec, report: TrialReport, portions: InputPhases, *, is_second_try: bool
-    ) -> TrialResult:
-        tried, given = TrialResult(trial, report), portions.before + portions.under + portions.after
+    ) -> RawTrialResult:
+        tried, given = (
+            RawTrialResult(trial, report),
+            portions.before + portions.under + portions.after,
+        )
         if trial.surplus:
             given = portions.before + portions.after
-        if len(given) < self.setup.record_count:
+        if len(given) < self.setup.input_record_count:
             tried.expected = self.fault_free_results(given)
         if portions.is_single:
             tried.before = self.fault_free_results(portions.before)
@@ -174,7 +183,7 @@ class TrialRunner(msgspec.Struct):
             tried.demanded = self.fault_free_results(required)
         elif tried.results_under_fault is not None:
             so_far = portions.before + portions.under
-            is_all = len(so_far) == self.setup.record_count
+            is_all = len(so_far) == self.setup.input_record_count
             expected = self.reference.first.results if is_all else self.fault_free_results(so_far)
             if self.reference.has_expected_results(tried.results_under_fault, expected):
                 raise TrialInconclusive(
@@ -185,7 +194,7 @@ class TrialRunner(msgspec.Struct):
 
 
 def _run_on_cluster(
-    runner: TrialRunner, portions: InputPhases, tried: TrialResult, *, is_second_try: bool
+    runner: TrialRunner, portions: InputPhases, tried: RawTrialResult, *, is_second_try: bool
 ) -> set[Line]:
     """Run a trial on a new cluster, and fill in `tried`. Returns the inputs of `--feed` that the
     program has not acknowledged."""
@@ -196,9 +205,9 @@ def _run_on_cluster(
         stage = TrialContext(run, reference, portions, output, is_second_try)
         trial.trigger(stage)
         if stage.input_after_fault and not stage.is_rest_sent:
-            run.send(stage.input_after_fault, is_last=True)
+            run.send_input(stage.input_after_fault, is_last=True)
         ProgramRecovery(stage, tried).finish_and_collect()
-        run.log_progress("the trial ends")
+        run.log_step_with_offsets("the trial ends")
         kept = run.cluster.name if is_kept else ""
         tried.report = replace(
             tried.report,
@@ -232,15 +241,15 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
     raise kind(printable(report_formats.conclusion(report)), why)
 
 
-def _describe_cluster(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:
+def _make_cluster_spec(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:
     """Describe the cluster of each run. The inputs replace the file's records of their topics."""
     checker = ArgumentChecker(Cluster.__init__, "Cluster", has_self=True)
     _, options = checker.convert_all((), {**plan.cluster})
     options |= {"topics": [*map(parse_topic_option, options.get("topics", ())), *plan.topics]}
     options |= {"name": f"test-app-{os.getpid()}", "directory": None, "warn": warn}
     options.pop("metrics", None)
-    description = ClusterSpec(reader="run", **options).with_safe_defaults(**CONFIG)
-    description.records.update({topic: [] for topic in (*plan.inputs, *plan.lookups)})
+    description = ClusterSpec(reader="run", **options).with_min_isr_and_defaults(**CONFIG)
+    description.seed_records.update({topic: [] for topic in (*plan.inputs, *plan.lookups)})
     return description
 
 
@@ -251,7 +260,7 @@ def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) 
     plan.check()
     names = dict.fromkeys(map(_parse_trial_name, plan.trials or NAMES))
     chosen = [row for name in names for row in ROWS if row.name == name]
-    description = _describe_cluster(plan, on_progress)
+    description = _make_cluster_spec(plan, on_progress)
     setup = SharedSetup(
         plan,
         [read_input_file("" if plan.feed else topic, file) for topic, file in plan.inputs.items()],
@@ -270,11 +279,11 @@ def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) 
     report = Report(verdict="incomplete", expect=plan.expect, program=program)
     try:
         on_progress("running the program twice without faults")
-        runs, is_alone = _run_references(setup)
+        runs, is_alone = _run_without_faults(setup)
         reference = build_baseline(setup, runs)
         report = verdict.with_baseline(report, setup, reference)
         jobs = 1 if is_alone else _max_parallel_runs(setup, reference.first)
-        trials = [run for trial in chosen for run in trial.expand_runs(reference)]
+        trials = [run for trial in chosen for run in trial.expand_per_target(reference)]
         tried = TrialRunner(setup, reference).run_all(trials, jobs)
         if any(verdict.needs_third_reference(reference, one) for one in tried):
             on_progress("some values are new; running the program once more without faults")
@@ -284,7 +293,7 @@ def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) 
         # Of two runs of a trial, only the one that is reported keeps its cluster.
         kept = {trial.cluster for trial in report.trials}
         for name in {one.report.cluster for one in tried} - kept - {""}:
-            Workdir.claim(name).purge()
+            Workdir.lock_and_load(name).purge()
     except (Unhealthy, TimedOut) as error:
         problem = "\n".join(filter(None, (error.what, error.why)))
         report = replace(report, problem=problem, hint=error.hint)
@@ -337,7 +346,7 @@ def _run_in_parallel(setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs:
     return [future.result() for future in futures]
 
 
-def _run_references(setup: SharedSetup) -> tuple[list[ReferenceRun], bool]:
+def _run_without_faults(setup: SharedSetup) -> tuple[list[ReferenceRun], bool]:
     """Run the program twice without faults. Return both runs, and whether they could only run one
     after the other, for example because the program listens on a fixed port."""
     is_alone = _max_parallel_runs(setup) == 1

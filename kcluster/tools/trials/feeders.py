@@ -66,10 +66,10 @@ class TopicFeeder:
         self.has_group = False
         """Whether a group has assigned some of the input to the program."""
         self.skips_partitions = False
-        """Whether the last call of `why_not_ready` has found that the program assigns its
+        """Whether the last call of `why_not_consuming` has found that the program assigns its
         partitions itself, and fetches only some of them."""
 
-    def skip_offsets(self) -> None:
+    def shift_start_offsets(self) -> None:
         """Advance the input partitions by a few offsets before any input is written. This reveals
         the fields of results that only copy an offset, because they then differ between runs."""
         partitions = [*self.offsets]
@@ -118,7 +118,7 @@ class TopicFeeder:
             self.offsets[tp].add(offset)
         return written
 
-    def refresh(self) -> None:
+    def refresh_progress(self) -> None:
         """Read the program's groups and their committed offsets again. A program may take a new
         group at each start, so groups without members count only if no group has any."""
         groups = self._cluster.own_admin.describe_groups()
@@ -132,7 +132,7 @@ class TopicFeeder:
                 highest = max(part.committed or -1, before.get((group.group, tp), -1))
                 self.position[group.group, tp] = min(highest, self._ends.get(tp, sys.maxsize))
 
-    def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
+    def why_not_consuming(self, clients: dict[int, list[ClientConnection]]) -> str:
         """Return why the program does not read all input partitions yet, or "" if it does. A
         program that begins at the end of the log would not see what is written earlier."""
         self.skips_partitions = False
@@ -165,17 +165,19 @@ class TopicFeeder:
         return any(offset > 0 for offset in self.position.values())
 
     @property
-    def position_text(self) -> str:
+    def progress_text(self) -> str:
         own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in self._ends]
         places = [f"{tp} at {max(offset, 0)} of {self._ends[tp]}" for tp, offset in own]
         return join_truncated(places, PLACES_NAMED) or "nothing"
 
-    def _has_committed(self, least: dict[TopicPartition, int]) -> bool:
-        own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in least]
-        return {tp for tp, _ in own} == least.keys() and all(at >= least[tp] for tp, at in own)
+    def _has_committed(self, min_offsets: dict[TopicPartition, int]) -> bool:
+        own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in min_offsets]
+        return {tp for tp, _ in own} == min_offsets.keys() and all(
+            at >= min_offsets[tp] for tp, at in own
+        )
 
     @property
-    def is_confirmed(self) -> bool:
+    def is_all_consumed(self) -> bool:
         """Whether all input is committed, and so is what the program has written for itself, as to
         a repartition topic or to its own input."""
         for group in self.groups:
@@ -187,13 +189,13 @@ class TopicFeeder:
         return self._has_committed(self._ends)
 
     @property
-    def has_read_all(self) -> bool:
+    def has_no_lag(self) -> bool:
         """Whether the program has committed all records, also aborted ones. A marker may follow."""
         lags = [part.lag for group in self.groups for part in group.partitions]
         return all(lag is None or lag <= 1 for lag in lags)
 
     @property
-    def is_nearly_confirmed(self) -> bool:
+    def is_nearly_consumed(self) -> bool:
         """Whether the program has committed at least one of the most recently sent records in each
         partition, or no commits are expected. Some programs never commit the very last records."""
         least = {tp: first + 1 for tp, first in self._firsts.items()}
@@ -252,25 +254,25 @@ class CommandFeeder:
             self.position += 1
             return
 
-    def refresh(self) -> None:
+    def refresh_progress(self) -> None:
         """Do nothing, because the feeder's thread keeps the position up to date."""
 
-    def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
+    def why_not_consuming(self, clients: dict[int, list[ClientConnection]]) -> str:
         return ""
 
     @property
-    def position_text(self) -> str:
+    def progress_text(self) -> str:
         return f"{len(self.acknowledged)} of {len(self._queued)} inputs"
 
     @property
-    def is_confirmed(self) -> bool:
+    def is_all_consumed(self) -> bool:
         """Whether the command of `--feed` has finished for all queued inputs, with or without
         success."""
         return not self._queued or self._queued[-1].done()
 
     @property
-    def is_nearly_confirmed(self) -> bool:
-        return self.is_confirmed
+    def is_nearly_consumed(self) -> bool:
+        return self.is_all_consumed
 
     def close(self) -> None:
         """Stop feeding. A command that still runs is ended together with the programs."""

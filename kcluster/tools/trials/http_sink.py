@@ -101,7 +101,7 @@ class _SinkHandler(http.server.BaseHTTPRequestHandler):
     def log_message(self, format: str, *args: Any) -> None:
         """The sink prints nothing."""
 
-    def _respond(self) -> None:
+    def _store_and_respond(self) -> None:
         try:
             self.server.reserve_bytes(REQUEST_BYTES + len(self.path))
             body = b"".join(self._read_body())
@@ -115,7 +115,7 @@ class _SinkHandler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(b"" if self.command == "HEAD" else b"{}")
 
-    do_GET = do_HEAD = do_OPTIONS = do_POST = do_PUT = do_PATCH = do_DELETE = _respond  # noqa: N815
+    do_GET = do_HEAD = do_OPTIONS = do_POST = do_PUT = do_PATCH = do_DELETE = _store_and_respond  # noqa: N815
 
     def _read_body(self) -> Iterator[bytes]:
         """Yield the request's body in chunks. Raises ValueError if it is malformed, incomplete or

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.errors import Unhealthy
-from kcluster.processes.programs import ProgramRunner, shell_exit_code
+from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
 from kcluster.tools.trials.addresses import without_passwords
 
 OUTPUT_BYTES: Final = 4_000
@@ -96,7 +96,7 @@ class ProgramInstance:
         """Run a shell command with the directory and the variables of the instance, and `more`
         variables. Returns its output. Raises Unhealthy when it fails."""
         try:
-            done = self._programs.run(
+            done = self._programs.run_shell_command(
                 command, self.environment | more, cwd=self.directory, input=text, timeout=timeout
             )
         except subprocess.TimeoutExpired:

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.tools.trials.catalog import TrialSpec
 from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.results import (
@@ -22,7 +23,6 @@ from kcluster.tools.trials.results import (
 )
 from kcluster.tools.trials.run import QUIET_S
 from kcluster.tools.trials.trial_context import TrialContext
-from kcluster.tools.trials.trials import TrialSpec
 
 EXITS_MAX: Final = 3
 """A program that exits this often in one trial is in a crash loop."""
@@ -32,7 +32,7 @@ LATE_S: Final = 30
 see whether a program has an outbox, or a queue of retries."""
 
 
-class TrialResult(msgspec.Struct):
+class RawTrialResult(msgspec.Struct):
     """The results of one trial, before they are compared with those without faults."""
 
     trial: TrialSpec
@@ -67,13 +67,13 @@ class TrialResult(msgspec.Struct):
         if self.expected is not None:
             output = output.with_results(self.expected.get(output.name, []))
         if self.before is not None:
-            output = output.after_single_record(self.before.get(output.name, []))
+            output = output.for_single_record_trial(self.before.get(output.name, []))
         return output
 
 
 class ProgramRecovery(msgspec.Struct):
     stage: TrialContext
-    tried: TrialResult
+    tried: RawTrialResult
 
     def finish_and_collect(self) -> None:
         """Let the program finish, and record its results and whether it was stuck or could not
@@ -83,15 +83,17 @@ class ProgramRecovery(msgspec.Struct):
         needs_last_commit = run.feeder.expects_commits and not self.stage.portions.after
         if self.stage.portions.is_single:
             run.feeder.expects_commits = False  # Some programs never commit their last record.
-        if not self._await_end(2 * QUIET_S) or self._read_and_compare() <= {FindingKind.DUPLICATES}:
+        if not self._await_done_with_restarts(2 * QUIET_S) or self._read_and_compare() <= {
+            FindingKind.DUPLICATES
+        }:
             return
-        if not (self._await_end(2 * settle) and self._await_late_results()):
+        if not (self._await_done_with_restarts(2 * settle) and self._await_late_results()):
             return
         printed = run.instance.output_tail()
         for instance in run.instances:
             instance.terminate()
         run.expire_client_sessions()
-        run.refresh()
+        run.refresh_progress()
         if FindingKind.LOST not in self._read_and_compare():
             return
         run.restart()
@@ -99,10 +101,10 @@ class ProgramRecovery(msgspec.Struct):
         stuck = ResultDifference(FindingKind.STUCK, "", 0, printed)
         if FindingKind.LOST not in self._read_and_compare():
             self.tried.stall = stuck
-        elif needs_last_commit and not run.feeder.is_confirmed:
+        elif needs_last_commit and not run.feeder.is_all_consumed:
             self.tried.unfinished = stuck
 
-    def _await_end(self, quiet_s: float) -> bool:
+    def _await_done_with_restarts(self, quiet_s: float) -> bool:
         """Wait for the program to finish, and restart it if it exits or is stuck. Return whether it
         finished."""
         run, tried = self.stage.run, self.tried
@@ -131,7 +133,7 @@ class ProgramRecovery(msgspec.Struct):
         deadline_s = time.monotonic() + late_s
         while time.monotonic() < deadline_s and FindingKind.LOST in self._read_and_compare():
             run.wait(bool, min(run.plan.settle, LATE_S), "results that are missing")
-            if not self._await_end(run.plan.settle):
+            if not self._await_done_with_restarts(run.plan.settle):
                 return False
         return True
 

@@ -17,7 +17,7 @@ import msgspec
 from kcluster.basics.model import TopicPartition, join_truncated
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.causes import ClientProfile
-from kcluster.tools.trials.dependencies import BREAK, DependencyAccess
+from kcluster.tools.trials.dependencies import BREAK, DependencyFaultMethod
 from kcluster.tools.trials.feeders import CommandFeeder, TopicFeeder
 from kcluster.tools.trials.plan import Line, TrialPlan
 from kcluster.tools.trials.results import (
@@ -32,8 +32,8 @@ from kcluster.tools.trials.run import (
     STATE,
     ProgramRun,
     SharedSetup,
+    dirty_database_error,
     open_run,
-    stale_state_error,
 )
 
 BORDERS: Final = (0.2, 0.55, 0.35)
@@ -76,7 +76,7 @@ class ReferenceRun(msgspec.Struct, frozen=True):
     written: list[str] = []
     """All topics with results, also those that are not compared."""
     commits: bool = True
-    dependencies: dict[str, DependencyAccess] = {}
+    dependencies: dict[str, DependencyFaultMethod] = {}
     """The dependencies that the program uses."""
 
 
@@ -90,7 +90,7 @@ class Baseline(msgspec.Struct, frozen=True):
     because its duplicate equals the lost result."""
 
     @property
-    def topics(self) -> list[str]:
+    def output_topics(self) -> list[str]:
         """The output topics, those with the most results first."""
         topics = {tp.topic for tp in self.first.ends}
         names = [output.name for output in self.outputs if output.name in topics]
@@ -99,13 +99,13 @@ class Baseline(msgspec.Struct, frozen=True):
     @property
     def main_output(self) -> str:
         """The topic with the most results, or else the state, or else an HTTP sink."""
-        return next(iter(self.topics), self.outputs[-1].name)
+        return next(iter(self.output_topics), self.outputs[-1].name)
 
     def differs(self, results: Mapping[str, list[ResultRecord]], names: Container[str]) -> bool:
         """Whether `results` differ from the fault-free results of the whole input, in one of the
         outputs in `names`."""
         return any(
-            output.compared_signatures(results) != output.signatures(output.results)
+            output.count_run_by_fields(results) != output.count_by_fields(output.results)
             for output in self.outputs
             if output.name in names
         )
@@ -115,7 +115,7 @@ class Baseline(msgspec.Struct, frozen=True):
     ) -> bool:
         """Whether these results are the expected ones, apart from repetitions."""
         for output in self.outputs:
-            actual, wanted = map(output.compared_signatures, (results, expected))
+            actual, wanted = map(output.count_run_by_fields, (results, expected))
             if wanted - actual or actual.keys() - wanted.keys():
                 return False
         return True
@@ -134,25 +134,25 @@ def run_reference(
     with open_run(setup, "reference", "without faults") as run:
         feeder = run.feeder
         if number and isinstance(feeder, TopicFeeder):
-            feeder.skip_offsets()
+            feeder.shift_start_offsets()
         run.start_first_time()
         run.check_database_is_clean()
         early_results, commit_s = {}, 0.0
         if input_lines is None:
-            run.send(run.encoded_records(setup.input_slice(0, BORDERS[number])))
+            run.send_input(run.encoded_records(setup.input_slice(0, BORDERS[number])))
             _await_first_commit(run)
             # The program has just committed, so the next commit shows its interval.
             committed_s, position = time.monotonic(), feeder.position
             early_results = {name: run.results_so_far(name) for name in _output_names(run)}
-            run.send(run.encoded_records(setup.input_slice(BORDERS[number], 1)))
+            run.send_input(run.encoded_records(setup.input_slice(BORDERS[number], 1)))
             if feeder.has_commits:
-                _wait_or_fail(run, lambda: feeder.position != position or feeder.is_confirmed)
+                _wait_or_fail(run, lambda: feeder.position != position or feeder.is_all_consumed)
             commit_s = time.monotonic() - committed_s
             setup.commit_s = max(setup.commit_s, commit_s)
         else:
-            run.send(run.encoded_records(input_lines))
+            run.send_input(run.encoded_records(input_lines))
         _wait_or_fail(run, lambda: run.is_done(setup.plan.settle))
-        if run.plan.state and run.dependencies.requests:
+        if run.plan.state and run.dependencies.request_count:
             _await_stable_database(run)
         if isinstance(feeder, CommandFeeder) and len(feeder.acknowledged) < feeder.position:
             what = "the program does not acknowledge each input without a fault"
@@ -170,8 +170,9 @@ def run_reference(
             feeder.has_group,
             early_results,
             _written_topics(run),
-            run.commits or feeder.is_confirmed,  # Its first commit may have come late.
-            dependencies | ({BREAK: DependencyAccess.COMMANDS} if run.plan.break_command else {}),
+            run.commits or feeder.is_all_consumed,  # Its first commit may have come late.
+            dependencies
+            | ({BREAK: DependencyFaultMethod.COMMANDS} if run.plan.break_command else {}),
         )
 
 
@@ -182,14 +183,14 @@ def _await_first_commit(run: ProgramRun) -> None:
     setup, feeder = run.setup, run.feeder
     probe_s = max(COMMIT_PROBE_S, setup.plan.settle)
 
-    def is_over() -> bool:
+    def has_committed_or_never_will() -> bool:
         if setup.is_job:
             return (run.instance.exit_code == 0 and not feeder.has_commits) or run.is_done(QUIET_S)
-        never_commits = not (feeder.has_group or feeder.has_commits) and run.quiet_s >= probe_s
-        return never_commits or (feeder.has_commits and feeder.is_nearly_confirmed)
+        never_commits = not (feeder.has_group or feeder.has_commits) and run.idle_s >= probe_s
+        return never_commits or (feeder.has_commits and feeder.is_nearly_consumed)
 
-    is_confirmed = run.wait(is_over)
-    run.refresh()
+    is_confirmed = run.wait(has_committed_or_never_will)
+    run.refresh_progress()
     is_working = run.instance.exit_code == (0 if setup.is_job else None)
     has_results = _written_topics(run) or run.plan.state or run.plan.http_sinks
     if is_working and not feeder.has_commits and has_results:
@@ -205,9 +206,9 @@ def _await_stable_database(run: ProgramRun) -> None:
     checks."""
     deadline_s = time.monotonic() + run.plan.timeout
     while time.monotonic() < deadline_s:
-        requests, state = run.dependencies.requests, run.read_results(STATE)
+        requests, state = run.dependencies.request_count, run.read_results(STATE)
         run.sleep_until(bool, run.plan.settle / 2, "the last results")
-        if run.dependencies.requests == requests or run.read_results(STATE) == state:
+        if run.dependencies.request_count == requests or run.read_results(STATE) == state:
             return
 
 
@@ -220,7 +221,7 @@ def _stalled_error(run: ProgramRun) -> Unhealthy:
     feeder = run.feeder
     if isinstance(feeder, CommandFeeder) and not feeder.acknowledged:
         return run.failure_error(feeder.refusal)
-    if not feeder.is_nearly_confirmed:
+    if not feeder.is_nearly_consumed:
         return run.unfinished_input_error()
     if run.setup.is_job:
         return run.failure_error("the job has not exited")
@@ -229,7 +230,9 @@ def _stalled_error(run: ProgramRun) -> Unhealthy:
 
 def _written_topics(run: ProgramRun) -> list[str]:
     """The topics to which the program has written results."""
-    counts = Counter({topic: -len(given) for topic, given in run.setup.description.records.items()})
+    counts = Counter(
+        {topic: -len(given) for topic, given in run.setup.description.seed_records.items()}
+    )
     for tp, end in run.ends.items():
         counts[tp.topic] += end
     return sorted(topic for topic in +counts if not run.is_library_topic(topic))
@@ -267,9 +270,9 @@ def build_baseline(setup: SharedSetup, runs: Sequence[ReferenceRun]) -> Baseline
         for name in names
     ]
     for output in outputs:
-        before = output.signatures(setup.first_state or ())
-        if output.name == STATE and before == output.signatures(output.results):
-            raise stale_state_error()
+        before = output.count_by_fields(setup.first_state or ())
+        if output.name == STATE and before == output.count_by_fields(output.results):
+            raise dirty_database_error()
     setup.commits = any(run.commits for run in runs)
     if not setup.commits and names == [STATE] and not first.dependencies:
         raise Unhealthy(
@@ -277,17 +280,19 @@ def build_baseline(setup: SharedSetup, runs: Sequence[ReferenceRun]) -> Baseline
             "so the brokers cannot see when it stores a result, which is when a fault has to come",
             "--dependency NAME, with which kcluster sees the requests to the database",
         )
-    outputs = [_add_row_history(output, runs) for output in outputs]
+    outputs = [_with_learned_row_trends(output, runs) for output in outputs]
     covering = {
         output.name
         for output in outputs
         if output.by_last_value or output.trends or not output.has_distinct_results
-        or (output.name == STATE and len(output.results) < setup.record_count)
+        or (output.name == STATE and len(output.results) < setup.input_record_count)
     }  # fmt: skip
     return Baseline(first, outputs, frozenset(covering))
 
 
-def _add_row_history(output: ExpectedOutput, runs: Sequence[ReferenceRun]) -> ExpectedOutput:
+def _with_learned_row_trends(
+    output: ExpectedOutput, runs: Sequence[ReferenceRun]
+) -> ExpectedOutput:
     if output.by_last_value:
         return with_row_trends(output, [runs[0].results[output.name]])
     if output.name != STATE:

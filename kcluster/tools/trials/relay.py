@@ -74,7 +74,7 @@ class TcpRelay:
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="relay", daemon=True)
         self._thread.start()
-        self.recover()
+        self.end_failure()
 
     @contextlib.contextmanager
     def inject_failure(
@@ -86,9 +86,9 @@ class TcpRelay:
         try:
             yield
         finally:
-            self.recover()
+            self.end_failure()
 
-    def recover(self, still_held: int = 0) -> bool:
+    def end_failure(self, still_held: int = 0) -> bool:
         """End the injected failure, and forward the requests that the relay has delayed, except for
         the first `still_held` of them. Return whether any request was forwarded."""
 

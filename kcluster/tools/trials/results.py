@@ -144,21 +144,23 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
     """(row, field, amount) for each number that the single record of a trial changes. A total that
     equals its amount has forgotten all earlier input."""
 
-    def signature(self, result: ResultRecord) -> ComparedFields:
+    def compared_fields(self, result: ResultRecord) -> ComparedFields:
         return frozenset(item for item in result.fields.items() if item[0] in self.stable)
 
     def row_identity(self, result: ResultRecord) -> object:
         """Return what identifies the row that a result is a version of: its key, or the fields that
         later input does not change."""
         if self.trends and not self.by_last_value:
-            return frozenset(item for item in self.signature(result) if item[0] not in self.trends)
+            return frozenset(
+                item for item in self.compared_fields(result) if item[0] not in self.trends
+            )
         return result.key if "key" in self.stable else None
 
-    def is_behind(self, result: ResultRecord, wanted: ResultRecord) -> bool:
+    def is_older_version(self, result: ResultRecord, wanted: ResultRecord) -> bool:
         """Whether `result` is an older version of the row `wanted`, which means that some input was
         lost."""
         row = self.row_identity(result)
-        return self.signature(result) in self.earlier or any(
+        return self.compared_fields(result) in self.earlier or any(
             (row, field, _numeric_field(result, field)) in self.increments
             or trend * _change_direction(result, wanted, field) > 0
             for field, trend in self.trends.items()
@@ -168,12 +170,12 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         """Return this output with the results that a reference run has for another input."""
         return replace(self, results=_last_values(results) if self.by_last_value else results)
 
-    def after_single_record(self, before: list[ResultRecord]) -> ExpectedOutput:
+    def for_single_record_trial(self, before: list[ResultRecord]) -> ExpectedOutput:
         """Return the expected output for a trial that sends a single record during the fault.
         `before` has the results without that record, so a row that still has its value from
         `before` has lost the record."""
         before = self.with_results(before).results
-        earlier = self.signatures(before).keys() - self.signatures(self.results).keys()
+        earlier = self.count_by_fields(before).keys() - self.count_by_fields(self.results).keys()
         output = with_row_trends(self, [before, self.results])
         old = {output.row_identity(result): result for result in before}
         increments = {
@@ -188,19 +190,21 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         }
         return replace(output, earlier=frozenset(earlier), increments=frozenset(increments))
 
-    def signatures(self, results: Iterable[ResultRecord]) -> Counter[ComparedFields]:
-        return Counter(map(self.signature, results))
+    def count_by_fields(self, results: Iterable[ResultRecord]) -> Counter[ComparedFields]:
+        return Counter(map(self.compared_fields, results))
 
-    def compared_signatures(
+    def count_run_by_fields(
         self, by_output: Mapping[str, list[ResultRecord]]
     ) -> Counter[ComparedFields]:
         """Return the signatures that are compared of the results that a run has in this output."""
-        return self.signatures(self.with_results(by_output.get(self.name, [])).results)
+        return self.count_by_fields(self.with_results(by_output.get(self.name, [])).results)
 
     def sequences_by_key(
         self, results: Iterable[ResultRecord]
     ) -> dict[str | None, list[ComparedFields]]:
-        return {key: [*map(self.signature, own)] for key, own in _group_by_key(results).items()}
+        return {
+            key: [*map(self.compared_fields, own)] for key, own in _group_by_key(results).items()
+        }
 
     def describe_difference(self, one: ResultRecord, word: str, other: ResultRecord) -> str:
         """Describe two results with the same key by the first fields in which they differ."""
@@ -221,7 +225,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
     def has_distinct_results(self) -> bool:
         """Whether nearly all results differ from each other, so that the duplicate of one cannot
         hide the loss of another."""
-        return len(self.signatures(self.results)) >= DISTINCT * len(self.results)
+        return len(self.count_by_fields(self.results)) >= DISTINCT * len(self.results)
 
 
 # --- learning from the references -----------------------------------------------------------
@@ -240,22 +244,24 @@ def infer_expected_output(
     fields count as varying."""
     ignored = ignored & {field for result in references[0] for field in result.fields}
 
-    def make_output(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> ExpectedOutput:
+    def expected_output_from_runs(
+        runs: Sequence[list[ResultRecord]], *, with_keys: bool
+    ) -> ExpectedOutput:
         varying = _varying_fields(runs, with_keys=with_keys) | ignored
         stable = frozenset(field for result in runs[0] for field in result.fields) - varying
         return ExpectedOutput(name, runs[0], stable, sorted(varying), by_last_value=False)
 
-    whole = make_output(references, with_keys=False)
+    whole = expected_output_from_runs(references, with_keys=False)
     if not _runs_agree(whole, references):
         # A counter of the process has the same values in each run, but with other keys.
-        keyed = make_output(references, with_keys=True)
+        keyed = expected_output_from_runs(references, with_keys=True)
         whole = keyed if keyed.has_distinct_results and _runs_agree(keyed, references) else whole
     agree = _runs_agree(whole, references)
-    has_keys = all(map(_has_keys, references))
+    has_keys = all(map(_is_partitioned_by_key, references))
     is_whole_comparable = agree and (whole.has_distinct_results or not whole.varying)
     if has_keys and (by_last_value or not is_whole_comparable):
         lasts = [_last_values(results) for results in references]
-        last = replace(make_output(lasts, with_keys=True), by_last_value=True)
+        last = replace(expected_output_from_runs(lasts, with_keys=True), by_last_value=True)
         if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):
             return last
     if by_last_value and not has_keys:
@@ -283,11 +289,12 @@ def with_row_trends(
     """Return the output with what `history` shows about its rows: which fields later input changes,
     and in which direction. `history` has the results after more and more input. For an output that
     is compared by last values, it may have all values that each key had."""
-    final = Counter(item for result in output.results for item in output.signature(result))
+    final = Counter(item for result in output.results for item in output.compared_fields(result))
     changing = {
         field
         for results in history
-        for field, _ in Counter(item for one in results for item in output.signature(one)) - final
+        for field, _ in Counter(item for one in results for item in output.compared_fields(one))
+        - final
     }
     output = replace(output, trends=dict.fromkeys(changing, 0))
     if len({*map(output.row_identity, output.results)}) < len(output.results):
@@ -301,7 +308,7 @@ def with_row_trends(
     # A duplicate can bring a number back to an earlier value, but not a text.
     texts = [field for field in changing if not any(directions[field])]
     earlier = {
-        output.signature(result)
+        output.compared_fields(result)
         for own in values.values()
         for result in own
         if any(result.fields.get(field) != own[-1].fields.get(field) for field in texts)
@@ -326,7 +333,7 @@ def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord
     fault-free runs, while the last value of each key agrees. If only a few differ, the program may
     just drop records, unless they are repetitions of equal values, as a foreign-key join of Kafka
     Streams writes them."""
-    first, second = (last.signatures(results) for results in references[:2])
+    first, second = (last.count_by_fields(results) for results in references[:2])
     differing = (first - second).total() + (second - first).total()
     has_repetitions = first != second and first.keys() == second.keys()
     return has_repetitions or differing >= INTERMEDIATE * (first.total() + second.total())
@@ -335,10 +342,10 @@ def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord
 def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:
     """Whether all runs have the same results in the compared fields. It is False if the values are
     all alike without the fields that vary, because nothing would be left to compare."""
-    marks = output.signatures(output.results)
+    marks = output.count_by_fields(output.results)
     values = {frozenset(item for item in mark if item[0].startswith("value")) for mark in marks}
     is_empty = len(values) == 1 and any(field.startswith("value") for field in output.varying)
-    return not is_empty and all(output.signatures(results) == marks for results in runs)
+    return not is_empty and all(output.count_by_fields(results) == marks for results in runs)
 
 
 def _varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> set[str]:
@@ -361,7 +368,7 @@ def _group_by_key(results: Iterable[ResultRecord]) -> dict[str | None, list[Resu
     return groups
 
 
-def _has_keys(results: list[ResultRecord]) -> bool:
+def _is_partitioned_by_key(results: list[ResultRecord]) -> bool:
     """Whether each result has a key, and each key lies in one partition."""
     places = {(result.key, result.partition) for result in results}
     return len({key for key, _ in places} - {None}) == len(places)
@@ -390,11 +397,13 @@ def compare_results(
     ]
 
 
-def has_new_values(output: ExpectedOutput, results: list[ResultRecord]) -> bool:
+def has_unexpected_values(output: ExpectedOutput, results: list[ResultRecord]) -> bool:
     """Whether a result has values that the references lack. A further reference may show that they
     vary without a fault, as a time does that counts minutes."""
     compared = _last_values(results) if output.by_last_value else results
-    return not output.signatures(compared).keys() <= output.signatures(output.results).keys()
+    return (
+        not output.count_by_fields(compared).keys() <= output.count_by_fields(output.results).keys()
+    )
 
 
 def _compare_last_values(
@@ -405,11 +414,11 @@ def _compare_last_values(
         values = by_key.get(wanted.key, [])
         if not values:
             yield FindingKind.LOST, wanted.text
-        elif output.signature(values[-1]) != output.signature(wanted):
+        elif output.compared_fields(values[-1]) != output.compared_fields(wanted):
             contrast = output.describe_difference(values[-1], "in place of", wanted)
             # If the right total was written, and an older one after it, no input was skipped.
-            was_reached = output.signature(wanted) in output.signatures(values)
-            if not was_reached and output.is_behind(values[-1], wanted):
+            was_reached = output.compared_fields(wanted) in output.count_by_fields(values)
+            if not was_reached and output.is_older_version(values[-1], wanted):
                 yield FindingKind.LOST, contrast
             elif demanded is None:  # An input that is not demanded may count in a total, or not.
                 yield FindingKind.WRONG_TOTALS, contrast
@@ -418,12 +427,12 @@ def _compare_last_values(
 def _compare_records(
     output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
 ) -> Iterator[tuple[FindingKind, str]]:
-    known = output.signatures(output.results)
+    known = output.count_by_fields(output.results)
     missing = _subtract_results(output, output.results if demanded is None else demanded, results)
     surplus = _subtract_results(output, results, output.results)
     new: dict[object, list[ResultRecord]] = {}
     for result in reversed(surplus):
-        if output.signature(result) not in known:
+        if output.compared_fields(result) not in known:
             new.setdefault(output.row_identity(result), []).append(result)
     rows = {*map(output.row_identity, results)} if output.trends else ()
     # A new value in place of a missing one with the same key is a wrong value, and no loss, unless
@@ -431,23 +440,27 @@ def _compare_records(
     for index, wanted in enumerate(missing):
         if others := new.get(output.row_identity(wanted)):
             if index < EXAMPLES_MAX:  # An example shows the most similar result.
-                others.sort(key=lambda one: len(output.signature(one) & output.signature(wanted)))
+                others.sort(
+                    key=lambda one: len(
+                        output.compared_fields(one) & output.compared_fields(wanted)
+                    )
+                )
             contrast = output.describe_difference(other := others.pop(), "in place of", wanted)
-            if output.is_behind(other, wanted):
+            if output.is_older_version(other, wanted):
                 yield FindingKind.LOST, contrast
             elif demanded is None or not output.trends:
                 yield FindingKind.WRONG_TOTALS, contrast
         # A row that exists has input that is not demanded.
         elif output.row_identity(wanted) not in rows:
             yield FindingKind.LOST, wanted.text
-    repeated = [result for result in surplus if output.signature(result) in known]
+    repeated = [result for result in surplus if output.compared_fields(result) in known]
     for result in [*repeated, *(result for others in new.values() for result in others)]:
         # A row that the input should have deleted shows a loss.
-        if output.signature(result) in output.earlier:
+        if output.compared_fields(result) in output.earlier:
             yield FindingKind.LOST, f"{result.text} is still there"
         else:
             yield FindingKind.DUPLICATES, result.text
-    if output.has_order and demanded is None and _has_keys(results):
+    if output.has_order and demanded is None and _is_partitioned_by_key(results):
         changed = {result.key for result in missing} | new.keys()
         by_key = _group_by_key(results)
         for key, expected in _group_by_key(output.results).items():
@@ -459,9 +472,9 @@ def _subtract_results(
     output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
 ) -> list[ResultRecord]:
     """The results that are left when each of `others` has removed an equal one."""
-    counts, left = output.signatures(others), []
+    counts, left = output.count_by_fields(others), []
     for result in results:
-        counts[mark := output.signature(result)] -= 1
+        counts[mark := output.compared_fields(result)] -= 1
         if counts[mark] < 0:
             left.append(result)
     return left
@@ -473,10 +486,12 @@ def _compare_order(
     """Yield a finding if the results of one key are out of order, or its last value is stale. After
     a refused batch, a correct program may write later results first, and then all again. So it is
     enough that the expected results occur in their order, with others between them."""
-    rest = map(output.signature, results)
-    late = (index for index, result in enumerate(expected) if output.signature(result) not in rest)
+    rest = map(output.compared_fields, results)
+    late = (
+        index for index, result in enumerate(expected) if output.compared_fields(result) not in rest
+    )
     if index := next(late, 0):
         contrast = output.describe_difference(expected[index], "came before", expected[index - 1])
         yield FindingKind.REORDERED, contrast
-    elif output.signature(results[-1]) != output.signature(expected[-1]):
+    elif output.compared_fields(results[-1]) != output.compared_fields(expected[-1]):
         yield FindingKind.STALE, output.describe_difference(results[-1], "came after", expected[-1])

@@ -21,7 +21,7 @@ from kcluster.cluster.program_env import program_environment
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.processes.programs import ProgramRunner
+from kcluster.processes.user_programs import ProgramRunner
 from kcluster.supervisor_client.find import data_home
 from kcluster.tools.trials.addresses import find_passwords
 from kcluster.tools.trials.causes import ClientProfile
@@ -108,7 +108,7 @@ class SharedSetup(msgspec.Struct):
     """False if the program commits no offsets, as the references have shown."""
 
     @property
-    def record_count(self) -> int:
+    def input_record_count(self) -> int:
         return sum(len(file.records) for file in self.inputs)
 
     @property
@@ -133,12 +133,15 @@ class SharedSetup(msgspec.Struct):
         finally:
             self.run_numbers.remove(number)
 
-    def input_slice(self, begin: float, end: float) -> list[Line]:
-        """Return the records between the fractions `begin` and `end` (0 to 1) of each input file,
-        as (topic, line number)."""
+    def input_slice(self, from_fraction: float, to_fraction: float) -> list[Line]:
+        """Return the records between the fractions `from_fraction` and `to_fraction` (0 to 1) of
+        each input file, as (topic, line number)."""
         lines: list[Line] = []
         for file in self.inputs:
-            start, stop = round(begin * len(file.records)), round(end * len(file.records))
+            start, stop = (
+                round(from_fraction * len(file.records)),
+                round(to_fraction * len(file.records)),
+            )
             lines += [(file.topic, record.number) for record in file.records[start:stop]]
         return lines
 
@@ -193,9 +196,9 @@ class ProgramRun:
     def log_step(self, text: str) -> None:
         self.steps.append(Step(round(time.monotonic() - self._begun_s, 1), text))
 
-    def log_progress(self, text: str) -> None:
+    def log_step_with_offsets(self, text: str) -> None:
         """Log a step together with how much of its input the program has committed."""
-        self.log_step(f"{text}; {self.commit_verb}: {self.feeder.position_text}")
+        self.log_step(f"{text}; {self.commit_verb}: {self.feeder.progress_text}")
 
     @property
     def commit_verb(self) -> str:
@@ -205,7 +208,7 @@ class ProgramRun:
     def encoded_records(self, lines: Iterable[Line]) -> list[Item]:
         return [self._items[line] for line in lines]
 
-    def send(self, items: Sequence[Item], *, is_last: bool = False) -> None:
+    def send_input(self, items: Sequence[Item], *, is_last: bool = False) -> None:
         """Give the program these input records. `is_last` means that the fault is over."""
         was_idle = self.has_exited_cleanly
         self.feeder.send(items, is_last=is_last)
@@ -224,7 +227,7 @@ class ProgramRun:
         """Prepare another instance of the program. With `--state`, instances always share their
         directory, because the database may be in it."""
         environment = program_environment(self.cluster, self.plan.env)
-        environment |= self.dependencies.variables
+        environment |= self.dependencies.real_address_variables
         log = self.cluster.directory / "logs" / f"program-{len(self.instances) + 1}.log"
         is_shared = self.instances and (shares_directory or self.plan.state)
         shared = self.instance.directory if is_shared else None
@@ -239,7 +242,7 @@ class ProgramRun:
             self.feeder.is_starting = True
         self._started_at = self.feeder.position
         self.instance.start(self.plan.program)
-        return self.await_reading(stop_waiting)
+        return self.await_consuming(stop_waiting)
 
     def _rerun_batch_job(self) -> None:
         """Start a batch job again after it has exited, as a scheduler would."""
@@ -254,22 +257,22 @@ class ProgramRun:
         if self.instance.exit_code != 0 or self.plan.feed:
             return False
         # Kafka Streams exits with 0 after an error too, so only a job may leave something over.
-        is_nearly_done = self.feeder.expects_commits and self.feeder.is_nearly_confirmed
+        is_nearly_done = self.feeder.expects_commits and self.feeder.is_nearly_consumed
         is_job_done = self.setup.is_job and (is_nearly_done or not self.commits)
-        return self.feeder.is_confirmed or is_job_done
+        return self.feeder.is_all_consumed or is_job_done
 
-    def await_reading(self, stop_waiting: Callable[[], object] = bool) -> str:
+    def await_consuming(self, stop_waiting: Callable[[], object] = bool) -> str:
         why, changed_s = "it has exited", time.monotonic()
 
-        def is_over() -> bool:
+        def is_consuming_or_hopeless() -> bool:
             nonlocal why, changed_s
-            old_why, why = why, self.feeder.why_not_ready(self.cluster.clients())
+            old_why, why = why, self.feeder.why_not_consuming(self.cluster.clients())
             if why != old_why:
                 changed_s = time.monotonic()
             is_hopeless = self.feeder.skips_partitions and time.monotonic() - changed_s > UNREAD_S
             return not why or is_hopeless or self.has_exited_cleanly or bool(stop_waiting())
 
-        self.wait(is_over, what="the program to start reading")
+        self.wait(is_consuming_or_hopeless, what="the program to start reading")
         return why
 
     def start_first_time(self) -> None:
@@ -311,7 +314,7 @@ class ProgramRun:
 
     def unfinished_input_error(self) -> Unhealthy:
         """The error for a program that has not committed all its input without a fault."""
-        position = self.feeder.position_text
+        position = self.feeder.progress_text
         return self.failure_error(f"the program has {self.commit_verb} only {position}")
 
     def kill(self) -> None:
@@ -335,9 +338,9 @@ class ProgramRun:
             self.log_step(f"the program exits with code {code}")
         self.instance.kill()
         self.expire_client_sessions()
-        self.refresh()
-        self.confirmed_at_restarts.append(self.feeder.is_confirmed)
-        self.log_progress("the program starts again")
+        self.refresh_progress()
+        self.confirmed_at_restarts.append(self.feeder.is_all_consumed)
+        self.log_step_with_offsets("the program starts again")
         self.start()
         self._changed_s = time.monotonic()
 
@@ -352,10 +355,10 @@ class ProgramRun:
         begun_s = time.monotonic()
         for _ in self._poll_ticks(what, self.stall_limit_s if seconds is None else seconds):
             exit_code = self.instance.exit_code
-            self.refresh()
+            self.refresh_progress()
             has_advanced = self.feeder.position != self._started_at
             has_job_exited = self.setup.is_job and exit_code == 0
-            if has_job_exited and has_advanced and not self.feeder.is_confirmed:
+            if has_job_exited and has_advanced and not self.feeder.is_all_consumed:
                 self._rerun_batch_job()  # A job may take a limited number of records in each run.
                 continue
             if is_over():
@@ -383,7 +386,7 @@ class ProgramRun:
             if time.monotonic() > report_s:
                 report_s = math.inf
                 self.report_wait(what, limit_s)
-            if self.setup.stops.wait(POLL_S if self.quiet_s < SLOW_AFTER_S else SLOW_POLL_S):
+            if self.setup.stops.wait(POLL_S if self.idle_s < SLOW_AFTER_S else SLOW_POLL_S):
                 raise RunsCancelled
 
     def report_wait(self, what: str, limit_s: float) -> None:
@@ -393,15 +396,15 @@ class ProgramRun:
     def stall_limit_s(self) -> float:
         return self.plan.timeout + self.setup.commit_s
 
-    def refresh(self) -> None:
+    def refresh_progress(self) -> None:
         """Read what the program has written and committed."""
         admin, now_s = self.cluster.own_admin, time.monotonic()
-        self.dependencies.check()
+        self.dependencies.check_health()
         accepted = sum(len(sink.results) for sink in self.dependencies.sinks.values())
         if accepted != self._accepted:
             self._accepted, self._changed_s = accepted, now_s
         try:
-            self.feeder.refresh()
+            self.feeder.refresh_progress()
             topics = [topic for topic in admin.topics() if topic.name not in self.plan.lookups]
             offsets = admin.offsets(
                 TopicPartition(topic.name, part.index)
@@ -440,7 +443,7 @@ class ProgramRun:
         return topic == "_schemas" or (has_word and has_group)
 
     @property
-    def quiet_s(self) -> float:
+    def idle_s(self) -> float:
         """For how long nothing was written or committed, in seconds."""
         return time.monotonic() - self._changed_s
 
@@ -450,10 +453,10 @@ class ProgramRun:
         is_running_service = not self.setup.is_job and self.instance.exit_code is None
         if not (is_running_service or self.has_exited_cleanly):
             return False
-        if self.feeder.is_confirmed:
-            return self.quiet_s >= quiet_s
+        if self.feeder.is_all_consumed:
+            return self.idle_s >= quiet_s
         next_commit_s = self.setup.commit_s + self.plan.settle
-        return self.feeder.is_nearly_confirmed and self.quiet_s >= max(quiet_s, next_commit_s)
+        return self.feeder.is_nearly_consumed and self.idle_s >= max(quiet_s, next_commit_s)
 
     # --- results --------------------------------------------------------------------------
 
@@ -493,10 +496,10 @@ class ProgramRun:
         if self.setup.first_state is None:
             self.setup.first_state = state
         if len(state) != len(self.setup.first_state):
-            raise stale_state_error()
+            raise dirty_database_error()
 
 
-def stale_state_error() -> Unhealthy:
+def dirty_database_error() -> Unhealthy:
     return Unhealthy(
         "the command of --state prints results of another run",
         "each run needs a database without them",
@@ -521,7 +524,7 @@ def open_run(
             if setup.stops.is_set():
                 raise RunsCancelled
             if is_kept:
-                stack.push(lambda kind, *_: Workdir.claim(name).purge() if kind else None)
+                stack.push(lambda kind, *_: Workdir.lock_and_load(name).purge() if kind else None)
             # The program ends first. Otherwise it could join the next cluster on the same ports.
             cluster = stack.enter_context(Cluster._from_spec(description))
             number = stack.enter_context(setup.reserve_run_number())

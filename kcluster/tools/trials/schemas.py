@@ -6,8 +6,8 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from kcluster.errors import UsageError
-from kcluster.registry.client import local_registry
-from kcluster.registry.schema_records import topic_encoder
+from kcluster.registry.client import local_registry_client
+from kcluster.registry.record_serde import topic_encoder
 from kcluster.registry.values import Undecodable, ValueDecoder
 from kcluster.tools.trials.results import ResultRecord
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 class SchemaCodec:
     def __init__(self, cluster: Cluster) -> None:
-        self._client = local_registry(cluster.name)
+        self._client = local_registry_client(cluster.name)
         self._values = self._client and ValueDecoder(self._client, is_patient=True)
 
     def close(self) -> None:

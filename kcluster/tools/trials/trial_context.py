@@ -67,7 +67,7 @@ class TrialContext(msgspec.Struct):
         return self.is_second_try or self.portions.is_single
 
     @property
-    def fault_input(self) -> list[Item]:
+    def input_during_fault(self) -> list[Item]:
         return self.run.encoded_records(self.portions.under)
 
     @property
@@ -81,17 +81,17 @@ class TrialContext(msgspec.Struct):
         return 1.3 * self.run.setup.commit_s + 3
 
     @property
-    def has_topic(self) -> bool:
+    def is_output_a_topic(self) -> bool:
         """Whether the output is a topic."""
-        return self.output in self.reference.topics
+        return self.output in self.reference.output_topics
 
     @property
-    def partition(self) -> TopicPartition:
+    def busiest_output_partition(self) -> TopicPartition:
         return self.reference.busiest_partition(self.output)
 
     @property
     def fault_target(self) -> str:
-        return self.output if self.fails_all_partitions else str(self.partition)
+        return self.output if self.fails_all_partitions else str(self.busiest_output_partition)
 
     def run_until_fault_point(self) -> None:
         """Start the program, and let it process and commit the input that comes before the
@@ -99,23 +99,23 @@ class TrialContext(msgspec.Struct):
         run = self.run
         run.start_first_time()
         run.check_database_is_clean()
-        run.send(run.encoded_records(self.portions.before))
+        run.send_input(run.encoded_records(self.portions.before))
         # The only record under the fault must also be the only one whose results are on their way.
         quiet_s = run.plan.settle if self.portions.is_single else QUIET_S
         if not run.wait(lambda: run.is_done(quiet_s)):
             raise run.unfinished_input_error()
-        run.log_step(f"{run.commit_verb}: {run.feeder.position_text}")
+        run.log_step(f"{run.commit_verb}: {run.feeder.progress_text}")
 
     # --- faults ---------------------------------------------------------------------------
 
     def fail_output_writes(self, **effect: Any) -> Faults:
         """Return a context manager that injects a fault into the Produce requests for the output's
         busiest partition."""
-        partition = None if self.fails_all_partitions else self.partition.partition
+        partition = None if self.fails_all_partitions else self.busiest_output_partition.partition
         return self._fail_writes([self.output], partition=partition, **effect)
 
     def fail_all_writes(self, **effect: Any) -> Faults:
-        return self._fail_writes(self.reference.topics, **effect)
+        return self._fail_writes(self.reference.output_topics, **effect)
 
     def _fail_writes(self, topics: Iterable[str], **effect: Any) -> Faults:
         """Return a context manager that injects a Produce fault for each topic. If the program
@@ -138,14 +138,16 @@ class TrialContext(msgspec.Struct):
             yield [stack.enter_context(inject(**options)) for options in wanted]
 
     @contextlib.contextmanager
-    def stall_program(self) -> Iterator[None]:
+    def hold_writes_or_commits(self) -> Iterator[None]:
         """Send the input that belongs under the fault, and keep the program from finishing it
         during the `with` block. The brokers delay its writes, or its commit if it writes no
         topic."""
-        hold = self.fail_all_writes if self.has_topic else self.fail_commits
+        hold = self.fail_all_writes if self.is_output_a_topic else self.fail_commits
         with hold(delay=UNTIL_HEALED_S) as faults:
-            self.trigger_write(faults) if self.has_topic else self.trigger_commit(faults)
-            self.run.log_step(f"its {'write' if self.has_topic else 'commit'} waits")
+            self.feed_until_write_fault(
+                faults
+            ) if self.is_output_a_topic else self.feed_until_commit_fault(faults)
+            self.run.log_step(f"its {'write' if self.is_output_a_topic else 'commit'} waits")
             yield
 
     # --- waiting --------------------------------------------------------------------------
@@ -161,21 +163,23 @@ class TrialContext(msgspec.Struct):
     def await_write(self, has_written: Callable[[], object]) -> None:
         self.await_fault(has_written, f"the program wrote nothing to {self.fault_target} in time")
 
-    def trigger_write(self, faults: list[InjectedFault]) -> None:
+    def feed_until_write_fault(self, faults: list[InjectedFault]) -> None:
         """Send the input that belongs under the faults, and wait until a write triggers one."""
-        self.run.send(self.fault_input)
+        self.run.send_input(self.input_during_fault)
         self.await_write(lambda: count_hits(faults))
 
-    def trigger_commit(self, faults: list[InjectedFault]) -> None:
+    def feed_until_commit_fault(self, faults: list[InjectedFault]) -> None:
         """Send the input that belongs under the faults, and wait until a commit triggers one."""
-        self.run.send(self.fault_input)
+        self.run.send_input(self.input_during_fault)
         self.await_fault(lambda: count_hits(faults), "the program did not commit in time")
 
     def await_early_commit(self) -> None:
         """Give a program that does not wait for its writes the time to commit its input."""
         run = self.run
-        run.wait(lambda: run.feeder.is_confirmed, self.commit_limit_s, "a commit that is too early")
-        run.log_step(f"{run.commit_verb} meanwhile: {run.feeder.position_text}")
+        run.wait(
+            lambda: run.feeder.is_all_consumed, self.commit_limit_s, "a commit that is too early"
+        )
+        run.log_step(f"{run.commit_verb} meanwhile: {run.feeder.progress_text}")
 
     def await_giving_up(self, count_attempts: Callable[[], int]) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input
@@ -192,7 +196,10 @@ class TrialContext(msgspec.Struct):
         def has_given_up() -> bool:
             nonlocal hit_s, hit_count, diverted_count
             now_s, old_hits, old_diverted = time.monotonic(), hit_count, diverted_count
-            hit_count, diverted_count = count_attempts(), sum(self._dead_letter_ends().values())
+            hit_count, diverted_count = (
+                count_attempts(),
+                sum(self._dead_letter_end_offsets().values()),
+            )
             if hit_count > old_hits:
                 hit_s = now_s
             if diverted_count > old_diverted:
@@ -201,13 +208,13 @@ class TrialContext(msgspec.Struct):
                     return True
             # A pause of an exponential backoff is about as long as all earlier ones together.
             has_stopped = now_s - hit_s > hit_s - begun_s + 2 * run.plan.settle
-            return has_stopped and (run.feeder.is_confirmed or run.has_exited_cleanly)
+            return has_stopped and (run.feeder.is_all_consumed or run.has_exited_cleanly)
 
         is_over = run.wait(has_given_up, run.plan.refuse_for, "the program to give up its retries")
-        if not (is_over or run.feeder.is_confirmed) and run.instance.exit_code is None:
+        if not (is_over or run.feeder.is_all_consumed) and run.instance.exit_code is None:
             self.outlasted_s = run.plan.refuse_for
 
-    def _dead_letter_ends(self) -> dict[TopicPartition, int]:
+    def _dead_letter_end_offsets(self) -> dict[TopicPartition, int]:
         used = {tp.topic for tp, end in self.reference.first.ends.items() if end}
         used |= {*self.run.plan.inputs}
         return {
@@ -218,7 +225,7 @@ class TrialContext(msgspec.Struct):
 
     def dead_letter_records(self) -> list[ResultRecord]:
         """The records in topics that are empty without faults, such as dead-letter topics."""
-        topics = sorted({tp.topic for tp in self._dead_letter_ends()})
+        topics = sorted({tp.topic for tp in self._dead_letter_end_offsets()})
         return [result for topic in topics for result in self.run.read_results(topic)]
 
 

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from kcluster.basics.model import pluralize
 from kcluster.tools.trials import causes, dead_letters
-from kcluster.tools.trials.recovery import TrialResult
+from kcluster.tools.trials.catalog import NAMES, TrialSpec
+from kcluster.tools.trials.recovery import RawTrialResult
 from kcluster.tools.trials.reference_runs import Baseline
 from kcluster.tools.trials.report import (
     DependencyReport,
@@ -23,47 +24,54 @@ from kcluster.tools.trials.results import (
     ResultDifference,
     ResultRecord,
     compare_results,
-    has_new_values,
+    has_unexpected_values,
 )
 from kcluster.tools.trials.run import STATE, SharedSetup
-from kcluster.tools.trials.trials import NAMES, TrialSpec
 
 
-def needs_third_reference(reference: Baseline, tried: TrialResult) -> bool:
+def needs_third_reference(reference: Baseline, tried: RawTrialResult) -> bool:
     """Whether a third run without faults is needed, because a trial has values that the first two
     lack. Such values may also vary without a fault."""
     outputs = map(tried.expected_output, reference.outputs)
-    return any(has_new_values(output, _comparable_results(output, tried)) for output in outputs)
+    return any(
+        has_unexpected_values(output, _results_without_malformed(output, tried))
+        for output in outputs
+    )
 
 
-def _comparable_results(output: ExpectedOutput, tried: TrialResult) -> list[ResultRecord]:
+def _results_without_malformed(output: ExpectedOutput, tried: RawTrialResult) -> list[ResultRecord]:
     """Return a trial's results in an output, without the one that a malformed record may have: the
     first that is new."""
     results = tried.results.get(output.name, [])
     if not tried.trial.has_malformed_record or output.by_last_value:
         return results
-    known, rows = output.signatures(output.results), {*map(output.row_identity, output.results)}
+    known, rows = (
+        output.count_by_fields(output.results),
+        {*map(output.row_identity, output.results)},
+    )
 
-    def is_new(result: ResultRecord) -> bool:
+    def is_unexpected_result(result: ResultRecord) -> bool:
         if output.trends:
             return output.row_identity(result) not in rows
-        return output.signature(result) not in known
+        return output.compared_fields(result) not in known
 
-    new = next(filter(is_new, results), None)
+    new = next(filter(is_unexpected_result, results), None)
     return [result for result in results if result is not new]
 
 
-def _output_differences(output: ExpectedOutput, tried: TrialResult) -> Iterator[ResultDifference]:
+def _output_differences(
+    output: ExpectedOutput, tried: RawTrialResult
+) -> Iterator[ResultDifference]:
     trial, output = tried.trial, tried.expected_output(output)
     if not (trial.can_skip_input or trial.is_single):
         output = replace(output, trends={}, earlier=frozenset())
-    results = _comparable_results(output, tried)
+    results = _results_without_malformed(output, tried)
     demanded = None if tried.demanded is None else tried.demanded.get(output.name, [])
     differences = {one.kind: one for one in compare_results(output, results, demanded)}
     if tried.diverted:
         # A dead letter may also be a result that could not be written.
-        known = output.signatures(output.results)
-        unwritten = [letter for letter in tried.diverted if output.signature(letter) in known]
+        known = output.count_by_fields(output.results)
+        unwritten = [letter for letter in tried.diverted if output.compared_fields(letter) in known]
         if lost := _find_loss(output, results + unwritten, demanded):
             differences[FindingKind.LOST] = lost
         else:
@@ -84,7 +92,9 @@ def _find_loss(
     return next((one for one in differences if one.kind is FindingKind.LOST), None)
 
 
-def make_trial_report(setup: SharedSetup, reference: Baseline, tried: TrialResult) -> TrialReport:
+def make_trial_report(
+    setup: SharedSetup, reference: Baseline, tried: RawTrialResult
+) -> TrialReport:
     """Compare one run of a trial with the runs without faults, and return its report with the
     findings."""
     report, trial = tried.report, tried.trial
@@ -98,7 +108,7 @@ def make_trial_report(setup: SharedSetup, reference: Baseline, tried: TrialResul
     findings, has_feed = [], bool(setup.plan.feed)
     for difference in differences:
         kind, output = difference.kind, difference.output
-        is_topic = output in reference.topics
+        is_topic = output in reference.output_topics
         cause = diagnose_difference(trial, difference, tried.usages, is_topic, has_feed=has_feed)
         if cause in (causes.REPLAY, causes.OUTSIDE) and tried.had_confirmed_all:
             cause = causes.WRITTEN_AGAIN
@@ -110,11 +120,11 @@ def make_trial_report(setup: SharedSetup, reference: Baseline, tried: TrialResul
         finding = TrialFinding(kind, fails, output, difference.count, difference.examples, why, fix)
         findings.append(finding)
     report = replace(report, outcome="differs" if findings else "same", findings=findings)
-    return _apply_dead_letters(setup, reference, tried, report)
+    return _inconclusive_if_dead_letters(setup, reference, tried, report)
 
 
-def _apply_dead_letters(
-    setup: SharedSetup, reference: Baseline, tried: TrialResult, report: TrialReport
+def _inconclusive_if_dead_letters(
+    setup: SharedSetup, reference: Baseline, tried: RawTrialResult, report: TrialReport
 ) -> TrialReport:
     """Make the report inconclusive if dead letters may explain its losses. Records that went to an
     otherwise empty topic may refer to their input in a way that kcluster does not know. If there
@@ -125,7 +135,7 @@ def _apply_dead_letters(
     unknown = len(dead_letters.match_dead_letters(tried.diverted, setup.inputs).others)
     unknown -= tried.trial.has_malformed_record
     for output in reference.outputs:
-        results_per_input = -(-len(output.results) // setup.record_count)  # rounded up
+        results_per_input = -(-len(output.results) // setup.input_record_count)  # rounded up
         if losses.get(output.name, 0) > max(unknown, 0) * results_per_input:
             return report
     reason = (
@@ -167,7 +177,7 @@ def diagnose_difference(
     return causes.OUTSIDE if any(usage.is_transactional for usage in writers) else causes.REPLAY
 
 
-def _merge_run_reports(runs: Sequence[TrialReport]) -> TrialReport:
+def _worst_run_report(runs: Sequence[TrialReport]) -> TrialReport:
     """Return the worst of the reports of one trial's runs, such as the run with many records during
     the fault and that with a single one. So the trial has passed only if all runs that apply have
     passed."""
@@ -193,12 +203,12 @@ def with_baseline(report: Report, setup: SharedSetup, reference: Baseline) -> Re
     return replace(
         report, groups=first.groups, commit_s=round(setup.commit_s, 1), outputs=outputs,
         clients=causes.describe_clients(first.usages), commits=setup.commits,
-        uncompared_topics=[topic for topic in first.written if topic not in reference.topics],
+        uncompared_topics=[name for name in first.written if name not in reference.output_topics],
     )  # fmt: skip
 
 
 def with_verdict(
-    report: Report, setup: SharedSetup, reference: Baseline, tried: list[TrialResult]
+    report: Report, setup: SharedSetup, reference: Baseline, tried: list[RawTrialResult]
 ) -> Report:
     """Return the report with the outcome of each trial and the overall verdict."""
     runs: dict[str, list[TrialReport]] = {}
@@ -209,7 +219,7 @@ def with_verdict(
             run = make_trial_report(setup, reference, result)
             runs.setdefault(run.title, []).append(run)
     rows = {one.report.title: one.trial for one in tried}
-    trials = [*map(_merge_run_reports, runs.values())]
+    trials = [*map(_worst_run_report, runs.values())]
     findings = [finding for trial in trials for finding in trial.findings]
 
     def blocks_verdict(trial: TrialReport) -> bool:
@@ -220,21 +230,21 @@ def with_verdict(
             return False
         if all(map(row.is_safe, reference.first.usages)) and reference.first.usages:
             return False
-        if trial.outcome == "not-provoked" and trial.topic in reference.topics[1:]:
+        if trial.outcome == "not-provoked" and trial.topic in reference.output_topics[1:]:
             return False  # A topic with few results may get none while the fault lasts.
         return row.finds not in {finding.kind for finding in findings}
 
-    def trials_that_broke(target: str) -> list[str]:
+    def trials_with_fault_in(target: str) -> list[str]:
         passed = [rows[trial.title] for trial in trials if trial.is_compared and not trial.reason]
-        names = [row.name for row in passed if row.failing_target(reference) == target]
+        names = [row.name for row in passed if row.fault_target(reference) == target]
         return [*dict.fromkeys(names)]
 
     trials = [replace(trial, is_needed=blocks_verdict(trial)) for trial in trials]
     outputs = [
-        replace(output, failed_in=trials_that_broke(output.name)) for output in report.outputs
+        replace(output, failed_in=trials_with_fault_in(output.name)) for output in report.outputs
     ]
     used = [
-        DependencyReport(name, trials_that_broke(name)) for name in reference.first.dependencies
+        DependencyReport(name, trials_with_fault_in(name)) for name in reference.first.dependencies
     ]
     omitted = [name for name in NAMES if all(trial.name != name for trial in trials)]
     report = replace(

@@ -14,10 +14,10 @@ from kcluster.basics.model import TopicPartition, partitions_by_topic, pluralize
 from kcluster.basics.quantities import parse_integer
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client.offset_reset import compute_reset_offsets, require_inactive_group
-from kcluster.client.positions import parse_position
+from kcluster.client.position_parser import parse_position
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import STREAMS, GroupMember
-from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
+from kcluster.tui.admin_actions import admin_action, command_line, do_if_confirmed
 from kcluster.tui.groups.members import MEMBERS_MAX, StartedMember, StartedMembers
 from kcluster.tui.groups.watch import WatchedGroup
 from kcluster.tui.page import PageHost
@@ -68,29 +68,37 @@ START = ResetTarget("--to", "start", OffsetSpec(OffsetSpecType.START))
 END = ResetTarget("--to", "end", OffsetSpec(OffsetSpecType.END))
 
 
-def ask_to_reset(host: PageHost, group: WatchedGroup, only: TopicPartition | None = None) -> None:
+def ask_to_reset_offsets(
+    host: PageHost, group: WatchedGroup, only_partition: TopicPartition | None = None
+) -> None:
     """Ask where to move the offsets of a group, or only that of one partition."""
     if _refuse_if_active(host, group, "reset"):
         return
 
-    reset_to = functools.partial(_confirm_reset, host, group, only)
+    reset_to = functools.partial(_confirm_reset, host, group, only_partition)
 
     choices = [
         MenuChoice("s", "to the start: read all records again", lambda: reset_to(START), "m"),
         MenuChoice("e", "to the end: skip what is unread", lambda: reset_to(END)),
         MenuChoice("o", "to an offset or a time, or by a number of records",
-               lambda: _ask_for_target(host, group, reset_to)),
+               lambda: _ask_for_reset_target(host, group, reset_to)),
     ]  # fmt: skip
-    if only is not None:
-        choices.append(MenuChoice("a", "all partitions instead", lambda: ask_to_reset(host, group)))
-    which = str(only) if only is not None else pluralize(len(group.partitions), "partition")
+    if only_partition is not None:
+        choices.append(
+            MenuChoice("a", "all partitions instead", lambda: ask_to_reset_offsets(host, group))
+        )
+    which = (
+        str(only_partition)
+        if only_partition is not None
+        else pluralize(len(group.partitions), "partition")
+    )
     host.show_dialog(Menu(f"move the offsets of {group.name}: {which}", choices))
 
 
-def _ask_for_target(
+def _ask_for_reset_target(
     host: PageHost, group: WatchedGroup, on_target: Callable[[ResetTarget], object]
 ) -> None:
-    def on_submit(texts: list[str]) -> None:
+    def submit_reset_target(texts: list[str]) -> None:
         where, by = (text.strip() for text in texts)
         if bool(where) == bool(by):
             raise ValueError("fill in exactly one of the two fields")
@@ -102,7 +110,7 @@ def _ask_for_target(
     host.show_dialog(Form(f"move the offsets of {group.name}", [
         FormField("to", hint="1200, @-5m, @2026-01-31T12:00, or -100: before the end"),
         FormField("or by", hint="100 records forward, or -100: back"),
-    ], on_submit))  # fmt: skip
+    ], submit_reset_target))  # fmt: skip
 
 
 def _confirm_reset(
@@ -116,7 +124,7 @@ def _confirm_reset(
         with host.view.admin(GROUPS_MS) as admin:
             return compute_reset_offsets(admin, partitions, committed, target.to)
 
-    def ask_to_confirm(new: Mapping[TopicPartition, int]) -> None:
+    def confirm_new_offsets(new: Mapping[TopicPartition, int]) -> None:
         changed = {tp: at for tp, at in new.items() if committed.get(tp) != at}
         if not changed:
             host.view.show_note(f"the offsets of {group.name} are there already")
@@ -130,7 +138,7 @@ def _confirm_reset(
                 require_inactive_group(description, "")
             admin.commit(group.name, changed, share=group.is_share_group)
 
-        action = client_action(
+        action = admin_action(
             host.view, "group reset", arguments, f"moving the offsets of {group.name}",
             f"{group.name}: the offsets of {pluralize(len(changed), 'partition')} were moved",
             commit_offsets,
@@ -138,7 +146,7 @@ def _confirm_reset(
         facts = preview_reset(committed, changed, deleted)
         do_if_confirmed(host, action, f"move the offsets of {group.name}?", facts, "yes, move them")
 
-    host.run_in_thread(fetch_new_offsets, ask_to_confirm)
+    host.run_in_thread(fetch_new_offsets, confirm_new_offsets)
 
 
 def preview_reset(
@@ -171,7 +179,7 @@ def preview_reset(
 def ask_to_delete(host: PageHost, group: WatchedGroup) -> None:
     if _refuse_if_active(host, group, "deleted"):
         return
-    action = client_action(
+    action = admin_action(
         host.view, "group delete", [group.name], f"deleting {group.name}",
         f"{group.name} was deleted", lambda admin: admin.delete_group(group.name),
     )  # fmt: skip
@@ -188,11 +196,13 @@ def ask_to_add_member(host: PageHost, members: StartedMembers, group: WatchedGro
     topics = list(partitions_by_topic(group.partitions)) if group is not None else []
     if group is not None and group.listing.type == STREAMS:
         # Only Kafka Streams can join it. A consumer would turn an empty one into another type.
-        _ask_for_member(host, members, "", " ".join(topics))
+        _ask_for_new_member(host, members, "", " ".join(topics))
         return
     if group is None or not topics:
         # The form starts members of consumer groups.
-        _ask_for_member(host, members, "" if group is None or group.is_share_group else group.name)
+        _ask_for_new_member(
+            host, members, "" if group is None or group.is_share_group else group.name
+        )
         return
     name, about = group.name, ", ".join(topics)
     start = functools.partial(
@@ -202,12 +212,14 @@ def ask_to_add_member(host: PageHost, members: StartedMembers, group: WatchedGro
         MenuChoice("a", "as fast as it can", start),
         MenuChoice("s", f"slowly: {SLOW_RATE} records a second", lambda: start(SLOW_RATE)),
         MenuChoice("n", "of another group, or with other topics",
-               lambda: _ask_for_member(host, members, "", " ".join(topics))),
+               lambda: _ask_for_new_member(host, members, "", " ".join(topics))),
     ]))  # fmt: skip
 
 
-def _ask_for_member(host: PageHost, members: StartedMembers, group: str, topics: str = "") -> None:
-    def on_submit(texts: list[str]) -> None:
+def _ask_for_new_member(
+    host: PageHost, members: StartedMembers, group: str, topics: str = ""
+) -> None:
+    def submit_new_member(texts: list[str]) -> None:
         name, about, rate = (text.strip() for text in texts)
         if not name or not about:
             raise ValueError("a member needs a group and at least one topic")
@@ -219,7 +231,7 @@ def _ask_for_member(host: PageHost, members: StartedMembers, group: str, topics:
         FormField("group", group, hint="an existing or a new one"),
         FormField("topics", topics, hint="such as orders clicks"),
         FormField("records/s", hint="empty: as fast as it can"),
-    ], on_submit))  # fmt: skip
+    ], submit_new_member))  # fmt: skip
 
 
 def _start_member(

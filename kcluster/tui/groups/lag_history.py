@@ -61,14 +61,14 @@ class OffsetSample(NamedTuple):
             return max(self.committed[tp], self.ends[tp] - self.unfinished[tp])
         return self.committed[tp]
 
-    def position(self, tp: TopicPartition) -> int:
+    def next_readable_offset(self, tp: TopicPartition) -> int:
         """Return the first offset of a partition that the group can still read."""
         return max(self.reached_offset(tp), self.starts.get(tp, 0))
 
     def lag_of(self, tp: TopicPartition) -> int | None:
         if tp not in self.committed or tp not in self.ends:
             return None
-        return max(0, self.ends[tp] - self.position(tp))
+        return max(0, self.ends[tp] - self.next_readable_offset(tp))
 
     def read_since(self, before: OffsetSample, partitions: Iterable[TopicPartition]) -> int:
         """Return how many records of these partitions the group has read since the sample `before`.
@@ -175,7 +175,9 @@ class LagHistory:
         if not self.samples:
             return {}
         last = self.samples[-1]
-        counts = ((tp, last.position(tp) - last.reached_offset(tp)) for tp in last.committed)
+        counts = (
+            (tp, last.next_readable_offset(tp) - last.reached_offset(tp)) for tp in last.committed
+        )
         return {tp: count for tp, count in counts if count}
 
     def graph_values(self, count: int) -> list[int | None]:
@@ -226,7 +228,7 @@ class LagHistory:
             last.at_ms - first.at_ms >= STUCK_MS
             and at is not None
             and at == last.committed.get(tp)
-            and last.position(tp) < first.ends.get(tp, 0)
+            and last.next_readable_offset(tp) < first.ends.get(tp, 0)
         )
 
     @property

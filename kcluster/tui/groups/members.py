@@ -22,7 +22,7 @@ class StartedMember:
         self.client_id = client_id
         self.group = group
         task = client_id, [*arguments, "-c", cluster]
-        self._worker: Worker[None] = Worker("member", "kcluster.cli.member.consume", task)
+        self._worker: Worker[None] = Worker("member", "kcluster.cli.consumer_worker.consume", task)
         self._process = self._worker.process
         self.pid = self._process.pid
 
@@ -37,15 +37,15 @@ class StartedMember:
     def kill(self) -> None:
         self._process.kill()
 
-    def stop_at_exit(self) -> None:
+    def stop_quickly(self) -> None:
         """Make the member leave the group quickly, because the TUI exits."""
-        self._worker.stop()
+        self._worker.request_stop()
 
     def wait(self) -> str:
         """Block until the process has exited; call this in a thread. Return the error with which it
         failed, or "" if it was stopped or killed."""
         try:
-            self._worker.result()
+            self._worker.wait_for_result()
         except KclusterError as error:
             return "" if isinstance(error, WorkerDied) else f"error: {error}"
         return ""
@@ -72,7 +72,7 @@ class StartedMembers:
 
     def stop_all(self) -> None:
         for member in self._members:
-            member.stop_at_exit()
+            member.stop_quickly()
 
     def _running_members(self) -> list[StartedMember]:
         self._members = [member for member in self._members if member.is_running]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kcluster.basics.command_hints import rewrite_commands, shell_quote
+from kcluster.basics.command_hints import make_hints_runnable, shell_quote
 from kcluster.basics.model import OFFSETS_TOPIC, pluralize
 from kcluster.observe.local_time import format_local_time
 from kcluster.observe.rebalances import (
@@ -15,7 +15,7 @@ from kcluster.observe.rebalances import (
     is_about_group,
 )
 from kcluster.observe.redeliveries import redelivery_lines
-from kcluster.tui.page_sources import JournalSummary
+from kcluster.tui.page_sources import CachedJournalSummary
 from kcluster.tui.widgets.lines import Line, clean, labelled_lines, paragraph, wrap_lines
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -26,16 +26,16 @@ STYLES = {"head": "label", "late": "bad", "move": "", "step": "", "summary": "wa
 """The style of each kind of line."""
 
 
-def group_journal(group: str) -> JournalSummary[GroupHistory]:
+def cached_group_history(group: str) -> CachedJournalSummary[GroupHistory]:
     """Return an object that computes the rebalance history of a group from the stored cluster
     events, and caches it until a relevant event arrives."""
 
-    def is_relevant(event: ClusterEvent) -> bool:
+    def affects_group(event: ClusterEvent) -> bool:
         moves_coordinator = event.type == "election" and event.topic == OFFSETS_TOPIC
         return moves_coordinator or is_about_group(event, group)
 
-    return JournalSummary(
-        lambda events: explain_group(events, group, format_local_time), is_relevant
+    return CachedJournalSummary(
+        lambda events: explain_group(events, group, format_local_time), affects_group
     )
 
 
@@ -47,7 +47,7 @@ def history_rows(history: GroupHistory, width: int) -> list[Line]:
     lines += [line for entry in reversed(newest) for line in entry_lines(entry)]
     rows = [row for line in lines for row in _wrap_with_time(line, width)]
     if earlier := len(history.entries) - len(newest):
-        command = rewrite_commands(f"kcluster why {shell_quote(f'group:{history.group}')}")
+        command = make_hints_runnable(f"kcluster why {shell_quote(f'group:{history.group}')}")
         note = f"{pluralize(earlier, 'earlier change')}: {command}"
     elif not history.is_whole:
         note = f"the stored events begin at {format_local_time(history.journal_begins_ms)}"

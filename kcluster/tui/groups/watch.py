@@ -1,6 +1,6 @@
 """Watches the consumer, share and streams groups of a cluster, for the pages that show them.
 
-GroupFeed    asks the coordinators, in the thread of a page
+GroupFetcher    asks the coordinators, in the thread of a page
 GroupWatch   has what is known of all groups; the pages share it
 
 The ends of the logs come from the snapshots that the TUI receives anyway. So a few requests are
@@ -27,7 +27,7 @@ from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.view import View
 
 if TYPE_CHECKING:
-    from kcluster.observe.shares import InFlight
+    from kcluster.observe.share_groups import InFlight
 
 EVERY_S: Final = 1.0
 EXTERNAL_EVERY_S: Final = 2.0
@@ -60,7 +60,7 @@ class FetchedGroups(NamedTuple):
     """The records in flight of the shown share groups, in a cluster of this machine."""
 
 
-class GroupFeed:
+class GroupFetcher:
     """Fetches groups and their offsets. Only one thread uses it."""
 
     def __init__(self, view: View) -> None:
@@ -96,7 +96,9 @@ class GroupFeed:
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
         described = admin.do(ops.describe_listed_groups(wanted))
-        in_flight = self._fetch_in_flight([item.group for item in shared if item.group in shown])
+        in_flight = self._fetch_in_flight_records(
+            [item.group for item in shared if item.group in shown]
+        )
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
             self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
@@ -104,13 +106,15 @@ class GroupFeed:
         self.every_s = max(least_s, used_s / SHARE if not is_whole else 0)
         return FetchedGroups(int(now_s * 1000), listed, committed, described, unfinished, in_flight)
 
-    def _fetch_in_flight(self, names: list[str]) -> dict[str, InFlight]:
+    def _fetch_in_flight_records(self, names: list[str]) -> dict[str, InFlight]:
         if not names or self._view.is_external:
             return {}
-        from kcluster.observe.shares import request_in_flight  # noqa: PLC0415 - few have share groups
+        from kcluster.observe.share_groups import request_in_flight_records  # noqa: PLC0415 - few have share groups
 
         only_group = names[0] if len(names) == 1 else None
-        by_group = request_in_flight(*self.connections.processes(), only_group)
+        by_group = request_in_flight_records(
+            *self.connections.control_and_bus_clients(), only_group
+        )
         return {name: by_group.get(name, {}) for name in names}
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.basics.model import TopicPartition, deleted_unread_text, member_name, pluralize
-from kcluster.client_core.group_types import KNOWN_TYPES
+from kcluster.client_core.group_descriptions import KNOWN_TYPES
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
 from kcluster.tui.widgets import figures
@@ -23,7 +23,7 @@ def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
     explain_stuck = _explain_stuck_records if group.is_share_group else _explain_stuck_members
     return clean(
         _explain_no_leader(group, watch)
-        or _explain_not_ready(group)
+        or _explain_streams_not_ready(group)
         or _explain_rebalance(group, watch)
         or _explain_no_members(group)
         or _explain_open_transaction(group, watch)
@@ -42,7 +42,7 @@ def _explain_no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
     return f"{format_partitions(offline)} {verb} no leader, so nobody can read there"
 
 
-def _explain_not_ready(group: WatchedGroup) -> str | None:
+def _explain_streams_not_ready(group: WatchedGroup) -> str | None:
     """Explain that the topology of a streams group cannot be set up (KIP-1071), or return None."""
     if group.described is None or not group.described.why_not_ready:
         return "it is not ready" if group.state == NOT_READY else None
@@ -108,10 +108,10 @@ def _explain_stuck_members(group: WatchedGroup) -> str | None:
 def _explain_stuck_records(group: WatchedGroup) -> str | None:
     """Describe the records that keep the start offsets of a share group from moving, or return
     None."""
-    from kcluster.observe.shares import describe_full_partition, describe_most_redelivered  # noqa: PLC0415 - few have any
+    from kcluster.observe.share_groups import describe_lock_limit_reached, describe_most_redelivered  # noqa: PLC0415 - few have any
 
     states, course = group.in_flight.values(), group.course
-    reasons = describe_most_redelivered(states), describe_full_partition(states)
+    reasons = describe_most_redelivered(states), describe_lock_limit_reached(states)
     if any(reasons):
         return "; ".join(filter(None, reasons))
     stuck = [tp for tp in sorted(group.owners()) if course.samples and course.is_stuck(tp)]
@@ -160,7 +160,7 @@ def _explain_rates(group: WatchedGroup) -> str:
     return f"{rates}; {advice}"
 
 
-def explain_deleted(group: WatchedGroup) -> str:
+def explain_deleted_unread(group: WatchedGroup) -> str:
     """Say how many records retention or `topic trim` deleted before the group read them. Return ""
     if there are none."""
     if not (counts := group.course.deleted_unread_counts):
@@ -174,7 +174,7 @@ def is_idle(member: GroupMember) -> bool:
     return not member.partitions and member.tasks in (None, Tasks())
 
 
-def explain_idle(group: WatchedGroup) -> str:
+def explain_idle_members(group: WatchedGroup) -> str:
     """Say why some members have no partitions. Return "" if all have some."""
     members = group.members
     without = sum(1 for member in members if is_idle(member))

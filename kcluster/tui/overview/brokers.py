@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from kcluster.basics.model import COORDINATOR, format_address, pluralize
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
-from kcluster.tui.overview.panels import cpu_percent, state_label
+from kcluster.tui.overview.status_lines import cpu_percent, state_label
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
@@ -35,12 +35,12 @@ DISK_WARNS, DISK_BAD = 0.9, 0.97
 STATE = 14
 """The width of a state in the table, such as "✗ KILLED 59s"."""
 ONE_LINE_REST = 10
-"""The room that a broker needs in `status_line` beside its id, on average."""
+"""The room that a broker needs in `broker_states_line` beside its id, on average."""
 GRAPH_MIN, GRAPH_MAX = 8, 40
 """The widths of the graph in the table of an external cluster."""
 
 
-def status_line(view: View, width: int) -> ClickableRow[int]:
+def broker_states_line(view: View, width: int) -> ClickableRow[int]:
     """Draw one line with the state of all processes, for pages that do not list the processes
     themselves."""
     snapshot = view.snapshot
@@ -50,13 +50,15 @@ def status_line(view: View, width: int) -> ClickableRow[int]:
         (broker.id, f"{broker.id}", broker) for broker in snapshot.brokers
     ]
     if snapshot.external is None:
-        statuses.append((COORDINATOR, f"{view.coordinator_key} coordinator", snapshot.coordinator))
+        statuses.append(
+            (COORDINATOR, f"{view.coordinator_hotkey} coordinator", snapshot.coordinator)
+        )
     elif sum(len(name) + ONE_LINE_REST for _, name, _ in statuses) > width:
         statuses = [(b.id, f"{b.id}", b) for b in snapshot.brokers if not view.is_reachable(b)]
         row.add(f" {pluralize(len(snapshot.brokers) - len(statuses), 'broker')} ")
         row.add(f"{view.symbols.up} up  ", "good")
     for id, name, status in statuses:
-        symbol, state, style = _observed_state(id, status, snapshot, view.symbols)
+        symbol, state, style = _broker_state_label(id, status, snapshot, view.symbols)
         is_selected = view.selected == id
         cursor = (view.symbols.cursor if is_selected else " ", "focus")
         label = (f"{name} ", "title" if is_selected else "")
@@ -65,7 +67,7 @@ def status_line(view: View, width: int) -> ClickableRow[int]:
     return row
 
 
-def _observed_state(
+def _broker_state_label(
     id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
 ) -> tuple[str, str, str]:
     """Return the symbol, the text and the style that show the state of a process. The text is "no
@@ -110,7 +112,7 @@ def _draw_card(
         _traffic_line("in ", list(traffic.bytes_in), traffic, graph, symbols),
         _traffic_line("out", list(traffic.bytes_out), traffic, graph, symbols),
         _disk_line(broker, graph, symbols),
-        ((leads, ""), ("  max lag ", ""), _max_lag_span(broker)),
+        ((leads, ""), ("  max lag ", ""), _max_lag_cell(broker)),
         ((_log_size_and_clients_text(broker, inner), "dim"),),
     ]
     title, indented = f"{broker.id} {symbol} {state}", [((" ", ""), *row) for row in rows]
@@ -123,7 +125,7 @@ def _draw_card(
     return lines
 
 
-def _max_lag_span(broker: BrokerStatus) -> Span:
+def _max_lag_cell(broker: BrokerStatus) -> Span:
     return figures.short_count(broker.max_lag), "warn" if broker.max_lag else ""
 
 
@@ -228,7 +230,7 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
     def plain_column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
         return _Column(name, [(text, "") for text in texts], is_number)
 
-    states = [_observed_state(b.id, b, snapshot, symbols) for b in brokers]
+    states = [_broker_state_label(b.id, b, snapshot, symbols) for b in brokers]
     addresses = (clean(format_address(b.host, b.port)) if b.host else figures.NONE for b in brokers)
     rates = (figures.records_rate(view.traffic[b.id].records_per_s) for b in brokers)
     disks = [(_format_percent(b.disk_share), _disk_style(b.disk_share)) for b in brokers]
@@ -241,7 +243,7 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
         plain_column("LOGS", (figures.size(b.size) for b in brokers)),
         plain_column("LEADS", (str(b.leads) for b in brokers)),
         plain_column("REPLICAS", (str(b.replicas) for b in brokers)),
-        _Column("LAG", [_max_lag_span(b) for b in brokers]),
+        _Column("LAG", [_max_lag_cell(b) for b in brokers]),
     ]
     columns = [col for col in columns if any(text != figures.NONE for text, _ in col.cells)]
     digits = max([2, *(len(str(b.id)) for b in brokers)])
@@ -281,14 +283,14 @@ def _visible_brokers(view: View, room: int) -> Sequence[BrokerStatus]:
     return brokers[first : first + room]
 
 
-def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> int | None:
+def process_id_at_row(view: View, height: int, y: int, *, with_coordinator: bool) -> int | None:
     """Return the id of the process in line `y` of the table, or None if there is none."""
     ids = [broker.id for broker in _visible_brokers(view, height - 3 - with_coordinator)]
     ids = [COORDINATOR, *ids] if with_coordinator else ids
     return ids[y - 2] if 0 <= y - 2 < len(ids) else None
 
 
-def card_at(view: View, width: int, x: int) -> int:
+def broker_id_at_card(view: View, width: int, x: int) -> int:
     """The broker whose card is at this column."""
     brokers = view.brokers
     return brokers[min(x // (width // len(brokers)), len(brokers) - 1)].id
@@ -296,7 +298,7 @@ def card_at(view: View, width: int, x: int) -> int:
 
 def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
     status = snapshot.coordinator
-    row = _row_head(view, COORDINATOR, view.coordinator_key, status)
+    row = _id_and_state_cells(view, COORDINATOR, view.coordinator_hotkey, status)
     row.add(right(cpu_percent(view.traffic.get(COORDINATOR)), 5))
     row.add(right(figures.size(status.rss) if status.pid else "-", 6)).add("  coordinator", "dim")
     if status.metadata_offset is not None:
@@ -304,7 +306,9 @@ def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
     return row.line()
 
 
-def _row_head(view: View, id: int, name: str, status: BrokerStatus | CoordinatorStatus) -> Row:
+def _id_and_state_cells(
+    view: View, id: int, name: str, status: BrokerStatus | CoordinatorStatus
+) -> Row:
     """The first columns of the row of a process: the cursor, its id and its state."""
     assert view.snapshot is not None
     symbol, state, style = state_label(status, view.snapshot.at_ms, view.symbols)
@@ -315,14 +319,14 @@ def _row_head(view: View, id: int, name: str, status: BrokerStatus | Coordinator
 
 def _broker_row(view: View, broker: BrokerStatus, graph: int, *, has_process: bool) -> Line:
     traffic = view.traffic[broker.id]
-    row = _row_head(view, broker.id, str(broker.id), broker)
+    row = _id_and_state_cells(view, broker.id, str(broker.id), broker)
     if has_process:
         row.add(right(cpu_percent(traffic) if broker.pid else "-", 5))
         row.add(right(figures.size(broker.rss) if broker.pid else "-", 6))
     if graph:
         row.add(" ").extend(sparkline(list(traffic.bytes_in), traffic, graph - 1, view.symbols))
-    row.add(right(figures.short_rate(traffic.rate_in), 6))
-    row.add(right(figures.short_rate(traffic.rate_out), 6))
+    row.add(right(figures.short_byte_rate(traffic.rate_in), 6))
+    row.add(right(figures.short_byte_rate(traffic.rate_out), 6))
     if has_process:
         row.add(right(_format_percent(broker.disk_share), 6), _disk_style(broker.disk_share))
     row.add(right(figures.size(broker.size), 6)).add(right(figures.short_count(broker.segments), 5))

@@ -66,7 +66,7 @@ def collapse_events(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[C
 
 
 def event_panel(view: View, width: int, height: int, *, is_active: bool) -> list[Line]:
-    collapsed = collapse_events(view.events(), height - 2)
+    collapsed = collapse_events(view.filtered_events(), height - 2)
     lines = [event_line(view, event, width - 2, more) for event, more in collapsed]
     if not lines:
         lines = [((" nothing yet", "dim"),)]

@@ -37,12 +37,12 @@ class LoadState:
         self.phase, self.problem = "failed", problem
 
     @property
-    def is_on(self) -> bool:
+    def is_running(self) -> bool:
         return self.phase in ("starting", "running", "ending")
 
 
 @dataclass(slots=True)
-class OtherLoads:
+class OtherTerminalLoads:
     """The loads that other terminals run on the cluster."""
 
     own: set[int] = field(default_factory=set)
@@ -59,7 +59,7 @@ class OtherLoads:
         running = [load for load in others if load.verdict is None]
         self.count = len(running)
         if not others:
-            if self.newest is not None and self.newest.is_on:
+            if self.newest is not None and self.newest.is_running:
                 self.newest = None  # it was killed
             return
         load = (running or others)[-1]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kcluster.observe.snapshot import Key, PartitionStatus
-from kcluster.tui.overview.segment_bar import log_bytes
+from kcluster.tui.overview.segment_bar import largest_replica_bytes
 from kcluster.tui.overview.traffic_history import STEP_MS
 from kcluster.tui.view import View, next_in_cycle
 
@@ -71,7 +71,7 @@ class PartitionRows:
         self.order = next_in_cycle(list(_ORDERS), self.order)
 
 
-def worst_lag(partition: PartitionStatus) -> int:
+def max_replica_lag(partition: PartitionStatus) -> int:
     """The largest lag of a replica. Up to NOISE records do not count for a replica in sync."""
     lags = (r.lag for r in partition.replicas if r.lag and (r.role != "in-sync" or r.lag >= NOISE))
     return max(lags, default=0)
@@ -79,10 +79,11 @@ def worst_lag(partition: PartitionStatus) -> int:
 
 _ORDERS: dict[str, Callable[[PartitionStatus], tuple[object, ...]]] = {
     "lag": lambda p: (
-        not p.is_offline, -worst_lag(p), not p.is_under_replicated, -log_bytes(p).bit_length(),
+        not p.is_offline, -max_replica_lag(p), not p.is_under_replicated,
+        -largest_replica_bytes(p).bit_length(),
         p.topic, p.partition
     ),
     "name": lambda p: (p.topic, p.partition),
-    "size": lambda p: (-log_bytes(p), p.topic, p.partition),
+    "size": lambda p: (-largest_replica_bytes(p), p.topic, p.partition),
 }  # fmt: skip
 """The sort key of each order, by its name."""

@@ -29,7 +29,7 @@ class SegmentAxis(NamedTuple):
         return max(0, round((offset - self.start) * self.columns / (self.end - self.start)))
 
 
-def log_bytes(partition: PartitionStatus) -> int:
+def largest_replica_bytes(partition: PartitionStatus) -> int:
     """The size of the partition's largest replica."""
     return max((replica.size or 0 for replica in partition.replicas), default=0)
 
@@ -40,7 +40,7 @@ def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> Segme
     known = [replica for replica in partition.replicas if replica.segments]
     start = min((replica.segments[0][0] for replica in known), default=0)
     end = max((replica.log_end or 0 for replica in known), default=0)
-    columns = math.ceil((width - 1) * log_bytes(partition) / max(largest_bytes, 1))
+    columns = math.ceil((width - 1) * largest_replica_bytes(partition) / max(largest_bytes, 1))
     return SegmentAxis(min(start, end - 1), end, columns)
 
 

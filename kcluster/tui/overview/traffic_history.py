@@ -48,7 +48,7 @@ class TrafficHistory:
     def records_per_s(self) -> float | None:
         return self.records_in[-1] if self.records_in and self.was_running[-1] else None
 
-    def add_records(self, per_s: float | None, at_ms: int, *, is_running: bool) -> None:
+    def add_record_rate(self, per_s: float | None, at_ms: int, *, is_running: bool) -> None:
         """Add a sample with a known rate of records. An external cluster uses this instead of
         `update`."""
         if per_s is not None and at_ms - self._at_ms >= STEP_MS:

@@ -1,21 +1,21 @@
 """This package has the pages of the TUI, one file each. A new page of the bar goes into `BAR`.
 
-overview    brokers, partitions, events and the load
-topics      the list of topics
-records     the records of a topic
-matches     the records that a search has found
-record      one whole record
-schemas     the schemas of a topic
-partition   the leader, the logs and the files of one partition
-groups      the list of groups
-group       the members and the lag of one group
-events      all events
-faults      the active faults, and what each outage did
-learn       the lessons
-clients     the connected clients
-log         the end of the log file of a process
-load_result  the result of the TUI's load
-help        the keys and the terms
+overview        brokers, partitions, events and the load
+topics          the list of topics
+records         the records of a topic
+search_results  the records that a search has found
+record          one whole record
+schemas         the schemas of a topic
+partition       the leader, the logs and the files of one partition
+groups          the list of groups
+group           the members and the lag of one group
+events          all events
+faults          the active faults, and what each outage did
+learn           the lessons
+clients         the connected clients
+process_log     the end of the log file of a process
+load_result     the result of the TUI's load
+help            the keys and the terms
 """
 
 from __future__ import annotations

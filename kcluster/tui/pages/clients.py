@@ -43,7 +43,7 @@ class Clients(ListPage[ClientRow]):
     # --- data -----------------------------------------------------------------------------
 
     def fetch(self) -> dict[int, list[ClientConnection]]:
-        return connected_clients(*self._connections.processes())
+        return connected_clients(*self._connections.control_and_bus_clients())
 
     def apply_fetched(self, fetched: dict[int, list[ClientConnection]]) -> None:
         if not self.view.is_frozen:

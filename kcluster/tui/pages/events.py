@@ -21,7 +21,7 @@ class Events(ListPage[ClusterEvent]):
         return f"events: {self.view.level}"
 
     def rows(self) -> Sequence[ClusterEvent]:
-        return sorted(self.view.events(), key=lambda event: event.at_ms)
+        return sorted(self.view.filtered_events(), key=lambda event: event.at_ms)
 
     def key_of(self, row: ClusterEvent) -> int:
         return row.seq

@@ -58,7 +58,7 @@ class Faults(ListPage[ActiveFault | Outage]):
             line.add(f", ends in {figures.short_duration(left_ms)}")
         return line.line()
 
-    def footer_lines(self, width: int, height: int) -> list[Line]:
+    def lines_below_list(self, width: int, height: int) -> list[Line]:
         row = self.selected_row()
         if not isinstance(row, Outage) or height < DETAILS_FROM:
             return []
@@ -80,7 +80,7 @@ class Faults(ListPage[ActiveFault | Outage]):
             self.host.perform_action(actions.heal_action(self.view, row.number))
         elif row is not None and row.is_over:
             self.view.show_note("this outage is over already")
-        elif row is not None and row.returned_ns:
+        elif row is not None and row.processes_back_at_ns:
             self.view.show_note("its brokers run again, and will be in sync soon")
         elif row is not None:
             self.host.perform_action(actions.end_outage_action(self.view, row))
@@ -103,7 +103,7 @@ class OutageEvents(Events):
     def rows(self) -> Sequence[ClusterEvent]:
         return sorted(self._outage.events, key=lambda event: event.monotonic_ns)
 
-    def footer_lines(self, width: int, height: int) -> list[Line]:
+    def lines_below_list(self, width: int, height: int) -> list[Line]:
         texts = list(outage_effects(self._outage))
         if self._outage.more:
             texts.append(f"{self._outage.more:,} further events are not listed")

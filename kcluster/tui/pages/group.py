@@ -14,9 +14,9 @@ from kcluster.tui import keys
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
 from kcluster.tui.groups.members import StartedMembers
-from kcluster.tui.groups.rebalances import event_rows, group_journal, history_rows
+from kcluster.tui.groups.rebalances import cached_group_history, event_rows, history_rows
 from kcluster.tui.groups.rows import GroupRow
-from kcluster.tui.groups.watch import FetchedGroups, GroupFeed, GroupWatch, WatchedGroup
+from kcluster.tui.groups.watch import FetchedGroups, GroupFetcher, GroupWatch, WatchedGroup
 from kcluster.tui.groups.why import member_label
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.list_page import ListPage, R
@@ -54,7 +54,7 @@ class RebalanceRows:
     def __init__(self, view: View, group: str) -> None:
         self.group = group
         self._view = view
-        self._journal = group_journal(group)
+        self._journal = cached_group_history(group)
         self._history: GroupHistory | None = None
         self._made: tuple[object, int, list[Line]] | None = None
         """The cached result of `lines`, as (history, width, lines)."""
@@ -99,7 +99,7 @@ class RebalancesPage(ScrollPage):
         return self._rows.lines(width - 1) or [((" no rebalances are known", "dim"),)]
 
 
-class GroupPage(ListPage[R]):
+class GroupPageBase(ListPage[R]):
     """The base class of the list of groups and of the page of one group."""
 
     every_s = 1.0
@@ -107,7 +107,7 @@ class GroupPage(ListPage[R]):
     def __init__(self, host: PageHost, watch: GroupWatch, members: StartedMembers) -> None:
         super().__init__(host)
         self.watch, self.members = watch, members
-        self._feed = GroupFeed(self.view)
+        self._feed = GroupFetcher(self.view)
         self._described: Collection[str] = ()
         """The names of the groups that are shown, for the thread that fetches them."""
         self._longest = 0
@@ -147,7 +147,7 @@ class GroupPage(ListPage[R]):
             actions.ask_to_delete(self.host, group)
 
 
-class GroupDetailPage(GroupPage[GroupRow]):
+class GroupDetailPage(GroupPageBase[GroupRow]):
     name = "Group"
     keys = (*GROUP_KEYS, WHY, keys.FILTER, keys.ORDER)
     hint = "o order   / filter   enter: partition"
@@ -169,7 +169,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
         return self.watch.groups.get(self._name)
 
     @property
-    def _is_shared(self) -> bool:
+    def _is_share_group(self) -> bool:
         return self.group is not None and self.group.is_share_group
 
     # --- data -----------------------------------------------------------------------------
@@ -183,7 +183,9 @@ class GroupDetailPage(GroupPage[GroupRow]):
     def title(self) -> str:
         if self._is_by_lag:
             return "partitions, largest lag first"
-        return "records in flight, and members" if self._is_shared else "members and partitions"
+        return (
+            "records in flight, and members" if self._is_share_group else "members and partitions"
+        )
 
     def rows(self) -> Sequence[GroupRow]:
         make_rows = group_rows.rows_by_lag if self._is_by_lag else group_rows.rows_by_member
@@ -199,12 +201,12 @@ class GroupDetailPage(GroupPage[GroupRow]):
     def filter_text_of(self, row: GroupRow) -> str:
         member = row.member
         whose = f"{member_label(member)} {member.host}" if member is not None else "no member"
-        if self._is_shared and member is None:
+        if self._is_share_group and member is None:
             whose = row.records.client_id if row.records is not None else ""
         return f"{row.tp or ''} {whose}"
 
     def header_line(self, width: int) -> Line:
-        return group_rows.header_line(width, self._longest, is_shared=self._is_shared)
+        return group_rows.header_line(width, self._longest, is_shared=self._is_share_group)
 
     def row_line(self, row: GroupRow, width: int) -> Line:
         assert self.group is not None
@@ -234,7 +236,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
         top = draw_box(title, lines, width, self._summary, symbols, hint="esc back")
         return top + super().draw(width, height - self._summary)
 
-    def footer_lines(self, width: int, height: int) -> list[Line]:
+    def lines_below_list(self, width: int, height: int) -> list[Line]:
         """Draw the latest rebalances. They get the space that the list does not need, or a third of
         the page."""
         lines = self._rebalances.lines(width - 3)
@@ -242,7 +244,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
         tall = min(len(lines) + 2, max(spare, height // 3, REBALANCES_MIN))
         if not lines or height - tall < LIST_MIN:
             return []
-        title = SHARE_HISTORY if self._is_shared else "rebalances, newest first"
+        title = SHARE_HISTORY if self._is_share_group else "rebalances, newest first"
         return draw_box(title, lines[: tall - 2], width, tall, self.view.symbols, hint="w all")
 
     # --- keys -----------------------------------------------------------------------------
@@ -250,14 +252,14 @@ class GroupDetailPage(GroupPage[GroupRow]):
     def click(self, x: int, y: int) -> None:
         super().click(x, y - self._summary)
 
-    def partition(self) -> PartitionStatus | None:
+    def selected_partition(self) -> PartitionStatus | None:
         row = self.selected_row()
         return self.watch.partitions.get(row.tp) if row is not None and row.tp else None
 
     def on_reset(self) -> None:
         row = self.selected_row()
         if self.group is not None:
-            actions.ask_to_reset(self.host, self.group, row.tp if row is not None else None)
+            actions.ask_to_reset_offsets(self.host, self.group, row.tp if row is not None else None)
 
     def on_end(self) -> None:
         row = self.selected_row()
@@ -266,7 +268,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
             actions.ask_to_stop_member(self.host, self.members, self.group, member)
 
     def on_why(self) -> None:
-        self.host.open(RebalancesPage(self.host, self._rebalances, is_shared=self._is_shared))
+        self.host.open(RebalancesPage(self.host, self._rebalances, is_shared=self._is_share_group))
 
     def on_order(self) -> None:
         self._is_by_lag = not self._is_by_lag

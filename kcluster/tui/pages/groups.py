@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.tui import keys
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
@@ -14,7 +14,7 @@ from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
 from kcluster.tui.groups.why import explain_lag
 from kcluster.tui.page import PageHost
-from kcluster.tui.pages.group import GROUP_KEYS, GroupDetailPage, GroupPage
+from kcluster.tui.pages.group import GROUP_KEYS, GroupDetailPage, GroupPageBase
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, width_of
 
@@ -39,7 +39,7 @@ TALL_FROM, TALL = 24, 5
 graph."""
 
 
-class Groups(GroupPage[WatchedGroup]):
+class Groups(GroupPageBase[WatchedGroup]):
     name = "Groups"
     keys = (*GROUP_KEYS, keys.FILTER)
     hint = "/ filter   enter: members and partitions"
@@ -78,7 +78,7 @@ class Groups(GroupPage[WatchedGroup]):
         if self.watch.is_known and self.view.is_external:
             self.nothing = "no groups that this user may see"
         elif self.watch.is_known:
-            command = rewrite_commands("kcluster consume TOPIC -g GROUP")
+            command = make_hints_runnable("kcluster consume TOPIC -g GROUP")
             self.nothing = f"no groups yet; to create one: {command}"
         else:
             self.nothing = "asking the brokers"
@@ -121,7 +121,7 @@ class Groups(GroupPage[WatchedGroup]):
             text.add("  " + explain_lag(row, self.watch), "dim")
         return text.line()
 
-    def footer_lines(self, width: int, height: int) -> list[Line]:
+    def lines_below_list(self, width: int, height: int) -> list[Line]:
         """Draw the details of the group under the cursor: why it is behind, and its partitions if
         they fit."""
         group = self.selected_row()
@@ -154,7 +154,7 @@ class Groups(GroupPage[WatchedGroup]):
 
     def on_reset(self) -> None:
         if (group := self.selected_row()) is not None:
-            actions.ask_to_reset(self.host, group)
+            actions.ask_to_reset_offsets(self.host, group)
 
     def on_end(self) -> None:
         if (group := self.selected_row()) is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.tui import keys
-from kcluster.tui.overview.panels import missing_info_texts
+from kcluster.tui.overview.status_lines import missing_info_texts
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets.lines import Line, labelled_lines, wrap_lines

@@ -21,22 +21,22 @@ from kcluster.tools.learn.commands import CommandRunner
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, LearnerAction
 from kcluster.tools.learn.course import LessonCourse, OpenLesson, StepCompleted
 from kcluster.tools.learn.files import builtin_lessons_dir, read_lessons
-from kcluster.tools.learn.lesson import CheckedLesson
+from kcluster.tools.learn.lesson import ValidatedLesson
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.lesson_text import (
     DONE,
     cluster_lines,
     earlier_output_lines,
     end_lines,
-    guess_lines,
     output_lines,
+    quiz_question_lines,
     step_lines,
     text_block,
 )
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.overview.event_panel import event_panel
 from kcluster.tui.page import PageHost
-from kcluster.tui.view import UserAction
+from kcluster.tui.view import RecordedKeyPress
 from kcluster.tui.widgets.dialog import confirm_menu
 from kcluster.tui.widgets.lines import EMPTY, Line, Row, clean, draw_box, fit_line, left, shorten
 
@@ -73,7 +73,7 @@ LESSON_KEYS: Final = (
 )
 
 
-class Learn(ListPage[CheckedLesson]):
+class Learn(ListPage[ValidatedLesson]):
     name = "Learn"
     keys = (DIGITS, *LESSON_KEYS)
     hint = "number or ↑ ↓   enter: begin"
@@ -85,13 +85,13 @@ class Learn(ListPage[CheckedLesson]):
         self._file = progress.progress_path()
         lessons = read_lessons(self.directory or builtin_lessons_dir())
         self.course = LessonCourse(lessons, progress.load_progress(self._file))
-        self.cursor = self.course.next_lesson()
+        self.cursor = self.course.next_unfinished_lesson()
         self._commands: CommandRunner | None = None
         self._earlier: list[CommandRunner] = []
         """The commands of earlier lessons that may still be ending."""
         self._printed: list[tuple[int, CommandOutput]] = []
         """The last lines of commands, each with the number of the step that ran the command."""
-        self._typed: tuple[int, UserAction | None] = (0, None)
+        self._typed: tuple[int, RecordedKeyPress | None] = (0, None)
         """The number that was typed in the list, and the key press of its last digit."""
         self._started: list[str] = []
         """The commands of this step as they were shown when x has started them."""
@@ -99,7 +99,7 @@ class Learn(ListPage[CheckedLesson]):
         """The commands that made the cluster ready for the lesson."""
         self._preparing_notes: deque[CommandOutput] = deque(maxlen=PRINTED_MAX)
         """The last lines that those commands have printed on standard error."""
-        self._done: UserAction | None = self.view.done[-1] if self.view.done else None
+        self._done: RecordedKeyPress | None = self.view.done[-1] if self.view.done else None
         """The last key press that was passed on to the course."""
         self._is_listed = False
         """Whether the list of lessons is shown although one is open."""
@@ -111,7 +111,7 @@ class Learn(ListPage[CheckedLesson]):
         self._groups_due_s = 0.0
         """When groups are described next."""
         self.view.companion = self
-        host.at_exit(self.close, self._kill_commands)
+        host.at_exit(self.stop_commands, self._kill_commands)
         if self.view.snapshot is not None:
             self.course.update(self.view.snapshot, (), 0)
 
@@ -120,7 +120,7 @@ class Learn(ListPage[CheckedLesson]):
     def title(self) -> str:
         return "lessons"
 
-    def footer_lines(self, width: int, height: int) -> list[Line]:
+    def lines_below_list(self, width: int, height: int) -> list[Line]:
         """Draw the question of the lesson under the cursor, or what it teaches if it is done."""
         row = self.selected_row()
         room = max(height - len(self.course.lessons) - 2, 1)  # If need be, the list scrolls.
@@ -143,16 +143,16 @@ class Learn(ListPage[CheckedLesson]):
             return f"{done} of {count} done"
         return f"{super()._title_suffix(count)}, {done} done"
 
-    def rows(self) -> Sequence[CheckedLesson]:
+    def rows(self) -> Sequence[ValidatedLesson]:
         return self.course.lessons
 
-    def key_of(self, row: CheckedLesson) -> str:
+    def key_of(self, row: ValidatedLesson) -> str:
         return row.name
 
-    def filter_text_of(self, row: CheckedLesson) -> str:
+    def filter_text_of(self, row: ValidatedLesson) -> str:
         return row.lesson.title
 
-    def row_line(self, row: CheckedLesson, width: int) -> Line:
+    def row_line(self, row: ValidatedLesson, width: int) -> Line:
         is_done = row.name in self.course.progress.done
         number = self.course.lessons.index(row) + 1
         line = Row().add(f"{DONE if is_done else '':<2}", "good").add(f"{number:>2}  ", "dim")
@@ -185,7 +185,7 @@ class Learn(ListPage[CheckedLesson]):
 
     def open_selected(self) -> None:
         """Open the chosen lesson, or go on in the open one."""
-        self._forward_key_presses()
+        self._report_keys_to_course()
         lesson, row = self._visible_lesson, self.selected_row()
         if lesson is None:
             if self.course.open is not None and self.course.open.read is row:
@@ -194,7 +194,7 @@ class Learn(ListPage[CheckedLesson]):
                 self._confirm_ending_lesson(lambda: self._begin_lesson(row.name))
         elif not lesson.place:
             self.course.submit_guess(self._choice + 1, time.monotonic_ns())
-        elif lesson.place < lesson.last_position and lesson.place not in lesson.noticed:
+        elif lesson.place < lesson.ending_position and lesson.place not in lesson.noticed:
             self.view.show_note("this step is not done yet; → skips it")
         else:
             self.on_next()
@@ -232,15 +232,15 @@ class Learn(ListPage[CheckedLesson]):
             do()
             return
         question, done = f"end the lesson {lesson.lesson.title}?", len(lesson.noticed)
-        fact = f"{done} of {lesson.last_position - 1} steps done; next time it begins at step 1"
+        fact = f"{done} of {lesson.ending_position - 1} steps done; next time it begins at step 1"
         self.host.show_dialog(confirm_menu(question, [fact], "yes, end it", do))
 
     def on_next(self) -> None:
-        self._forward_key_presses()
+        self._report_keys_to_course()
         lesson = self._visible_lesson
         if lesson is None:
             return
-        if lesson.place == lesson.last_position and self._part < 2:
+        if lesson.place == lesson.ending_position and self._part < 2:
             self._part += 1
             return
         self._part = 0
@@ -249,7 +249,7 @@ class Learn(ListPage[CheckedLesson]):
             self._end_lesson()
 
     def on_before(self) -> None:
-        self._forward_key_presses()
+        self._report_keys_to_course()
         if self._part:
             self._part -= 1
         elif self._visible_lesson is not None:
@@ -261,7 +261,7 @@ class Learn(ListPage[CheckedLesson]):
         lesson = self._visible_lesson
         if lesson is None:
             return super().handle_escape()
-        if lesson.is_complete and lesson.place == lesson.last_position:
+        if lesson.is_complete and lesson.place == lesson.ending_position:
             self._end_lesson()
         else:
             self._is_listed, self.cursor = True, lesson.name
@@ -271,7 +271,7 @@ class Learn(ListPage[CheckedLesson]):
         if self._visible_lesson is None:
             super().click(x, y)
 
-    def on_run(self) -> None:
+    def run_step_commands(self) -> None:
         """Run the commands of the step."""
         commands = self._commands
         if commands is None:
@@ -280,11 +280,11 @@ class Learn(ListPage[CheckedLesson]):
         if time.monotonic() - self._noticed_s < READ_S:
             self.view.show_note("the step before is done; x runs the next one in a moment")
             return
-        shown = [commands.to_shell_command(line) for line in self.course.commands()]
+        shown = [commands.to_shell_command(line) for line in self.course.current_step_commands()]
         if problem := self.course.start_commands(commands.run, time.monotonic_ns()):
             self.view.show_note(problem)
             return
-        self._started, running = shown, commands.running
+        self._started, running = shown, commands.running_commands
         self._printed = [entry for entry in self._printed if entry[1].command in running]
         for line in shown:
             self.view.add_command_event(line)
@@ -302,13 +302,13 @@ class Learn(ListPage[CheckedLesson]):
         self._preparing = self.course.begin_lesson(name)
         if "start-broker --all" in self._preparing:
             self.view.show_note("brokers that were down are started for this lesson")
-        commands.prepare(self._preparing, before)
+        commands.start_setup(self._preparing, before)
         self._save_progress()
 
     def _end_lesson(self) -> None:
         """Close the lesson, end its commands, and show the list."""
         self.course.leave_lesson()
-        self.cursor = self.course.next_lesson()
+        self.cursor = self.course.next_unfinished_lesson()
         self._is_listed, self._part = False, 0
         if self._commands is not None:
             self.host.run_in_thread(self._commands.close, lambda _: None)
@@ -320,7 +320,7 @@ class Learn(ListPage[CheckedLesson]):
 
     # --- what happens ---------------------------------------------------------------------
 
-    def follow(self, update: ClusterUpdate) -> None:
+    def advance_lesson(self, update: ClusterUpdate) -> None:
         """Check the new snapshot, the events, the key presses and the output of commands, and
         advance the open lesson if they complete its step. This is called for each update, whichever
         page is shown."""
@@ -331,7 +331,7 @@ class Learn(ListPage[CheckedLesson]):
             elif news.exit_code and news.command in self._preparing and self.course.open:
                 self._show_preparation_error(news)
             noticed.append(self.course.on_event(news, time.monotonic_ns()))
-        self._forward_key_presses()
+        self._report_keys_to_course()
         noticed.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
         self._show_completed_steps(noticed)
         if self.course.needs_groups and time.monotonic() > self._groups_due_s:
@@ -351,7 +351,7 @@ class Learn(ListPage[CheckedLesson]):
         problem = "  ".join(notes) or f"{failed.command} exited with code {failed.exit_code}"
         self.view.show_note(f"the lesson is not ready: {problem}", "bad")
 
-    def _forward_key_presses(self) -> None:
+    def _report_keys_to_course(self) -> None:
         """Pass the keys that were pressed since the last call to the course. This is called before
         each move to another step, so that an earlier key press cannot complete a later step."""
         new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
@@ -375,7 +375,7 @@ class Learn(ListPage[CheckedLesson]):
                 if self.course.open is not None and self.course.open.is_complete:
                     self._save_progress()
 
-    def close(self) -> None:
+    def stop_commands(self) -> None:
         """Stop the commands of the lesson with only a short wait, because the TUI exits."""
         if self._commands is not None:
             self._commands.close(wait_s=1)
@@ -386,13 +386,13 @@ class Learn(ListPage[CheckedLesson]):
 
     # --- lines ----------------------------------------------------------------------------
 
-    def banner(self, width: int, *, is_x_taken: bool) -> list[Line]:
+    def task_banner_lines(self, width: int, *, is_x_taken: bool) -> list[Line]:
         """Draw the banner for other pages: the task of the open lesson, and above it the result of
         a step that was just completed."""
         if self.course.open is None:
             return []
         task = self.course.current_task() or "go back to the lesson"
-        if is_x_taken and self.course.commands():
+        if is_x_taken and self.course.current_step_commands():
             task = f"(Press L before x.) {task}"
         lines: list[Line] = [((" L ", "key"), (_fit_to_line(task, width - 3), "title"))]
         if self._noticed and time.monotonic() - self._noticed_s < SHOWN_S:
@@ -405,31 +405,33 @@ class Learn(ListPage[CheckedLesson]):
             return super().draw(width, height)
         inner, symbols = width - 2, self.view.symbols
         if not lesson.place:
-            lines = guess_lines(self.course, self._choice, inner, symbols)
+            lines = quiz_question_lines(self.course, self._choice, inner, symbols)
             hint = "↑ ↓ and enter: your guess   esc lessons"
-        elif lesson.place == lesson.last_position:
+        elif lesson.place == lesson.ending_position:
             lines = end_lines(self.course, self._part, inner)
             hint = ("enter: why", "enter: the answer", "enter: all lessons")[self._part]
         else:
             commands, shown = self._commands, self._started
             if commands is not None and not lesson.started:
-                shown = [commands.to_shell_command(line) for line in self.course.commands()]
+                shown = [
+                    commands.to_shell_command(line) for line in self.course.current_step_commands()
+                ]
             lines = step_lines(
                 self.course, shown, inner, symbols,
-                is_ready=commands is not None and commands.is_ready,
+                is_ready=commands is not None and commands.is_setup_done,
                 advice=self.course.slow_step_advice(time.monotonic_ns()),
             )  # fmt: skip
             hint = "x run   ← back   → skip   esc lessons"
         number = self.course.lessons.index(lesson.read) + 1
         title = f"{number} {clean(lesson.lesson.title)}"
-        if lesson.step is not None:
-            title += f"  {lesson.place}/{lesson.last_position - 1}"
-        if lesson.place == lesson.last_position and not self._part:
+        if lesson.current_step is not None:
+            title += f"  {lesson.place}/{lesson.ending_position - 1}"
+        if lesson.place == lesson.ending_position and not self._part:
             # What the last step has printed is more important than the cluster.
             lines = self._with_output(lines, lesson.place, inner, height - 2)
         below = self._cluster_panel(width, height - len(lines) - 2)
         height -= len(below)
-        if lesson.step is not None:
+        if lesson.current_step is not None:
             lines = self._with_output(lines, lesson.place, inner, height - 2)
         return draw_box(title, lines, width, height, symbols, hint=hint, is_active=True) + below
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from kcluster.tui.keys import KeyBinding
-from kcluster.tui.overview import panels
+from kcluster.tui.overview import status_lines
 from kcluster.tui.page import PageHost
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets.lines import EMPTY, Line, clean, paragraph
@@ -32,8 +32,8 @@ class LoadResultPage(ScrollPage):
 
     def content_lines(self, width: int) -> Sequence[Line]:
         load = self.view.load
-        rows: list[Line] = [EMPTY, panels.load_line(self.view, load, width), EMPTY]
-        if load.is_on:
+        rows: list[Line] = [EMPTY, status_lines.load_line(self.view, load, width), EMPTY]
+        if load.is_running:
             texts = [
                 "The load has stopped writing. It waits until all replicas are in sync, and then"
                 " reads every replica to look for lost records.",

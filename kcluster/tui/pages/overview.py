@@ -9,9 +9,9 @@ from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tools.chaos.load.status_files import PublishedLoad, list_loads
 from kcluster.tui import keys
 from kcluster.tui.keys import KeyBinding
-from kcluster.tui.overview import brokers, panels
+from kcluster.tui.overview import brokers, status_lines
 from kcluster.tui.overview.event_panel import event_panel
-from kcluster.tui.overview.matrix import draw_matrix, row_at, shown_rows
+from kcluster.tui.overview.partition_matrix import draw_matrix, row_at, shown_rows
 from kcluster.tui.overview.partition_rows import PartitionRows
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.pages.events import Events
@@ -67,7 +67,7 @@ def panel_heights(view: View, width: int, height: int) -> PanelHeights:
     events = next((lines for least, lines in sizes if screen >= least), 0)
     load = 3 if screen >= 36 and has_processes else 1 if view.shown_load.phase != "off" else 0
     outage = 1 if view.outages.found and screen >= 20 else 0
-    unknown = min(len(panels.missing_info_texts(view)), screen // 10)
+    unknown = min(len(status_lines.missing_info_texts(view)), screen // 10)
     body = height - coordinator - tall - outage - events - load - unknown
     if events:
         # Lines that the partitions do not need go to the events.
@@ -85,7 +85,7 @@ def _newest_outage_line(view: View, width: int, *, is_active: bool) -> Line:
     return row.pad_to(width - 10).add("F", "key").add(" faults ", "dim").line(width)
 
 
-def _load_title(view: View) -> str:
+def _load_panel_title(view: View) -> str:
     if view.shown_load is view.load:
         return "load"
     count = view.other_loads.count
@@ -123,7 +123,7 @@ class Overview(Page):
         self.room = max(1, room.partitions - 4)
         lines: list[Line] = []
         if room.coordinator:
-            lines.append(panels.coordinator_line(view, width))
+            lines.append(status_lines.coordinator_line(view, width))
         if room.has_cards:
             lines += brokers.draw_cards(view, width)
         else:
@@ -136,13 +136,13 @@ class Overview(Page):
         if room.events:
             lines += event_panel(view, width, room.events, is_active=self.panel == "events")
         if room.load == 3:
-            hint = "g stop" if view.load.is_on else "g start"
-            load = [panels.load_line(view, view.shown_load, width - 2)]
-            lines += draw_box(_load_title(view), load, width, 3, view.symbols, hint=hint)
+            hint = "g stop" if view.load.is_running else "g start"
+            load = [status_lines.load_line(view, view.shown_load, width - 2)]
+            lines += draw_box(_load_panel_title(view), load, width, 3, view.symbols, hint=hint)
         elif room.load:
-            figures = panels.load_line(view, view.shown_load, width - 6)
+            figures = status_lines.load_line(view, view.shown_load, width - 6)
             lines.append(((" load ", "label"), *figures))
-        return lines + panels.missing_info_lines(view, width, room.unknown)
+        return lines + status_lines.missing_info_lines(view, width, room.unknown)
 
     def watched_partitions(self) -> list[tuple[str, int]]:
         return [(p.topic, p.partition) for p in shown_rows(self.partitions, self._room.partitions)]
@@ -176,7 +176,7 @@ class Overview(Page):
         had, self.partitions.filter = bool(self.partitions.filter), ""
         return had
 
-    def partition(self) -> PartitionStatus | None:
+    def selected_partition(self) -> PartitionStatus | None:
         return self.partitions.selected_row()
 
     def on_filter(self) -> None:
@@ -197,9 +197,9 @@ class Overview(Page):
         room = self._room
         matrix_top = room.coordinator + room.brokers
         if y < matrix_top:
-            id = self._process_at(x, y - room.coordinator)
+            id = self._process_id_at(x, y - room.coordinator)
             if id is not None:
-                self.view.select(id)
+                self.view.select_process(id)
         elif y < matrix_top + room.partitions:
             self.panel = "partitions"
             row = row_at(self.partitions, room.partitions, y - matrix_top)
@@ -212,14 +212,14 @@ class Overview(Page):
         elif y < matrix_top + room.partitions + room.outage + room.events:
             self.panel = "events"
 
-    def _process_at(self, x: int, y: int) -> int | None:
+    def _process_id_at(self, x: int, y: int) -> int | None:
         """Return the id of the process at a clicked position. `y` is counted from the first line of
         the brokers."""
         room = self._room
         if y < 0:
             return COORDINATOR
         if room.has_cards:
-            return brokers.card_at(self.view, self._width, x)
-        return brokers.table_row_at(
+            return brokers.broker_id_at_card(self.view, self._width, x)
+        return brokers.process_id_at_row(
             self.view, room.brokers, y, with_coordinator=room.has_coordinator_row
         )

@@ -8,17 +8,17 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.model import TopicPartition
-from kcluster.observe.causes import PartitionHistory
 from kcluster.observe.held_back_texts import describe_command_hint, held_back_text
+from kcluster.observe.partition_history import PartitionHistory
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.event_panel import STYLES
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
-from kcluster.tui.partitions.picture import ROLES, partition_picture, pending_record_count
-from kcluster.tui.partitions.why import change_rows, leader_text
+from kcluster.tui.partitions.log_diagram import ROLES, draw_log_diagram, lagging_tail_size
+from kcluster.tui.partitions.why import history_lines, leader_text
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled_lines, paragraph, wrap_lines
@@ -60,7 +60,7 @@ class PartitionPage(ScrollPage):
     def title(self) -> str:
         return clean(str(self._tp))
 
-    def partition(self) -> PartitionStatus | None:
+    def selected_partition(self) -> PartitionStatus | None:
         return self.view.partition(*self._tp)
 
     def watched_partitions(self) -> list[tuple[str, int]]:
@@ -69,7 +69,7 @@ class PartitionPage(ScrollPage):
         return [self._tp, *(p.tp for p in self.view.partitions if p.topic == self._tp.topic)]
 
     def fetch(self) -> PartitionData:
-        snapshot, partition = self.view.snapshot, self.partition()
+        snapshot, partition = self.view.snapshot, self.selected_partition()
         if snapshot is None or partition is None:
             return PartitionData()
         return self._files.read_data(snapshot, partition, list(self.view.recent_events))
@@ -91,7 +91,7 @@ class PartitionPage(ScrollPage):
         return super().draw(width, height)
 
     def content_lines(self, width: int) -> list[Line]:
-        partition, found = self.partition(), self._found
+        partition, found = self.selected_partition(), self._found
         if partition is None:
             return [((f" {self.title()} was deleted", "warn"),)]
         width -= 1
@@ -104,19 +104,19 @@ class PartitionPage(ScrollPage):
         lines = paragraph(leader_text(partition, found.history), width, style)
         lines += self._open_transaction_lines(partition, width)
         lines += self._log_diagram(partition, width)
-        lines += [EMPTY, _changes_heading(partition), *self._change_rows(width)]
+        lines += [EMPTY, _changes_heading(partition), *self._history_lines(width)]
         for replica in replicas:
             lines += self._segment_lines(replica)
         return lines
 
-    def _change_rows(self, width: int) -> list[Line]:
+    def _history_lines(self, width: int) -> list[Line]:
         """Return the lines about the partition's changes. They are cached, because they take longer
         to draw than all other lines."""
         if self.view.is_external:
             return self._event_rows(width)
         history = self._found.history
         if self._changes is None or self._changes[:2] != (history, width):
-            self._changes = history, width, change_rows(history, width)
+            self._changes = history, width, history_lines(history, width)
         return self._changes[2]
 
     def _event_rows(self, width: int) -> list[Line]:
@@ -133,15 +133,15 @@ class PartitionPage(ScrollPage):
     def _log_diagram(self, partition: PartitionStatus, width: int) -> list[Line]:
         assert self.view.snapshot is not None
         symbols, logs = self.view.symbols, self._found.logs
-        unsettled = pending_record_count(partition, width, symbols, logs)
-        records = self._steady_scale(unsettled, self.view.snapshot.at_ms)
+        unsettled = lagging_tail_size(partition, width, symbols, logs)
+        records = self._smooth_diagram_scale(unsettled, self.view.snapshot.at_ms)
         states = {broker.id: broker.state for broker in self.view.snapshot.brokers}
-        return partition_picture(
+        return draw_log_diagram(
             partition, width, self._height - BESIDE_PICTURE, symbols, logs, states=states,
             newest=records, has_segments=self.view.snapshot.external is None,
         )  # fmt: skip
 
-    def _steady_scale(self, records: int, now_ms: int) -> int:
+    def _smooth_diagram_scale(self, records: int, now_ms: int) -> int:
         """Return the largest value of `records` in the last seconds, so that the scale of the
         diagram changes rarely."""
         scales = self._scales
@@ -158,7 +158,7 @@ class PartitionPage(ScrollPage):
         if held is None or self.view.snapshot is None:
             return []
         text = held_back_text(held, name, self.view.snapshot.at_ms)
-        hint = clean(f" try: {rewrite_commands(describe_command_hint(held, name))}")
+        hint = clean(f" try: {make_hints_runnable(describe_command_hint(held, name))}")
         return [*paragraph(clean(text), width, "warn"), ((hint, "warn"),)]
 
     def _segment_lines(self, replica: ReplicaStatus) -> list[Line]:

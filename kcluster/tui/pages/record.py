@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.observe.files.record_json import format_json_line
@@ -72,7 +72,7 @@ class RecordPage(ScrollPage):
         self._topic = topic
         self._step = step
         self._format = form
-        self._decode = make_decoder(host)
+        self._decode = make_schema_decoder(host)
         self._rows: list[Line] = []
         self._width = 0
         self._show_record(row)
@@ -93,7 +93,7 @@ class RecordPage(ScrollPage):
     def title(self) -> str:
         return f"{clean(self._topic)}-{self._seen.partition}, offset {self._seen.offset}"
 
-    def partition(self) -> PartitionStatus | None:
+    def selected_partition(self) -> PartitionStatus | None:
         return self.view.partition(self._topic, self._seen.partition)
 
     def content_lines(self, width: int) -> list[Line]:
@@ -155,7 +155,7 @@ def _labelled_lines(name: str, texts: Iterable[str], before: str = "") -> Iterat
 # --- whole records --------------------------------------------------------------------------
 
 
-def make_decoder(host: PageHost) -> RecordRowDecoder | None:
+def make_schema_decoder(host: PageHost) -> RecordRowDecoder | None:
     """Return the decoder for a page, or None if there is no schema registry."""
     if host.view.registry is None:
         return None
@@ -198,13 +198,15 @@ def fetch_full_record(
 def copy_record(host: PageHost, topic: str, row: RecordRow) -> None:
     """Put a record into the clipboard, as `kcluster consume -o jsonl` prints it."""
     if row.is_cut:
-        fetch_full_record(host, topic, row, make_decoder(host), partial(copy_record, host, topic))
+        fetch_full_record(
+            host, topic, row, make_schema_decoder(host), partial(copy_record, host, topic)
+        )
         return
     tp = TopicPartition(topic, row.partition)
     text = format_json_line(ConsumerRecord(tp, row.record), row.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
         command = f"kcluster consume {topic} -p {tp.partition} --from {row.offset} -n 1 -o jsonl"
-        note = rewrite_commands(f"too large for the clipboard; try: {command}")
+        note = make_hints_runnable(f"too large for the clipboard; try: {command}")
         host.view.show_note(note, "warn")
         return
     host.copy_to_clipboard(text)

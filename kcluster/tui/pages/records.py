@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.positions import parse_position
+from kcluster.client.position_parser import parse_position
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 from kcluster.tui.keys import COPY, FORMAT, KeyBinding
 from kcluster.tui.page import FAR, PageHost
-from kcluster.tui.pages.matches import SEARCH, SearchResultsPage, search_prompt
 from kcluster.tui.pages.record import READ_MS, RecordPage
-from kcluster.tui.records.list import DENIED, RecordList
+from kcluster.tui.pages.search_results import SEARCH, SearchResultsPage, search_prompt
+from kcluster.tui.records.list import DENIED, RecordListPage
 from kcluster.tui.records.reading import FetchedRange, RecordRow
 from kcluster.tui.records.window import PlannedRead, RecordWindow
 from kcluster.tui.topics import actions
@@ -21,7 +21,7 @@ from kcluster.tui.widgets.dialog import Prompt
 from kcluster.tui.widgets.lines import clean
 
 
-class RecordsPage(RecordList):
+class RecordsPage(RecordListPage):
     name = "Records"
     keys = (
         KeyBinding("j", "jump", "j", "jump", "go to an offset, a time, start, end, or -100"),
@@ -57,7 +57,7 @@ class RecordsPage(RecordList):
     def _start_reading(self) -> None:
         offset, self._offset = self._offset, None
         if offset is None:
-            self._window.follow(self._logs)
+            self._window.follow_newest(self._logs)
             return
         if any(offset < log.start for log in self._logs.values()):
             self.view.show_note(f"the record at offset {offset} was deleted", "warn")
@@ -93,7 +93,7 @@ class RecordsPage(RecordList):
 
     def _title_suffix(self, count: int) -> str:
         window, logs = self._window, self._logs
-        self.nothing = "no records; w writes one" if window.is_empty(logs) else "reading"
+        self.nothing = "no records; w writes one" if window.is_topic_empty(logs) else "reading"
         if self._is_denied:
             self.nothing = DENIED
         elif self._old_format:
@@ -136,42 +136,44 @@ class RecordsPage(RecordList):
         return self.selected_row()
 
     def on_segments(self) -> None:
-        if (partition := self.partition()) is not None:
-            self.host.open_partition(partition.topic, partition.partition, above=self)
+        if (partition := self.selected_partition()) is not None:
+            self.host.open_partition(partition.topic, partition.partition, records_page=self)
 
     def on_filter(self) -> None:
-        def show_match(seen: RecordRow) -> None:
+        def open_records_at_match(seen: RecordRow) -> None:
             self.host.open(RecordsPage(self.host, self._topic, seen.partition, seen.offset))
 
-        def search(text: str) -> None:
-            page = SearchResultsPage(self.host, self._topic, self._partition, text, show_match)
+        def open_search_results(text: str) -> None:
+            page = SearchResultsPage(
+                self.host, self._topic, self._partition, text, open_records_at_match
+            )
             self.host.open(page)
 
-        self.host.show_dialog(search_prompt("", search))
+        self.host.show_dialog(search_prompt("", open_search_results))
 
     def on_jump(self) -> None:
-        def on_submit(text: str) -> None:
+        def jump_to_typed_position(text: str) -> None:
             try:
                 self._jump_to(parse_position(text.strip()))
             except UsageError as problem:
                 self.view.show_note(f"{problem.what}: {problem.why}", "warn")
 
         hint = "an offset, start, end, -100, @12:30, @-5m or @2026-01-31T12:00"
-        self.host.show_dialog(Prompt("go to", hint, on_submit=on_submit))
+        self.host.show_dialog(Prompt("go to", hint, on_submit=jump_to_typed_position))
 
     def _jump_to(self, to: OffsetSpec) -> None:
         logs = self._logs
         if to.place is OffsetSpecType.TIME:
             wanted = [TopicPartition(self._topic, index) for index in logs]
 
-            def fetch_offsets() -> dict[int, int]:
+            def fetch_offsets_for_time() -> dict[int, int]:
                 with self.view.admin(READ_MS) as admin:
                     found = admin.offsets(wanted, to.value)
                 offsets = {tp.partition: at.offset for tp, at in found.items()}
                 # An offset of -1 means that all records are older.
                 return {index: at if at >= 0 else logs[index].end for index, at in offsets.items()}
 
-            self.host.run_in_thread(fetch_offsets, self._begin_at)
+            self.host.run_in_thread(fetch_offsets_for_time, self._begin_at)
             return
         offsets = {}
         for index, log in logs.items():
@@ -194,7 +196,7 @@ class RecordsPage(RecordList):
         self.cursor = None
         self._is_at_end = all(offsets[index] == log.end for index, log in logs.items())
         if self._is_at_end:
-            self._window.follow(logs)
+            self._window.follow_newest(logs)
         else:
             self._window.begin_at(offsets)
         self._schedule_read()
@@ -206,7 +208,7 @@ class RecordsPage(RecordList):
         place = shown.index(self._partition) if self._partition in shown else 0
         self._partition = shown[(place + by) % len(shown)]
         self._next, self.cursor, self._is_at_end, self._has_begun = None, None, True, False
-        self.update()
+        self.on_cluster_update()
 
     def on_write(self) -> None:
         seen = self.selected_row()

@@ -104,7 +104,7 @@ class Topics(ListPage[TopicFigures]):
 
     # --- data -----------------------------------------------------------------------------
 
-    def update(self) -> None:
+    def on_cluster_update(self) -> None:
         """Recompute the statistics of the topics, at most once a second unless the number of
         partitions or settings has changed."""
         snapshot = self.view.snapshot
@@ -213,15 +213,15 @@ class Topics(ListPage[TopicFigures]):
         line = Row().add(left(clean(row.name), self._name_width(width)), style)
         in_sync = min((len(p.isr) for p in row.partitions), default=0)
         if any(p.is_offline for p in row.partitions):
-            replicas, how = f"0/{row.replicas}", "bad"
+            replicas, how = f"0/{row.replication_factor}", "bad"
         elif any(p.is_under_replicated for p in row.partitions):
-            replicas, how = f"{in_sync}/{row.replicas}", "warn"
+            replicas, how = f"{in_sync}/{row.replication_factor}", "warn"
         else:
-            replicas, how = str(row.replicas), style
+            replicas, how = str(row.replication_factor), style
         values = (
             (str(len(row.partitions)), style), (replicas, how),
             (figures.records_rate(row.records_per_s), style),
-            (figures.short_rate(row.bytes_per_s), style),
+            (figures.short_byte_rate(row.bytes_per_s), style),
             (figures.short_count(row.records), style), (figures.size(row.size), style),
         )  # fmt: skip
         for column, (text, text_style) in zip(COLUMNS, values, strict=True):
@@ -236,7 +236,7 @@ class Topics(ListPage[TopicFigures]):
             line.add("  " + clean(_format_settings(others)), "dim")
         return line.line()
 
-    def footer_lines(self, width: int, height: int) -> list[Line]:
+    def lines_below_list(self, width: int, height: int) -> list[Line]:
         """Details of the topic under the cursor."""
         topic = self.selected_row()
         if topic is None or height < DETAILS_FROM:

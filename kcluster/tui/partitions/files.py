@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.observe.causes import PartitionHistory, explain_partition
 from kcluster.observe.local_time import format_local_time
+from kcluster.observe.partition_history import PartitionHistory, explain_partition
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.tui.page_sources import JournalSummary
+from kcluster.tui.page_sources import CachedJournalSummary
 from kcluster.tui.partitions.log_history import NOTHING, LogHistory, log_history
 from kcluster.tui.partitions.segment_files import segment_table, status_from_files
 from kcluster.tui.widgets.lines import Line
@@ -37,12 +37,12 @@ class PartitionFiles:
 
     def __init__(self, tp: TopicPartition) -> None:
         self._tp = tp
-        self._journal = JournalSummary(
+        self._journal = CachedJournalSummary(
             lambda events: (
                 explain_partition(events, tp, format_local_time),
                 log_history(events, *tp),
             ),
-            self._is_relevant,
+            self._affects_history,
         )
 
     def read_data(
@@ -66,6 +66,6 @@ class PartitionFiles:
             files[id] = list(segment_table(places[id] / str(self._tp), log_end, compacted_end))
         return PartitionData(history, logs, stopped, files)
 
-    def _is_relevant(self, event: ClusterEvent) -> bool:
+    def _affects_history(self, event: ClusterEvent) -> bool:
         is_about = event.topic == self._tp.topic and event.partition in (-1, self._tp.partition)
         return is_about and event.type not in NOT_IN_HISTORY

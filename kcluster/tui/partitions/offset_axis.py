@@ -49,7 +49,7 @@ class OffsetAxis:
         The labels do not touch. With `with_first`, the first column has one, too, if there is
         room."""
         widest = max(len(f"{end:,}") + 3, self.width // TICKS)
-        step = next(number for number in round_numbers() if number / self.per_cell >= widest)
+        step = next(number for number in nice_step_sizes() if number / self.per_cell >= widest)
         first = -(-self.first // step) * step
         if with_first and self.column(first) >= widest:
             yield 0, f"{self.first:,}"
@@ -59,7 +59,7 @@ class OffsetAxis:
                 yield column, text
 
 
-def whole_axis(start: int, end: int, width: int, deleted_share: int) -> OffsetAxis:
+def whole_log_axis(start: int, end: int, width: int, deleted_share: int) -> OffsetAxis:
     """Return an axis for the whole log, from `start` to `end`. Deleted offsets before `start` take
     up to 1 / `deleted_share` of the width."""
     deleted = min(start, (end - start) // (deleted_share - 1)) if end > start else start
@@ -74,11 +74,11 @@ def newest_axis(end: int, width: int, records: int) -> OffsetAxis:
     for cells in RECORD_CELLS:
         if width // cells >= records:
             return OffsetAxis(max(0, end - width // cells), width, 1 / cells, cells)
-    per_cell = next(number for number in round_numbers() if number * width >= records)
+    per_cell = next(number for number in nice_step_sizes() if number * width >= records)
     return OffsetAxis(max(0, end - width * per_cell), width, per_cell, shows_any_difference=True)
 
 
-def round_numbers() -> Iterator[int]:
+def nice_step_sizes() -> Iterator[int]:
     """Yield 1, 2, 5, 10, 20, 50 and so on, without end."""
     power = 1
     while True:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.model import NO_LEADER, pluralize
-from kcluster.observe.causes import SOURCES, PartitionChange, PartitionHistory
 from kcluster.observe.local_time import format_local_time
+from kcluster.observe.partition_history import SOURCES, PartitionChange, PartitionHistory
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.widgets.lines import Line, clean, paragraph, wrap_lines
 
@@ -55,7 +55,7 @@ def _how_elected(history: PartitionHistory | None, change: PartitionChange) -> s
     return ""
 
 
-def change_rows(history: PartitionHistory | None, width: int) -> list[Line]:
+def history_lines(history: PartitionHistory | None, width: int) -> list[Line]:
     """Draw the changes of a partition with their causes, the newest first."""
     if history is None or not history.changes:
         return [((" no changes are stored", "dim"),)]
@@ -63,7 +63,9 @@ def change_rows(history: PartitionHistory | None, width: int) -> list[Line]:
     rows = [row for change in reversed(newest) for row in _wrap_change(change, width)]
     if earlier := len(history.changes) - len(newest):
         name = clean(f"{history.topic}-{history.partition}")
-        text = f"{pluralize(earlier, 'earlier change')}: {rewrite_commands(f'kcluster why {name}')}"
+        text = (
+            f"{pluralize(earlier, 'earlier change')}: {make_hints_runnable(f'kcluster why {name}')}"
+        )
         return [*rows, ((f" {text}", "dim"),)]
     if not history.is_whole:
         begins = format_local_time(history.journal_begins_ms)

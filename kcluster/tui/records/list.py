@@ -13,7 +13,7 @@ from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import PageHost
 from kcluster.tui.page_sources import PageConnections
-from kcluster.tui.pages.record import READ_MS, copy_record, make_decoder
+from kcluster.tui.pages.record import READ_MS, copy_record, make_schema_decoder
 from kcluster.tui.records.reading import (
     ABORTED,
     MARKER,
@@ -60,7 +60,7 @@ class _ThreadConnections(PageConnections, threading.local):
     """Gives each thread its own connections, because a new one may begin before the old ends."""
 
 
-class RecordList(ListPage[RecordRow]):
+class RecordListPage(ListPage[RecordRow]):
     every_s = 0.01
 
     def __init__(self, host: PageHost, topic: str, partition: int | None) -> None:
@@ -75,7 +75,7 @@ class RecordList(ListPage[RecordRow]):
         self._logs: Mapping[int, LogExtent] = {}
         self._offset_width = OFFSET_MIN
         self._search: RecordSearch | None = None
-        self._decode = make_decoder(host)
+        self._decode = make_schema_decoder(host)
         self._has_noted = False
         """Whether the page has said why a record is not decoded."""
         self._has_decoded = False
@@ -118,7 +118,7 @@ class RecordList(ListPage[RecordRow]):
 
     # --- data -----------------------------------------------------------------------------
 
-    def update(self) -> None:
+    def on_cluster_update(self) -> None:
         snapshot = self.view.snapshot
         if snapshot is None:
             return
@@ -258,7 +258,7 @@ class RecordList(ListPage[RecordRow]):
 
     # --- keys -----------------------------------------------------------------------------
 
-    def partition(self) -> PartitionStatus | None:
+    def selected_partition(self) -> PartitionStatus | None:
         seen = self.selected_row()
         return self.view.partition(self._topic, self._partition if seen is None else seen.partition)
 

@@ -55,7 +55,7 @@ class RecordMatches:
         self._number = 0
         self._was_older = False
 
-    def update(self, logs: Mapping[int, LogExtent]) -> None:
+    def apply_log_extents(self, logs: Mapping[int, LogExtent]) -> None:
         """Apply the log offsets of a new snapshot. The search waits for partitions that are missing
         from `logs`."""
         for index, log in logs.items():
@@ -77,7 +77,7 @@ class RecordMatches:
         for index, scan in self.partitions.items():
             scan.is_waiting = index not in logs
 
-    def offset_counts(self) -> tuple[int, int]:
+    def search_progress(self) -> tuple[int, int]:
         """How many offsets were searched, and how many the logs have."""
         scans = self.partitions.values()
         return (
@@ -148,7 +148,7 @@ class RecordMatches:
             if part.next < (asked.until if read.is_older else asked.offset + 1):
                 scan.is_waiting = True
                 continue
-            (_add_older if read.is_older else _add_newer)(scan, part)
+            (_extend_scan_backward if read.is_older else _extend_scan_forward)(scan, part)
             self.rows += part.rows
             if len(part.rows) >= asked.limit:
                 scan.span = max(READ_ROWS, part.next - part.first)
@@ -161,7 +161,7 @@ class RecordMatches:
         del self.rows[ROWS_MAX:]
 
 
-def _add_older(scan: PartitionScan, part: FetchedRange) -> None:
+def _extend_scan_backward(scan: PartitionScan, part: FetchedRange) -> None:
     for row in reversed(part.rows):
         row.order_ms = scan.oldest_ms = min(scan.oldest_ms, row.record.timestamp)
         scan.newest_ms = max(scan.newest_ms, row.order_ms)
@@ -170,7 +170,7 @@ def _add_older(scan: PartitionScan, part: FetchedRange) -> None:
     scan.first = max(part.first, scan.log.start)
 
 
-def _add_newer(scan: PartitionScan, part: FetchedRange) -> None:
+def _extend_scan_forward(scan: PartitionScan, part: FetchedRange) -> None:
     for row in part.rows:
         row.order_ms = scan.newest_ms = max(scan.newest_ms, row.record.timestamp)
         scan.oldest_ms = min(scan.oldest_ms, row.order_ms)

@@ -15,12 +15,12 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.batch_reader import (
     FetchPosition,
-    PartitionFetch,
     PartitionFetchResult,
+    PartitionFetchSpec,
     fetch,
 )
 from kcluster.errors import ErrorCode
-from kcluster.wire.records.batches import BatchHeader, Record, read_sized_parts
+from kcluster.wire.records.batches import BatchHeader, Record, read_sized_chunks
 from kcluster.wire.records.markers import decode_marker
 from kcluster.wire.records.search import RecordSearch
 
@@ -149,11 +149,11 @@ def _needs_more(part: FetchedRange) -> bool:
     return has_room and part.next < part.range.until and not part.error
 
 
-def _next_fetch(topic: str, part: FetchedRange) -> PartitionFetch:
+def _next_fetch(topic: str, part: FetchedRange) -> PartitionFetchSpec:
     """Build the next fetch for a range. Below the last stable offset, read_committed returns the
     same records as read_uncommitted, and also says which ones are aborted."""
     position = FetchPosition(TopicPartition(topic, part.range.partition), part.next)
-    return PartitionFetch(part.range.leader, position, part.next < part.range.stable)
+    return PartitionFetchSpec(part.range.leader, position, part.next < part.range.stable)
 
 
 def _add_records(
@@ -165,7 +165,7 @@ def _add_records(
     is_whole: bool,
 ) -> None:
     is_settled = part.next < part.range.stable
-    read = read_sized_parts if search is None else search.read_sized_parts
+    read = read_sized_chunks if search is None else search.read_matching_chunks
     for batch in fetched.batches:
         header = batch.header
         if header.base_offset >= part.range.until:
@@ -217,7 +217,7 @@ def _make_row(partition: int, header: BatchHeader, record: Record, state: str) -
 
 def _add_excerpt(row: RecordRow, search: RecordSearch) -> None:
     shown = row.decoded.get("value", row.record.value)
-    if shown and (at := search.position_in(shown)) >= 0:
+    if shown and (at := search.match_position(shown)) >= 0:
         row.excerpt = shown[max(0, at - EXCERPT_BYTES) : at], shown[at : at + EXCERPT_BYTES]
 
 

@@ -92,7 +92,7 @@ class RecordWindow:
         """The number of offsets that the window has skipped to reach the newest records. It is set
         only until their rows have replaced the old ones."""
 
-    def is_empty(self, logs: Mapping[int, LogExtent]) -> bool:
+    def is_topic_empty(self, logs: Mapping[int, LogExtent]) -> bool:
         """Whether there are no records at all, as opposed to none that were read yet."""
         return not (self.rows or self.newer_count(logs) or self.older_count(logs))
 
@@ -107,7 +107,7 @@ class RecordWindow:
         self._number += 1
         self._firsts, self._positions = dict(offsets), dict(offsets)
 
-    def follow(self, logs: Mapping[int, LogExtent]) -> None:
+    def follow_newest(self, logs: Mapping[int, LogExtent]) -> None:
         """Restart the window at the newest records, and follow new ones as they arrive."""
         self.begin_at({index: log.end for index, log in logs.items()}, is_live=True)
 
@@ -133,7 +133,7 @@ class RecordWindow:
         new = self.newer_count(logs)
         if self.is_live and new > FLOOD_ROWS:
             rows = self.rows
-            self.follow(logs)
+            self.follow_newest(logs)
             self.rows, self._passed, new = rows, new, 0
         if self._passed and not self.older_count(logs):
             self.rows, self._passed = [], 0

@@ -17,7 +17,7 @@ from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.basics.quantities import parse_integer
 from kcluster.client import trimming
 from kcluster.client.admin import Admin
-from kcluster.client.positions import parse_position
+from kcluster.client.position_parser import parse_position
 from kcluster.client.producer import Producer
 from kcluster.client_core.consumer_types import OffsetSpecType
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
@@ -26,8 +26,8 @@ from kcluster.errors import ApiError, UsageError
 from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
-from kcluster.tui.actions import TIMEOUT_MS, Action
-from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
+from kcluster.tui.actions import TIMEOUT_MS, ClusterAction
+from kcluster.tui.admin_actions import admin_action, command_line, do_if_confirmed
 from kcluster.tui.page import PageHost
 from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_or_longest_replica
 from kcluster.tui.widgets.dialog import Form, FormField
@@ -64,7 +64,7 @@ def _repeat_option(option: str, values: Sequence[str]) -> list[str]:
 def ask_to_create(host: PageHost, on_created: Callable[[str], object]) -> None:
     """Ask for a new topic, and create it. `on_created` is called with its name."""
 
-    def on_submit(texts: list[str]) -> None:
+    def submit_new_topic(texts: list[str]) -> None:
         name, partitions, replicas, settings = (text.strip() for text in texts)
         if problem := topic_name_problem(name):
             raise ValueError(problem)
@@ -77,7 +77,7 @@ def ask_to_create(host: PageHost, on_created: Callable[[str], object]) -> None:
         arguments = [name, *_repeat_option("-p", [partitions] * bool(partitions))]
         arguments += _repeat_option("-r", [replicas] * bool(replicas))
         arguments += _repeat_option("-X", [f"{key}={value}" for key, value in configs.items()])
-        host.perform_action(client_action(
+        host.perform_action(admin_action(
             host.view, "topic create", arguments, f"creating {name}", f"{name} was created",
             lambda admin: admin.create_topic(name, count, copies, configs),
         ))  # fmt: skip
@@ -88,7 +88,7 @@ def ask_to_create(host: PageHost, on_created: Callable[[str], object]) -> None:
         FormField("partitions", hint="empty: the cluster's default"),
         FormField("replicas", hint="empty: the cluster's default"),
         FormField("settings", hint="such as retention.ms=60000 cleanup.policy=compact"),
-    ], on_submit))  # fmt: skip
+    ], submit_new_topic))  # fmt: skip
 
 
 def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, str]) -> None:
@@ -96,7 +96,7 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
     has none itself."""
     count = len(topic.partitions)
 
-    def on_submit(texts: list[str]) -> None:
+    def submit_topic_changes(texts: list[str]) -> None:
         wanted = parse_integer(texts[0])
         if wanted < count:
             raise ValueError(f"{topic.name} has {count} partitions, and can only get more")
@@ -115,7 +115,7 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
             if changed or removed:
                 admin.alter_configs(topic.name, changed, removed)
 
-        action = client_action(
+        action = admin_action(
             host.view, "topic alter", arguments, f"changing {topic.name}",
             f"{topic.name} was changed", alter_topic,
         )  # fmt: skip
@@ -131,7 +131,7 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
         FormField("partitions", str(count)),
         FormField("settings", current,
             hint="such as retention.ms=60000; none: the brokers' settings"),
-    ], on_submit))  # fmt: skip
+    ], submit_topic_changes))  # fmt: skip
 
 
 def _may_delete_more_records(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
@@ -148,7 +148,7 @@ def _may_delete_more_records(before: Mapping[str, str], after: Mapping[str, str]
 
 
 def ask_to_delete(host: PageHost, topic: TopicFigures) -> None:
-    action = client_action(
+    action = admin_action(
         host.view, "topic delete", [topic.name], f"deleting {topic.name}",
         f"{topic.name} was deleted", lambda admin: admin.delete_topics(topic.name),
     )  # fmt: skip
@@ -174,13 +174,13 @@ def clean_up_now(host: PageHost, topic: TopicFigures) -> None:
         return f"{most.tp}: {most.text}{others}"
 
     command = command_line(host.view, "topic cleanup", [topic.name])
-    host.perform_action(Action(command, -1, f"cleaning up {topic.name}", "", run_cleanup))
+    host.perform_action(ClusterAction(command, -1, f"cleaning up {topic.name}", "", run_cleanup))
 
 
 def ask_to_trim(host: PageHost, topic: TopicFigures) -> None:
     """Ask for a position, and then whether the records before it are to be deleted."""
 
-    def on_submit(texts: list[str]) -> None:
+    def submit_trim_position(texts: list[str]) -> None:
         before, index = (text.strip() for text in texts)
         kept = parse_position(before, "1200 or @-5m")
         known = [p.partition for p in topic.partitions]
@@ -192,18 +192,18 @@ def ask_to_trim(host: PageHost, topic: TopicFigures) -> None:
             raise ValueError("an offset needs a partition: each has its own offsets")
         wanted = [p.tp for p in topic.partitions if not index or p.partition == int(index)]
 
-        def fetch_offsets() -> dict[TopicPartition, int]:
+        def fetch_trim_offsets() -> dict[TopicPartition, int]:
             with host.view.admin(TIMEOUT_MS) as admin:
                 return trimming.offsets_at(admin, wanted, kept)
 
         name = f"{topic.name}-{index}" if index else topic.name
-        host.run_in_thread(fetch_offsets, partial(_confirm_trim, host, topic, name, before))
+        host.run_in_thread(fetch_trim_offsets, partial(_confirm_trim, host, topic, name, before))
 
     one = len(topic.partitions) == 1
     host.show_dialog(Form(f"trim {topic.name}: delete its oldest records", [
         FormField("before", hint="an offset, end, or a time such as @-5m"),
         FormField("partition", "0" if one else "", hint="empty: all"),
-    ], on_submit))  # fmt: skip
+    ], submit_trim_position))  # fmt: skip
 
 
 def _confirm_trim(
@@ -222,7 +222,7 @@ def _confirm_trim(
         host.view.show_note(f"{name} has no records before {before}")
         return
     records = f"{pluralize(count, 'record')} of {name}"
-    action = client_action(
+    action = admin_action(
         host.view, "topic trim", [name, "--before", before], f"trimming {name}",
         f"{records} were deleted", delete_records,
     )  # fmt: skip
@@ -238,7 +238,7 @@ def ask_to_write(
 ) -> None:
     """Ask for a record, and write it. `key` and `partition` are suggested."""
 
-    def on_submit(texts: list[str]) -> None:
+    def submit_new_record(texts: list[str]) -> None:
         own_key, value, headers, index = texts
         if (index := index.strip()) and not index.isdecimal():
             raise ValueError(f"{index!r} is not the number of a partition")
@@ -246,15 +246,15 @@ def ask_to_write(
         _write_record(host, topic, own_key or None, value or None, _parse_headers(headers), chosen)
 
     host.show_dialog(Form(f"write a record to {topic}", [
-        FormField("key", _suggested_key(key), hint="empty: no key"),
+        FormField("key", _printable_key_text(key), hint="empty: no key"),
         FormField("value", hint="text or JSON; empty: null, which is a tombstone"),
         FormField("headers", hint="such as source=web trace=7"),
         FormField("partition", "" if partition is None else str(partition),
               hint="empty: chosen by the key"),
-    ], on_submit))  # fmt: skip
+    ], submit_new_record))  # fmt: skip
 
 
-def _suggested_key(key: bytes | None) -> str:
+def _printable_key_text(key: bytes | None) -> str:
     """Return the key as text for the form, or "" if it would not be the same when it is written
     again."""
     try:
@@ -283,7 +283,7 @@ def _write_record(
     partition: int | None,
 ) -> None:
     def produce_record(_: Admin) -> str:
-        to = host.view.target
+        to = host.view.connection_target
         with Producer(
             to.where, cluster=to.cluster, security=to.security, delivery_timeout_ms=WRITE_MS,
             allow_auto_create_topics=False,
@@ -307,14 +307,14 @@ def _write_record(
     else:
         arguments.insert(1, value)
     doing = f"writing to {topic}"
-    action = client_action(
+    action = admin_action(
         host.view, "produce", arguments, doing, "written", produce_record, after=after
     )
     if value is not None or key is None:
         host.perform_action(action)
         return
 
-    def write_tombstone(policy: str) -> None:
+    def confirm_or_write_tombstone(policy: str) -> None:
         if "compact" in policy:
             fact = f"compaction will delete all records with the key {key[:40]}"
             do_if_confirmed(host, action, f"write a tombstone to {topic}?", [fact], "yes, write it")
@@ -324,9 +324,9 @@ def _write_record(
     snapshot = host.view.snapshot
     own = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}
     if "cleanup.policy" in own:
-        write_tombstone(own["cleanup.policy"])
+        confirm_or_write_tombstone(own["cleanup.policy"])
     else:
-        host.run_in_thread(lambda: _cleanup_policy(host, topic), write_tombstone)
+        host.run_in_thread(lambda: _cleanup_policy(host, topic), confirm_or_write_tombstone)
 
 
 def _missing_schema_warning(host: PageHost, topic: str, key: str | None, value: str | None) -> str:

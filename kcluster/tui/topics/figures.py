@@ -33,7 +33,7 @@ class TopicFigures:
         return self.name in INTERNAL_TOPICS
 
     @property
-    def replicas(self) -> int:
+    def replication_factor(self) -> int:
         return max((len(p.replicas) for p in self.partitions), default=0)
 
 

@@ -138,7 +138,9 @@ class TuiWebServer:
 
     async def _serve_websocket(self, request: web.Request) -> web.WebSocketResponse:
         try:
-            columns, rows = tab.clamp_size(request.query.get("width"), request.query.get("height"))
+            columns, rows = tab.clamp_terminal_size(
+                request.query.get("width"), request.query.get("height")
+            )
         except ValueError:
             raise web.HTTPBadRequest(text="width and height have to be whole numbers.\n") from None
         websocket = web.WebSocketResponse(heartbeat=HEARTBEAT_S, max_msg_size=MESSAGE_BYTES)

@@ -36,7 +36,7 @@ ENVIRONMENT: Final = {
 }
 
 
-def clamp_size(columns: object, rows: object) -> tuple[int, int]:
+def clamp_terminal_size(columns: object, rows: object) -> tuple[int, int]:
     """Return the terminal size that a web page asks for, clamped to the limits. Raise ValueError if
     the values are not integers."""
     return min(max(int(str(columns)), 1), COLUMNS_MAX), min(max(int(str(rows)), 1), ROWS_MAX)
@@ -77,7 +77,7 @@ class BrowserTab:
                     case ["stdin", str(keys)]:
                         await _write_packet(stdin, b"D", keys)
                     case ["resize", {"width": width, "height": height}]:
-                        columns, rows = clamp_size(width, height)
+                        columns, rows = clamp_terminal_size(width, height)
                         resize = {"type": "resize", "width": columns, "height": rows}
                         await _write_packet(stdin, b"M", json.dumps(resize))
                     case ["ping", str(time)]:

@@ -240,7 +240,7 @@ class Prompt(Dialog):
         if self._changed is not None:
             self._changed(self.text)
 
-    def line(self, width: int) -> Line:
+    def draw_line(self, width: int) -> Line:
         row = Row().add(f" {self.name}: ", "reverse").add(" ")
         row.extend(self._edited.draw(max(8, width // 2 - row.width)))
         return row.add(f"  {self.hint}", "dim").line(width)

@@ -47,7 +47,7 @@ def byte_rate(bytes_per_s: float | None) -> str:
     return f"{bytes_per_s:.1f} GB/s"
 
 
-def short_rate(bytes_per_s: float | None) -> str:
+def short_byte_rate(bytes_per_s: float | None) -> str:
     """Format a rate like `byte_rate`, but without "B/s", such as "1.4M"."""
     return byte_rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
 

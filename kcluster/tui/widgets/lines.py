@@ -192,7 +192,7 @@ def join_columns(columns: Sequence[Sequence[Line]]) -> list[Line]:
     return [tuple(span for line in row for span in line) for row in zip(*columns, strict=True)]
 
 
-def split_at_column(line: Line, at: int, *, is_rest: bool = False) -> Line:
+def slice_at_column(line: Line, at: int, *, is_rest: bool = False) -> Line:
     """The part of the line before the column `at`, or with `is_rest` the part from there on. A wide
     character across that column becomes blanks."""
     before, behind = Row(), Row()

@@ -380,7 +380,7 @@ class ProcessEvent(msgspec.Struct, frozen=True):
     """For `died`: whether the other processes were not told."""
 
 
-class BrokerRecovery(msgspec.Struct, frozen=True):
+class BrokerRecoveryProgress(msgspec.Struct, frozen=True):
     """The progress of a starting broker that recovers its logs."""
 
     id: int
@@ -392,7 +392,7 @@ class Working(msgspec.Struct, frozen=True, tag=True):
     """Sent to a client that waits for brokers to start, while these recover their logs or wait for
     the end of a session. The response to the command follows later with the same number."""
 
-    recoveries: list[BrokerRecovery]
+    recoveries: list[BrokerRecoveryProgress]
     sessions_left_ms: dict[int, int] = {}
     """`ProcessInfo.session_left_ms` of the brokers that wait, by their ids."""
 

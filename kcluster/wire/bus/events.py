@@ -15,7 +15,7 @@ from kcluster.basics.model import (
     NO_LEADER,
     OUTPUT_COORDINATOR,
     SUPERVISOR,
-    process_output_id,
+    process_id_for_json,
 )
 
 NO_BROKER = -1
@@ -129,8 +129,8 @@ _HEAD_2 = _HEAD % 2
 def to_journal_line(event: ClusterEvent, first_id: int) -> bytes:
     """The event as a line of the journal. `first_id` is the first broker id of the cluster."""
     if COORDINATOR in (event.process, event.broker):
-        process = process_output_id(event.process, first_id)
-        broker = process_output_id(event.broker, first_id)
+        process = process_id_for_json(event.process, first_id)
+        broker = process_id_for_json(event.broker, first_id)
         event = msgspec.structs.replace(event, process=process, broker=broker)
     return (_HEAD_1 if first_id else _HEAD_2) + _encoder.encode(event)[1:] + b"\n"
 
@@ -143,10 +143,13 @@ def from_journal_line(line: bytes) -> ClusterEvent:
     except UnicodeDecodeError as error:
         raise msgspec.DecodeError(str(error)) from None
     if OUTPUT_COORDINATOR in (event.process, event.broker) and line.startswith(_HEAD_1):
-        process, broker = _internal_id(event.process), _internal_id(event.broker)
+        process, broker = (
+            _process_id_from_journal(event.process),
+            _process_id_from_journal(event.broker),
+        )
         event = msgspec.structs.replace(event, process=process, broker=broker)
     return event
 
 
-def _internal_id(id: int) -> int:
+def _process_id_from_journal(id: int) -> int:
     return COORDINATOR if id == OUTPUT_COORDINATOR else id

@@ -54,7 +54,7 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
     def _describe_effects(self, noun: str, by: str = "by") -> list[str]:
         """Return a phrase for users about each effect. `noun` says what is affected, and `by` comes
         before the delay."""
-        which = self._describe_share(noun)
+        which = self._describe_percentage(noun)
         phrases = [f"drops {which}"] if self.drop else []
         if self.delay_ms:
             phrases.append(f"delays {which} {by} {self.delay_ms:,} ms")
@@ -62,7 +62,7 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
             phrases.append(f"transfers {self.bytes_per_s:,} bytes/s")
         return phrases
 
-    def _describe_share(self, noun: str) -> str:
+    def _describe_percentage(self, noun: str) -> str:
         return f"all {noun}" if self.share == 1 else f"{100 * self.share:.6g}% of the {noun}"
 
     def _validation_error(self, *, has_other_effect: bool) -> str:
@@ -116,7 +116,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         return id in self.right if self.right else id not in self.left
 
     @property
-    def ids(self) -> list[int]:
+    def process_ids(self) -> list[int]:
         """The ids of the processes on both sides of the link."""
         return [*self.left, *self.right]
 
@@ -128,23 +128,23 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         return msgspec.structs.replace(self, left=left, right=right)
 
     @property
-    def target(self) -> str:
+    def target_text(self) -> str:
         """The link as users write it: 1-2, 1>2 or 1,2/3. `parse_link` reads this form."""
         is_pair = max(len(self.left), len(self.right)) == 1
         between = ">" if self.is_one_way else "-" if is_pair else "/"
         return _format_process_ids(self.left) + between + _format_process_ids(self.right)
 
     @property
-    def effect(self) -> str:
+    def effect_text(self) -> str:
         """A description of the fault's effect for users, such as "drops all messages"."""
         phrases = self._describe_effects("messages", "by up to" if self.reorder else "by")
         if self.reorder:
             phrases.append("out of order")
         if self.repeat:
-            phrases.append(f"repeats {self._describe_share('messages')}")
+            phrases.append(f"repeats {self._describe_percentage('messages')}")
         return ", ".join(phrases)
 
-    def check(self) -> None:
+    def validate(self) -> None:
         """Raise UsageError if the fault has no effect, or effects that exclude each other."""
         problem = self._validation_error(has_other_effect=self.repeat)
         if self.reorder and not self.delay_ms:
@@ -177,19 +177,19 @@ class ClientFault(BrokerFaultMixin, MessageFault, frozen=True, tag="clients"):
         return self.drop or self.close
 
     @property
-    def target(self) -> str:
+    def target_text(self) -> str:
         return _format_process_ids(self.brokers)
 
     @property
-    def effect(self) -> str:
+    def effect_text(self) -> str:
         affected = "responses" if self.only == RESPONSES else self.only
         effects = self._describe_effects(affected or "requests and responses")
         if self.close:
-            responses = self._describe_share("responses")
+            responses = self._describe_percentage("responses")
             effects.append(f"closes connections in the middle of {responses}")
         return ", ".join(effects)
 
-    def check(self) -> None:
+    def validate(self) -> None:
         problem = self._validation_error(has_other_effect=self.close)
         if self.close and (self.delay_ms or self.bytes_per_s):
             problem = "one fault cannot both close connections and slow them down; use two faults"
@@ -226,11 +226,11 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
         return msgspec.structs.replace(self, brokers=ids)
 
     @property
-    def target(self) -> str:
+    def target_text(self) -> str:
         return _format_process_ids(self.brokers)
 
     @property
-    def effect(self) -> str:
+    def effect_text(self) -> str:
         phrases = ["has no free space"] if self.is_full else []
         if self.errno:
             phrases.append(f"fails with {self.errno}")
@@ -238,7 +238,7 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
             phrases.append(f"delays each write and sync by {self.delay_ms:,} ms")
         return ", ".join(phrases) + (f", for files of {self.topic}" if self.topic else "")
 
-    def check(self) -> None:
+    def validate(self) -> None:
         problem = ""
         if self.is_full and self.errno:
             problem = "a full disk already fails, with ENOSPC"
@@ -330,7 +330,7 @@ def parse_link(text: str) -> LinkFault:
     return LinkFault(left, right, is_one_way=match[2] in ("->", ">"))
 
 
-def parse_disks(text: str) -> DiskFault:
+def parse_disk_target(text: str) -> DiskFault:
     """Read the `target` of a `DiskFault`, as a fault without an effect."""
     return DiskFault(_parse_process_ids(text, text))
 

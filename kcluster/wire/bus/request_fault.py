@@ -25,7 +25,7 @@ class BrokerFaultMixin:
         return id in self.brokers if self.brokers else id != COORDINATOR
 
     @property
-    def ids(self) -> list[int]:
+    def process_ids(self) -> list[int]:
         return self.brokers
 
     def with_bus_addresses(self, broker_ids: Container[int]) -> Self:
@@ -65,7 +65,7 @@ class RequestFault(
     """The share of matching requests that fail, chosen at random."""
 
     @property
-    def target(self) -> str:
+    def target_text(self) -> str:
         """A description for users of the requests that the fault affects, such as "Produce of topic
         orders"."""
         from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
@@ -82,7 +82,7 @@ class RequestFault(
         return " ".join(parts)
 
     @property
-    def effect(self) -> str:
+    def effect_text(self) -> str:
         """A description of the fault's effect for users, such as "sends no response"."""
         if self.close:
             what = "closes the connection"
@@ -104,11 +104,11 @@ class RequestFault(
             what += f", {self.times:,} times" if self.times > 1 else ", once"
         return what
 
-    def check(self) -> None:
+    def validate(self) -> None:
         """Raise UsageError if the fault is invalid, for example because it has no effect, or
         effects that exclude each other."""
         from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
-        from kcluster.wire.error_responses import has_topics  # noqa: PLC0415 - rarely needed
+        from kcluster.wire.error_responses import has_topic_field  # noqa: PLC0415 - rarely needed
 
         ends = [self.error != 0, self.no_answer, self.close]
         api = None if self.api is None else APIS.get(self.api)
@@ -127,12 +127,12 @@ class RequestFault(
             problem = "the share must be above 0% and at most 100%"
         elif self.first < 1 or self.times < 0:
             problem = "requests are counted from 1 on"
-        elif self.topic and api is not None and not has_topics(api.request):
+        elif self.topic and api is not None and not has_topic_field(api.request_class):
             problem = f"{api.name} requests name no topics"
         elif self.partition is not None:
             if not self.topic or self.partition < 0:
                 problem = "a partition needs a topic, and its number cannot be negative"
-            elif api is not None and not has_topics(api.request, with_partitions=True):
+            elif api is not None and not has_topic_field(api.request_class, with_partitions=True):
                 problem = f"{api.name} requests name no partitions"
         if problem:
             raise InvalidInput("requests cannot have this fault", problem, EXAMPLE)

@@ -40,9 +40,9 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.wire.bus import monitoring
-from kcluster.wire.bus.cleanup import CleanedUp, CleanUp
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
 from kcluster.wire.bus.faults import FaultsSet, FaultStruck, SetFaults
+from kcluster.wire.bus.log_cleanup import CleanedUp, CleanUp
 from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 
 # --- shared values ------------------------------------------------------------------------
@@ -348,7 +348,7 @@ class LogDirFailed(msgspec.Struct, frozen=True, tag=True):
 # --- replication --------------------------------------------------------------------------
 
 
-class OpenEntry(msgspec.Struct, frozen=True, array_like=True):
+class OpenStreamEntry(msgspec.Struct, frozen=True, array_like=True):
     topic_id: bytes
     partition: int
     stream: int
@@ -362,7 +362,7 @@ class OpenEntry(msgspec.Struct, frozen=True, array_like=True):
 class Open(msgspec.Struct, frozen=True, tag=True):
     """Follower to leader: opens a replication stream for each of these partitions."""
 
-    entries: list[OpenEntry]
+    entries: list[OpenStreamEntry]
 
 
 class DivergeEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -384,7 +384,7 @@ class Diverge(msgspec.Struct, frozen=True, tag=True):
     entries: list[DivergeEntry]
 
 
-class RefuseEntry(msgspec.Struct, frozen=True, array_like=True):
+class RefusedStream(msgspec.Struct, frozen=True, array_like=True):
     stream: int
     error: int
 
@@ -393,7 +393,7 @@ class Refuse(msgspec.Struct, frozen=True, tag=True):
     """Leader to follower: refuses replication streams, for example because it does not lead the
     partition."""
 
-    entries: list[RefuseEntry]
+    entries: list[RefusedStream]
 
 
 class PushEntry(msgspec.Struct, frozen=True, array_like=True):

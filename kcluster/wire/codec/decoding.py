@@ -80,7 +80,7 @@ def build_decoder(cls: type[Message], version: int) -> Decoder:
     """Generate the function that decodes this version of `cls`."""
     generator = _DecoderGenerator(version, version in flexible_versions(cls))
     value = generator.emit_struct(cls, cls.__name__)
-    generator.source.line(f"return {value}, p, budget")
+    generator.source.add_line(f"return {value}, p, budget")
     head = "def decode(b, p, end, budget):"
     return generator.source.compile_function(head, f"<{cls.__name__} {version}>")
 
@@ -110,8 +110,8 @@ class _DecoderGenerator:
             return
         codes = "".join(code for code, _ in run)
         targets = "".join(f"{name}, " for _, name in run)
-        unpack = self.source.struct_method(codes, "unpack_from")
-        self.source.line(f"{targets}= {unpack}(b, p); p += {struct.calcsize('>' + codes)}")
+        unpack = self.source.bind_struct_method(codes, "unpack_from")
+        self.source.add_line(f"{targets}= {unpack}(b, p); p += {struct.calcsize('>' + codes)}")
 
     def _emit_length(self, stem: str, code: str) -> str:
         """Write the code that reads a length or count. Returns its variable, which is -1 for
@@ -120,15 +120,15 @@ class _DecoderGenerator:
         if self.flexible:
             self._emit_fixed_fields()
             self._emit_varint(name)
-            self.source.line(f"{name} -= 1")
+            self.source.add_line(f"{name} -= 1")
         else:
             self._run.append((code, name))
             self._emit_fixed_fields()
         return name
 
     def _emit_varint(self, name: str) -> None:
-        self.source.line(f"{name} = b[p]; p += 1")
-        self.source.line(f"if {name} > 127: {name}, p = read_unsigned(b, p - 1)")
+        self.source.add_line(f"{name} = b[p]; p += 1")
+        self.source.add_line(f"if {name} > 127: {name}, p = read_unsigned(b, p - 1)")
 
     # --- structs --------------------------------------------------------------------------
 
@@ -150,38 +150,38 @@ class _DecoderGenerator:
         self._emit_fixed_fields()
         if self.flexible:
             self._emit_tagged_fields(tagged, path)
-        return f"{self.source.global_name(cls.__name__, cls)}({', '.join(values)})"
+        return f"{self.source.bind_global(cls.__name__, cls)}({', '.join(values)})"
 
     def _default_expression(self, field: MessageField) -> str:
         if isinstance(field.default, Struct):
             cls = type(field.default)
-            return f"{self.source.global_name(cls.__name__, cls)}()"
+            return f"{self.source.bind_global(cls.__name__, cls)}()"
         return repr(field.default)
 
     def _emit_tagged_fields(self, tagged: list[tuple[MessageField, str]], path: str) -> None:
         source = self.source
         for field, name in tagged:
-            source.line(f"{name} = {self._default_expression(field)}")
+            source.add_line(f"{name} = {self._default_expression(field)}")
         count = source.fresh_name("tags")
         if not tagged:
-            source.line("if b[p]: p, budget = skip_tagged(b, p, end, budget)")
-            source.line("else: p += 1")
+            source.add_line("if b[p]: p, budget = skip_tagged(b, p, end, budget)")
+            source.add_line("else: p += 1")
             return
         self._emit_varint(count)
-        source.line(f"budget -= {count}")
-        source.line(f"if budget < 0: refuse_budget('tagged fields of {path}', budget)")
-        with source.block(f"for _ in range({count}):"):
+        source.add_line(f"budget -= {count}")
+        source.add_line(f"if budget < 0: refuse_budget('tagged fields of {path}', budget)")
+        with source.indented_block(f"for _ in range({count}):"):
             tag, size, stop = map(source.fresh_name, ("tag", "size", "stop"))
             self._emit_varint(tag)
             self._emit_varint(size)
-            source.line(f"{stop} = p + {size}")
-            source.line(f"if {stop} > end: refuse('a tagged field of {path}', {size})")
+            source.add_line(f"{stop} = p + {size}")
+            source.add_line(f"if {stop} > end: refuse('a tagged field of {path}', {size})")
             for number, (field, name) in enumerate(tagged):
-                with source.block(f"{'el' if number else ''}if {tag} == {field.tag}:"):
+                with source.indented_block(f"{'el' if number else ''}if {tag} == {field.tag}:"):
                     self._emit_field(field, name, f"{path}.{field.name}")
                     self._emit_fixed_fields()
-                    source.line(f"if p != {stop}: refuse('{path}.{field.name}', {size})")
-            source.line(f"else: p = {stop}")
+                    source.add_line(f"if p != {stop}: refuse('{path}.{field.name}', {size})")
+            source.add_line(f"else: p = {stop}")
 
     # --- fields ---------------------------------------------------------------------------
 
@@ -196,7 +196,7 @@ class _DecoderGenerator:
         else:
             self._emit_fixed_fields()
             value = self.emit_struct(field.type, path)
-            self.source.line(f"{name} = {value}")
+            self.source.add_line(f"{name} = {value}")
 
     def _emit_value(self, kind: WireType, name: str, path: str, nullable: bool) -> None:
         if kind.code:
@@ -205,30 +205,30 @@ class _DecoderGenerator:
         source = self.source
         length = self._emit_length("n", "h" if kind.name == "string" else "i")
         stop = source.fresh_name("stop")
-        with source.block(f"if {length} >= 0:"):
-            source.line(f"{stop} = p + {length}")
-            source.line(f"if {stop} > end: refuse('{path}', {length})")
+        with source.indented_block(f"if {length} >= 0:"):
+            source.add_line(f"{stop} = p + {length}")
+            source.add_line(f"if {stop} > end: refuse('{path}', {length})")
             expression = {
                 "string": f"str(b[p:{stop}], 'utf-8', 'replace')",
                 "bytes": f"bytes(b[p:{stop}])",
                 "records": f"b[p:{stop}]",
             }[kind.name]
-            source.line(f"{name} = {expression}; p = {stop}")
+            source.add_line(f"{name} = {expression}; p = {stop}")
         self._emit_null_check(name, length, path, nullable)
 
     def _emit_null_check(self, name: str, length: str, path: str, nullable: bool) -> None:
         if nullable:
-            self.source.line(f"elif {length} == -1: {name} = None")
-        self.source.line(f"else: refuse('{path}', {length})")
+            self.source.add_line(f"elif {length} == -1: {name} = None")
+        self.source.add_line(f"else: refuse('{path}', {length})")
 
     def _emit_nullable_struct(self, cls: type[Struct], name: str, path: str) -> None:
         null_byte = self.source.fresh_name("null_byte")  # negative for null
         self._run.append(("b", null_byte))
         self._emit_fixed_fields()
-        with self.source.block(f"if {null_byte} >= 0:"):
+        with self.source.indented_block(f"if {null_byte} >= 0:"):
             value = self.emit_struct(cls, path)
-            self.source.line(f"{name} = {value}")
-        self.source.line(f"else: {name} = None")
+            self.source.add_line(f"{name} = {value}")
+        self.source.add_line(f"else: {name} = None")
 
     def _emit_array(
         self, kind: WireType | type[Struct], name: str, path: str, nullable: bool
@@ -236,27 +236,31 @@ class _DecoderGenerator:
         source = self.source
         count = self._emit_length("n", "i")
         least = min_encoded_size(kind, self.version, self.flexible)
-        with source.block(f"if {count} >= 0:"):
-            source.line(f"if {count} * {least} > end - p: refuse('{path}', {count})")
+        with source.indented_block(f"if {count} >= 0:"):
+            source.add_line(f"if {count} * {least} > end - p: refuse('{path}', {count})")
             # Eight single bytes count as one element: a ShareFetch may have one for each record.
             is_bytes = isinstance(kind, WireType) and kind.name == "int8"
-            source.line(f"budget -= {count} + 7 >> 3" if is_bytes else f"budget -= {count}")
-            source.line(f"if budget < 0: refuse_budget('{path}', budget)")
+            source.add_line(f"budget -= {count} + 7 >> 3" if is_bytes else f"budget -= {count}")
+            source.add_line(f"if budget < 0: refuse_budget('{path}', budget)")
             if isinstance(kind, WireType) and kind.code and kind.name != "uuid":
                 layouts = f"layouts_{kind.code}"
                 source.names[layouts] = _array_unpackers(kind.code)
-                source.line(f"if {count} < {SMALL_ARRAY}: {name} = list({layouts}[{count}](b, p))")
-                source.line(f"else: {name} = list(unpack_from(f'>{{{count}}}{kind.code}', b, p))")
-                source.line(f"p += {count} * {kind.size}")
+                source.add_line(
+                    f"if {count} < {SMALL_ARRAY}: {name} = list({layouts}[{count}](b, p))"
+                )
+                source.add_line(
+                    f"else: {name} = list(unpack_from(f'>{{{count}}}{kind.code}', b, p))"
+                )
+                source.add_line(f"p += {count} * {kind.size}")
             else:
                 item, add = source.fresh_name("item"), source.fresh_name("add")
-                source.line(f"{name} = []; {add} = {name}.append")
-                with source.block(f"for _ in range({count}):"):
+                source.add_line(f"{name} = []; {add} = {name}.append")
+                with source.indented_block(f"for _ in range({count}):"):
                     if isinstance(kind, WireType):
                         self._emit_value(kind, item, path, nullable=False)
                         self._emit_fixed_fields()
-                        source.line(f"{add}({item})")
+                        source.add_line(f"{add}({item})")
                     else:
                         value = self.emit_struct(kind, path)
-                        source.line(f"{add}({value})")
+                        source.add_line(f"{add}({value})")
         self._emit_null_check(name, count, path, nullable)

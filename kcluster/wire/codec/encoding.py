@@ -38,14 +38,14 @@ def _array_packers(prefix: str, code: str) -> tuple[Callable[..., bytes], ...]:
     return tuple(struct.Struct(f">{prefix}{count}{code}").pack for count in range(SMALL_ARRAY))
 
 
-def size_of(records: Any) -> int:
+def records_size(records: Any) -> int:
     """The size in bytes of a `records` value, which must not be None."""
     if type(records) is bytes or type(records) is bytearray:
         return len(records)
     if isinstance(records, memoryview):
         return records.nbytes
     if isinstance(records, list):
-        return sum(map(size_of, records))
+        return sum(map(records_size, records))
     size: int = records.size
     return size
 
@@ -100,11 +100,11 @@ def build_encoder(cls: type[Message], version: int) -> Encoder:
     """Generate the function that encodes this version of `cls`."""
     generator = _EncoderGenerator(version, version in flexible_versions(cls))
     source = generator.source
-    source.line("parts = []; out = []; w = out.append")
+    source.add_line("parts = []; out = []; w = out.append")
     generator.emit_struct(cls, "m", "w")
     generator.emit_fixed_fields("w")
-    source.line("if out: parts.append(join(out))")
-    source.line("return parts")
+    source.add_line("if out: parts.append(join(out))")
+    source.add_line("return parts")
     return source.compile_function("def encode(m):", f"<{cls.__name__} {version}>")
 
 
@@ -116,7 +116,7 @@ class _EncoderGenerator:
         self.source.names.update(
             unsigned=varint.encode_unsigned,
             U=varint.TABLE,
-            size_of=size_of,
+            records_size=records_size,
             splice=_append_records,
             join=b"".join,
             pack=struct.pack,
@@ -134,9 +134,9 @@ class _EncoderGenerator:
         codes = "".join(code for code, _ in run)
         if codes.strip("x"):
             values = ", ".join(value for _, value in run if value)
-            self.source.line(f"{w}({self.source.struct_method(codes, 'pack')}({values}))")
+            self.source.add_line(f"{w}({self.source.bind_struct_method(codes, 'pack')}({values}))")
         else:
-            self.source.line(f"{w}({bytes(len(codes))!r})")
+            self.source.add_line(f"{w}({bytes(len(codes))!r})")
 
     def _emit_length(self, length: str, code: str, w: str) -> None:
         """Write the code that encodes a length or count. `length` is an expression, with the value
@@ -146,8 +146,10 @@ class _EncoderGenerator:
             return
         self.emit_fixed_fields(w)
         name = self.source.fresh_name("n")
-        self.source.line(f"{name} = {length} + 1")
-        self.source.line(f"{w}(U[{name}] if {name} < {varint.TABLE_SIZE} else unsigned({name}))")
+        self.source.add_line(f"{name} = {length} + 1")
+        self.source.add_line(
+            f"{w}(U[{name}] if {name} < {varint.TABLE_SIZE} else unsigned({name}))"
+        )
 
     # --- structs --------------------------------------------------------------------------
 
@@ -176,22 +178,22 @@ class _EncoderGenerator:
             field.name: self._non_default_condition(field, f"{value}.{field.name}")
             for field in tagged
         }
-        with source.block(f"if {' or '.join(differs.values())}:"):
+        with source.indented_block(f"if {' or '.join(differs.values())}:"):
             tags = source.fresh_name("tags")
-            source.line(f"{tags} = []")
+            source.add_line(f"{tags} = []")
             for field in tagged:
-                with source.block(f"if {differs[field.name]}:"):
+                with source.indented_block(f"if {differs[field.name]}:"):
                     inner, body = source.fresh_name("w"), source.fresh_name("body")
-                    source.line(f"{body} = []; {inner} = {body}.append")
+                    source.add_line(f"{body} = []; {inner} = {body}.append")
                     self._emit_field(field, f"{value}.{field.name}", inner)
                     self.emit_fixed_fields(inner)
-                    source.line(f"{body} = join({body})")
-                    source.line(
+                    source.add_line(f"{body} = join({body})")
+                    source.add_line(
                         f"{tags}.append({varint.encode_unsigned(field.tag or 0)!r}"
                         f" + unsigned(len({body})) + {body})"
                     )
-            source.line(f"{w}(unsigned(len({tags})) + join({tags}))")
-        source.line(f"else: {w}(b'\\0')")
+            source.add_line(f"{w}(unsigned(len({tags})) + join({tags}))")
+        source.add_line(f"else: {w}(b'\\0')")
 
     def _non_default_condition(self, field: MessageField, value: str) -> str:
         if field.default is None:
@@ -199,7 +201,7 @@ class _EncoderGenerator:
         if field.is_array and not field.default:
             return value
         if isinstance(field.default, Struct):
-            return f"{value} != {self.source.global_name(field.name, field.default)}"
+            return f"{value} != {self.source.bind_global(field.name, field.default)}"
         return f"{value} != {field.default!r}"
 
     # --- fields ---------------------------------------------------------------------------
@@ -213,9 +215,9 @@ class _EncoderGenerator:
         elif nullable:
             self.emit_fixed_fields(w)
             name = self.source.fresh_name("s")
-            self.source.line(f"{name} = {value}")
-            self.source.line(rf"if {name} is None: {w}(b'\xff')")
-            with self.source.block("else:"):
+            self.source.add_line(f"{name} = {value}")
+            self.source.add_line(rf"if {name} is None: {w}(b'\xff')")
+            with self.source.indented_block("else:"):
                 self._run.append(("b", "1"))
                 self.emit_struct(field.type, name, w)
                 self.emit_fixed_fields(w)
@@ -235,50 +237,50 @@ class _EncoderGenerator:
     def _emit_string(self, value: str, w: str, nullable: bool) -> None:
         name, encoded = self.source.fresh_name("s"), self.source.fresh_name("e")
         if nullable:
-            self.source.line(f"{name} = {value}")
-            self.source.line(f"if {name} is None: {encoded} = b''; {name} = -1")
-            self.source.line(f"else: {encoded} = {name}.encode(); {name} = len({encoded})")
+            self.source.add_line(f"{name} = {value}")
+            self.source.add_line(f"if {name} is None: {encoded} = b''; {name} = -1")
+            self.source.add_line(f"else: {encoded} = {name}.encode(); {name} = len({encoded})")
             length = name
         else:
-            self.source.line(f"{encoded} = {value}.encode()")
+            self.source.add_line(f"{encoded} = {value}.encode()")
             length = f"len({encoded})"
         self._emit_length(length, "h", w)
         self.emit_fixed_fields(w)
-        self.source.line(f"{w}({encoded})")
+        self.source.add_line(f"{w}({encoded})")
 
     def _emit_bytes(self, value: str, w: str, nullable: bool) -> None:
         name = self.source.fresh_name("s")
-        self.source.line(f"{name} = {value}")
+        self.source.add_line(f"{name} = {value}")
         length = f"len({name})"
         if nullable:
             length = f"(-1 if {name} is None else {length})"
         self._emit_length(length, "i", w)
         self.emit_fixed_fields(w)
-        self.source.line(f"{w}({name} or b'')" if nullable else f"{w}({name})")
+        self.source.add_line(f"{w}({name} or b'')" if nullable else f"{w}({name})")
 
     def _emit_records(self, value: str, w: str, nullable: bool) -> None:
         assert w == "w", "records in a tagged field"
         name = self.source.fresh_name("s")
-        self.source.line(f"{name} = {value}")
-        length = f"size_of({name})"
+        self.source.add_line(f"{name} = {value}")
+        length = f"records_size({name})"
         if nullable:
             length = f"(-1 if {name} is None else {length})"
         self._emit_length(length, "i", w)
         self.emit_fixed_fields(w)
         guard = f"if {name} is not None: " if nullable else ""
-        self.source.line(f"{guard}splice(parts, out, {name})")
+        self.source.add_line(f"{guard}splice(parts, out, {name})")
 
     def _emit_array(
         self, kind: WireType | type[Struct], value: str, w: str, nullable: bool
     ) -> None:
         source = self.source
         name = source.fresh_name("a")
-        source.line(f"{name} = {value}")
+        source.add_line(f"{name} = {value}")
         if nullable:
             self.emit_fixed_fields(w)
             null = b"\0" if self.flexible else b"\xff\xff\xff\xff"
-            source.line(f"if {name} is None: {w}({null!r})")
-            with source.block("else:"):
+            source.add_line(f"if {name} is None: {w}({null!r})")
+            with source.indented_block("else:"):
                 self._emit_elements(kind, name, w)
         else:
             self._emit_elements(kind, name, w)
@@ -291,7 +293,7 @@ class _EncoderGenerator:
         self._emit_length(f"len({name})", "i", w)
         self.emit_fixed_fields(w)
         item = source.fresh_name("i")
-        with source.block(f"for {item} in {name}:"):
+        with source.indented_block(f"for {item} in {name}:"):
             if isinstance(kind, WireType):
                 self._emit_value(kind, item, w, nullable=False)
             else:
@@ -309,16 +311,16 @@ class _EncoderGenerator:
         codes = "".join(char for char, _ in run)
         values = "".join(f"{value}, " for _, value in run if value)
         count = source.fresh_name("n")
-        source.line(f"{count} = len({name})")
+        source.add_line(f"{count} = len({name})")
         prefix, plus = ("B", " + 1") if self.flexible else ("i", "")
         layouts = f"layouts_{codes.replace('?', 'o')}{prefix}_{code}"
         source.names[layouts] = _array_packers(codes + prefix, code)
-        source.line(
+        source.add_line(
             f"if {count} < {SMALL_ARRAY}: {w}({layouts}[{count}]({values}{count}{plus}, *{name}))"
         )
-        with source.block("else:"):
+        with source.indented_block("else:"):
             if codes:
                 self._run = run
                 self.emit_fixed_fields(w)
             head = f"unsigned({count} + 1)" if self.flexible else f"pack('>i', {count})"
-            source.line(f"{w}({head} + pack(f'>{{{count}}}{code}', *{name}))")
+            source.add_line(f"{w}({head} + pack(f'>{{{count}}}{code}', *{name}))")

@@ -22,7 +22,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.apis import API_VERSIONS, APIS, Api, api_of
 from kcluster.wire.codec import varint
-from kcluster.wire.codec.encoding import size_of
+from kcluster.wire.codec.encoding import records_size
 from kcluster.wire.codec.message import Message, encode_parts
 
 SIZE: Final = struct.Struct(">i")
@@ -124,7 +124,7 @@ def response_frame(
 ) -> list[Any]:
     """Build the frame of a response, with its length prefix, as a list of parts. `body` is the
     result of `encode_parts`."""
-    size = sum(map(size_of, body))
+    size = sum(map(records_size, body))
     if APIS[api_key].has_flexible_response_header(api_version):
         head = _FLEXIBLE_RESPONSE.pack(size + 5, correlation_id)
     else:
@@ -144,7 +144,7 @@ def request_frame(
         + name
         + (b"\0" if api.is_flexible(version) else b"")
     )
-    return _prepend_header(SIZE.pack(len(head) + sum(map(size_of, body))) + head, body)
+    return _prepend_header(SIZE.pack(len(head) + sum(map(records_size, body))) + head, body)
 
 
 def _prepend_header(head: bytes, body: Sequence[Any]) -> list[Any]:

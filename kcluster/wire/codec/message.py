@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 from kcluster.basics.limits import LIMITS
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec.decoding import Decoder, build_decoder
-from kcluster.wire.codec.encoding import Encoder, build_encoder, describe_bad_field, size_of
+from kcluster.wire.codec.encoding import Encoder, build_encoder, describe_bad_field, records_size
 from kcluster.wire.codec.fields import Message, Struct, valid_versions
 
 __all__ = [
@@ -33,7 +33,7 @@ __all__ = [
     "encode",
     "encode_parts",
     "precompile_codec",
-    "size_of",
+    "records_size",
     "valid_versions",
 ]
 

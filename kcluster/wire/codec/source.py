@@ -21,13 +21,13 @@ class FunctionSource:
         self._depth = 1
         self._fresh = 0
 
-    def line(self, text: str) -> None:
+    def add_line(self, text: str) -> None:
         self.lines.append("    " * self._depth + text)
 
     @contextmanager
-    def block(self, opening: str) -> Iterator[None]:
+    def indented_block(self, opening: str) -> Iterator[None]:
         """Write a line such as `if x:`, and indent the lines that are written inside `with`."""
-        self.line(opening)
+        self.add_line(opening)
         self._depth += 1
         yield
         self._depth -= 1
@@ -37,7 +37,7 @@ class FunctionSource:
         self._fresh += 1
         return f"{stem}_{self._fresh}"
 
-    def global_name(self, stem: str, value: Any) -> str:
+    def bind_global(self, stem: str, value: Any) -> str:
         """Make `value` available to the generated code, and return its global name. The same object
         always gets the same name."""
         for name, known in self.names.items():
@@ -47,7 +47,7 @@ class FunctionSource:
         self.names[name] = value
         return name
 
-    def struct_method(self, codes: str, method: str) -> str:
+    def bind_struct_method(self, codes: str, method: str) -> str:
         """Return the global name under which the generated code calls `unpack_from` or `pack` of
         `struct.Struct(codes)`."""
         name = f"{method}_{codes.replace('?', 'o')}"

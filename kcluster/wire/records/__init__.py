@@ -3,7 +3,8 @@
 Batches
     batches             builds, checks and reads them: begin here
     batch_header        names the fields of their headers
-    skim, walk          read only what is needed: offsets and timestamps; keys for compaction
+    record_summaries, batch_rewriting
+                        read only what is needed: offsets and timestamps; keys for compaction
     compression         Kafka's codecs; `streaming_compression` saves memory on large batches
     markers             the markers that end transactions
     search              finds the records that contain a text

@@ -17,9 +17,9 @@
      61         the records, compressed or not
 
 A broker mostly needs only the header of a batch, which it reads with one `struct` call (see
-`batch_header`). Where it needs more, it uses `skim.py`. `read_records`, which makes an object
-of each record, is for clients, tests and the controller. `core/log` decides which batches can be
-appended to a log.
+`batch_header`). Where it needs more, it uses `record_summaries.py`. `read_records`, which makes an
+object of each record, is for clients, tests and the controller. `core/log` decides which batches
+can be appended to a log.
 
 Sources: KIP-98 (message format), KIP-32 (timestamps); "Kafka protocol guide", Record Batch.
 """
@@ -37,7 +37,7 @@ from kcluster.config import LONG_MAX
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec import varint
 from kcluster.wire.records.compression import Compression, compress
-from kcluster.wire.records.streaming_compression import decompress_in_parts
+from kcluster.wire.records.streaming_compression import decompress_record_chunks
 
 Buffer = bytes | bytearray | memoryview
 
@@ -174,7 +174,7 @@ def crc_of(buffer: Buffer, position: int, size: int) -> int:
     return crc
 
 
-def check_crc(buffer: Buffer, position: int, size: int) -> bool:
+def has_valid_crc(buffer: Buffer, position: int, size: int) -> bool:
     """Whether the CRC in the header of a batch is correct. `size` is the size of the batch."""
     [claimed] = _CRC.unpack_from(buffer, position + 17)
     return bool(claimed == crc_of(buffer, position, size))
@@ -370,12 +370,12 @@ def read_records(batch: Buffer, position: int = 0, limit: int | None = None) -> 
     largest decompressed size in bytes; None for any size.
     """
     records: list[Record] = []
-    for part in read_parts(batch, position, limit):
+    for part in read_record_chunks(batch, position, limit):
         records += part
     return records
 
 
-def read_parts(
+def read_record_chunks(
     batch: Buffer, position: int = 0, limit: int | None = None, name_errors: str = "replace"
 ) -> Iterator[list[Record]]:
     """Decode the records of a batch like `read_records`, but yield them in parts. For a batch that
@@ -383,20 +383,22 @@ def read_parts(
 
     `name_errors` handles header names that are not UTF-8. With "surrogateescape", `BatchBuilder`
     writes the same bytes again."""
-    return (records for records, _ in read_sized_parts(batch, position, limit, name_errors))
+    return (records for records, _ in read_sized_chunks(batch, position, limit, name_errors))
 
 
-def read_sized_parts(
+def read_sized_chunks(
     batch: Buffer, position: int = 0, limit: int | None = None, name_errors: str = "replace"
 ) -> Iterator[tuple[list[Record], int]]:
     """Decode the records of a batch in parts, and yield each part with its size in bytes after
     decompression."""
     header, packed = split_header_and_records(batch, position)
-    for body, count in decompress_in_parts(packed, header.compression, header.record_count, limit):
-        yield read_part(header, body, count, name_errors), len(body)
+    for body, count in decompress_record_chunks(
+        packed, header.compression, header.record_count, limit
+    ):
+        yield decode_chunk(header, body, count, name_errors), len(body)
 
 
-def read_part(
+def decode_chunk(
     header: BatchHeader, body: bytes, count: int, name_errors: str = "replace"
 ) -> list[Record]:
     """Decode `count` decompressed records of a batch, which must fill `body`."""
@@ -464,7 +466,7 @@ def _decode_records(
             at = begin + (length >> 1)
             key = body[begin:at]
         else:
-            key, at = _read_field(body, at, stop)
+            key, at = _read_nullable_bytes(body, at, stop)
         length = body[at]
         value: bytes | None = None
         if length < 0x80 and not length & 1:
@@ -476,7 +478,7 @@ def _decode_records(
             at = begin + ((length & 0x7F | second << 7) >> 1)
             value = body[begin:at]
         else:
-            value, at = _read_field(body, at, stop)
+            value, at = _read_nullable_bytes(body, at, stop)
         headers: Sequence[Header] = ()
         if body[at]:
             headers, at = _read_headers(body, at, stop, name_errors)
@@ -510,15 +512,15 @@ def _read_headers(body: bytes, at: int, stop: int, errors: str) -> tuple[list[He
         raise RemoteProtocolError(f"{count} headers in a record")
     headers: list[Header] = []
     for _ in range(count):
-        name, at = _read_field(body, at, stop)
+        name, at = _read_nullable_bytes(body, at, stop)
         if name is None:
             raise RemoteProtocolError("a record header without a name")
-        content, at = _read_field(body, at, stop)
+        content, at = _read_nullable_bytes(body, at, stop)
         headers.append((name.decode("utf-8", errors), content))
     return headers, at
 
 
-def _read_field(body: bytes, at: int, stop: int) -> tuple[bytes | None, int]:
+def _read_nullable_bytes(body: bytes, at: int, stop: int) -> tuple[bytes | None, int]:
     size, at = varint.read_signed(body, at)
     if size < 0:
         if size != -1:

@@ -158,7 +158,7 @@ def _split_into_blocks(parts: Iterable[Buffer], size: int) -> Iterator[memoryvie
 
 def _decompress_snappy(view: memoryview, cramjam: Any, limit: int) -> memoryview:
     if bytes(view[:8]) != XERIAL_MAGIC:
-        return memoryview(_decompress_block(view, cramjam, limit))
+        return memoryview(_decompress_snappy_block(view, cramjam, limit))
     output = bytearray()
     position = XERIAL_HEADER_BYTES
     while position < len(view):
@@ -168,12 +168,14 @@ def _decompress_snappy(view: memoryview, cramjam: Any, limit: int) -> memoryview
         position += 4
         if not 0 <= size <= len(view) - position:
             raise DecompressionError(f"a snappy block of {size} bytes")
-        output += _decompress_block(view[position : position + size], cramjam, limit - len(output))
+        output += _decompress_snappy_block(
+            view[position : position + size], cramjam, limit - len(output)
+        )
         position += size
     return memoryview(output)
 
 
-def _decompress_block(block: memoryview, cramjam: Any, limit: int) -> bytearray:
+def _decompress_snappy_block(block: memoryview, cramjam: Any, limit: int) -> bytearray:
     """Decompress a raw Snappy block. It begins with its decompressed size, which is checked against
     the limit before memory is allocated."""
     try:

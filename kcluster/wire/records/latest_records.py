@@ -77,7 +77,7 @@ class LatestRecords:
         position, end = 0, len(data)
         while position < end:
             if position or read_header(data).base_offset >= first_offset:
-                position = self._add_plain_batches(data, position)
+                position = self._add_batches_fast(data, position)
                 if position == end:
                     return
             header = read_header(data, position)
@@ -88,7 +88,7 @@ class LatestRecords:
             else:
                 latest = self.committed
                 if header.is_transactional:
-                    latest = self._open_transaction(header.producer_id)
+                    latest = self._transaction_records(header.producer_id)
                 for record in read_records(data, position):
                     if record.key is not None and record.offset >= first_offset:
                         if record.value is None:
@@ -98,7 +98,7 @@ class LatestRecords:
                             latest[record.key] = record.offset, record.value
             position += header.size
 
-    def _open_transaction(self, producer_id: int) -> LatestByKey:
+    def _transaction_records(self, producer_id: int) -> LatestByKey:
         return self.open.setdefault(producer_id, {})
 
     def _delete_key(self, key: bytes) -> None:
@@ -115,7 +115,7 @@ class LatestRecords:
                 if key not in committed or committed[key][0] < offset:
                     committed[key] = offset, value
 
-    def _add_plain_batches(self, data: bytes, position: int) -> int:
+    def _add_batches_fast(self, data: bytes, position: int) -> int:
         """Add the records of simple batches on a fast path. These are batches as coordinators write
         them: uncompressed, with small records that have the same timestamp and no headers.
 
@@ -144,7 +144,7 @@ class LatestRecords:
                     continue
                 if attributes & ~TRANSACTIONAL:
                     return position
-                latest = self._open_transaction(producer_id) if attributes else self.committed
+                latest = self._transaction_records(producer_id) if attributes else self.committed
                 pop = latest.pop
                 for _ in range(count):
                     size, attributes, timestamp, delta, key_size, following = read_start(data, at)

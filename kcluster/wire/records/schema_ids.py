@@ -29,7 +29,7 @@ _WITHOUT_ZEROS: Final = re.compile(
 id of a schema begins a further match."""
 
 
-def may_name_schema(body: bytes, count: int) -> bool:
+def may_have_schema_id(body: bytes, count: int) -> bool:
     """Whether one of these `count` encoded records may name a schema. It is also true if a record
     is cut short, so that the caller decodes it and finds that."""
     if HEADER_ENDING in body:

@@ -19,9 +19,9 @@ from typing import Final
 
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec import varint
-from kcluster.wire.records.batches import Buffer, Record, read_part, split_header_and_records
-from kcluster.wire.records.schema_ids import may_name_schema
-from kcluster.wire.records.streaming_compression import decompress_in_parts
+from kcluster.wire.records.batches import Buffer, Record, decode_chunk, split_header_and_records
+from kcluster.wire.records.schema_ids import may_have_schema_id
+from kcluster.wire.records.streaming_compression import decompress_record_chunks
 
 Finder = Callable[[bytes, int], int]
 """Returns the first position of a text in these bytes from this position on, or -1."""
@@ -58,26 +58,28 @@ class RecordSearch:
         longest_first = sorted(texts, key=len, reverse=True)
         self._texts = [_SearchTerm(text, ignores_case=ignores_case) for text in longest_first]
 
-    def position_in(self, content: bytes) -> int:
+    def match_position(self, content: bytes) -> int:
         """Return the position in `content` of the longest search string that it contains, or -1 if
         it contains none."""
         content = self._fold_case(content)
         places = (text.finder_for(content)(content, 0) for text in self._texts)
         return next((at for at in places if at >= 0), -1)
 
-    def read_sized_parts(
+    def read_matching_chunks(
         self, batch: Buffer, position: int = 0
     ) -> Iterator[tuple[list[Record], int]]:
         """Yield the matching records of a batch in parts, each with a size in bytes, like
-        `batches.read_sized_parts`. Parts without a match are left out."""
+        `batches.read_sized_chunks`. Parts without a match are left out."""
         header, packed = split_header_and_records(batch, position)
-        for body, count in decompress_in_parts(packed, header.compression, header.record_count):
-            if self._decode is not None and may_name_schema(body, count):
+        for body, count in decompress_record_chunks(
+            packed, header.compression, header.record_count
+        ):
+            if self._decode is not None and may_have_schema_id(body, count):
                 self.decoded_count += count
-                encoded, records = body, read_part(header, body, count)
+                encoded, records = body, decode_chunk(header, body, count)
             elif kept := self._candidate_records(body):
                 encoded = b"".join(kept)
-                records = read_part(header, encoded, len(kept))
+                records = decode_chunk(header, encoded, len(kept))
             else:
                 continue
             if matches := list(filter(self._matches, records)):

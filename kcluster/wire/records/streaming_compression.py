@@ -64,7 +64,7 @@ _LZ4_LEAST_MATCH: Final = 4
 """The length of the shortest match, in bytes."""
 
 
-def decompress_in_parts(
+def decompress_record_chunks(
     data: Buffer, codec: int, count: int, limit: int | None = None
 ) -> Iterator[tuple[bytes, int]]:
     """Decompress `count` records. Yields (bytes of whole records, number of records), once for a

@@ -21,15 +21,15 @@ from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, S
 from kcluster.wire.records.consumer_group_records import GroupKey, GroupValue
 
 
-class Key(GroupKey):
+class StreamsGroupKey(GroupKey):
     """The base class of all record keys of streams groups."""
 
 
-class _MemberKey(Key):
+class _MemberKey(StreamsGroupKey):
     member_id: Annotated[String, versions("0")] = ""
 
 
-class StreamsGroupMetadataKey(Key):
+class StreamsGroupMetadataKey(StreamsGroupKey):
     KEY: ClassVar[int] = 17
 
 
@@ -61,7 +61,7 @@ class StreamsGroupMemberMetadataValue(GroupValue):
     client_tags: Annotated[list[KeyValue], versions("0+")] = []
 
 
-class StreamsGroupTargetAssignmentMetadataKey(Key):
+class StreamsGroupTargetAssignmentMetadataKey(StreamsGroupKey):
     KEY: ClassVar[int] = 20
 
 
@@ -104,7 +104,7 @@ class StreamsGroupCurrentMemberAssignmentValue(GroupValue):
     warmup_tasks_pending_revocation: Annotated[list[HeldTaskIds], versions("0+")] = []
 
 
-class StreamsGroupTopologyKey(Key):
+class StreamsGroupTopologyKey(StreamsGroupKey):
     KEY: ClassVar[int] = 23
 
 
@@ -113,7 +113,7 @@ class StreamsGroupTopologyValue(GroupValue):
     subtopologies: Annotated[list[Subtopology], versions("0+")] = []
 
 
-KINDS: Final[tuple[tuple[type[Key], type[GroupValue]], ...]] = (
+KINDS: Final[tuple[tuple[type[StreamsGroupKey], type[GroupValue]], ...]] = (
     (StreamsGroupMetadataKey, StreamsGroupMetadataValue),
     (StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue),
     (StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue),

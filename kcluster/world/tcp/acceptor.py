@@ -34,7 +34,7 @@ ABSENT: Final = frozenset({errnos.EADDRNOTAVAIL, errnos.EAFNOSUPPORT})
 """Errors of `bind` for an address that this machine does not have."""
 
 
-class Bind(msgspec.Struct, frozen=True):
+class ListenAddress(msgspec.Struct, frozen=True):
     """An address to listen on."""
 
     host: str
@@ -48,7 +48,7 @@ class Acceptor:
 
     def __init__(
         self,
-        binds: Sequence[Bind],
+        binds: Sequence[ListenAddress],
         loop: Loop,
         on_accepted: Callable[[socket.socket, RequestOrigin], None],
         on_refused: Callable[[], None],
@@ -87,7 +87,7 @@ class Acceptor:
             self.close()
             raise
 
-    def _listen_on(self, bind: Bind) -> None:
+    def _listen_on(self, bind: ListenAddress) -> None:
         family = socket.AF_INET6 if ":" in bind.host else socket.AF_INET
         where = (bind.host, bind.port or self.port)
         # `create_server` makes IPv6 sockets that accept no IPv4 connections. Each family has its
@@ -99,7 +99,7 @@ class Acceptor:
 
     def start(self) -> None:
         self._has_started = True
-        self._reserve = _spare_descriptor()
+        self._reserve = _open_reserve_descriptor()
         self._watch_sockets()
 
     def reopen(self) -> None:
@@ -153,7 +153,7 @@ class Acceptor:
             with contextlib.suppress(OSError):
                 listening.accept()[0].close()
                 self._refused()
-            self._reserve = _spare_descriptor()
+            self._reserve = _open_reserve_descriptor()
         if self._reserve < 0:
             # The listening sockets stay readable, so without a pause the loop would be busy here.
             for paused, _ in self._sockets:
@@ -161,7 +161,7 @@ class Acceptor:
             self._pause = self._loop.call_later(ACCEPT_PAUSE_S, self.start)
 
 
-def _spare_descriptor() -> int:
+def _open_reserve_descriptor() -> int:
     """Open a descriptor to keep in reserve. Returns -1 when there is none left."""
     try:
         return os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)

@@ -102,7 +102,7 @@ class ReceiveArena:
         self.view = memoryview(self.data)
         self.end = 0
 
-    def release(self) -> None:
+    def mark_reusable(self) -> None:
         """Note that the broker has handled the received requests, so the buffer may be reused. The
         caller may still hold views of it, so `make_room` checks later whether it is free."""
         self._turn_over = True

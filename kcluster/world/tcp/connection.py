@@ -120,8 +120,8 @@ class TcpConnection:
 
     def mute(self, seconds: float) -> None:
         """Handle no requests for `seconds`. Replies are still sent."""
-        self._muting = self._muting or MuteState(self._server.loop, self.resume)
-        self._muting.begin(seconds)
+        self._muting = self._muting or MuteState(self._server.loop, self.process_buffered_and_read)
+        self._muting.mute_for(seconds)
         if self._server.incomplete.pop(self.id, None) is not None:
             self.deadline = self._server.loop.time() + self._server.idle_s
 
@@ -169,9 +169,9 @@ class TcpConnection:
         self.is_paused = False
         self.deadline += now - self.paused_at
         self._since += now - self.paused_at
-        self.resume()
+        self.process_buffered_and_read()
 
-    def is_slow(self, now: float) -> bool:
+    def is_request_arriving_slowly(self, now: float) -> bool:
         """Whether the incomplete frame arrives more slowly than `slow_frame_bytes_per_s`."""
         if not self.has_partial_frame:
             return False
@@ -216,7 +216,7 @@ class TcpConnection:
                 missing = self.needs - self._end
                 if 0 < missing <= room:
                     tail = self._view[self._end : self._end + missing]
-                    size = self._stream.receive_both(tail, arenas.view[arenas.end :])
+                    size = self._stream.receive_scatter(tail, arenas.view[arenas.end :])
                 else:
                     missing = room
                     size = self._stream.receive(self._view[self._end : self._end + room])
@@ -245,7 +245,7 @@ class TcpConnection:
             if position < end and not self.is_closed:
                 self._buffer_remainder(arenas.view[position:end])
 
-    def resume(self) -> None:
+    def process_buffered_and_read(self) -> None:
         """Parse the buffered requests and continue to read, after a request has got its response or
         memory has become free."""
         if self._buffer is not None and not self._is_at_request_limit and not self.is_closing:
@@ -287,9 +287,11 @@ class TcpConnection:
             length = _length_at(data, position)[0]
             if not 0 < length <= self.request_bytes_max:
                 if length >> 16 == TLS_BEGIN and not self._has_framed:
-                    server.report_failure(self.origin, "it uses TLS, and this cluster does not")
+                    server.post_connection_failure(
+                        self.origin, "it uses TLS, and this cluster does not"
+                    )
                 elif self.request_bytes_max < min(length, server.request_bytes_max):
-                    server.report_failure(
+                    server.post_connection_failure(
                         self.origin,
                         f"its request has {length} bytes, and sasl.server.max.receive.size allows"
                         f" {self.request_bytes_max} before authentication",
@@ -355,7 +357,7 @@ class TcpConnection:
             self._view = memoryview(b"")
             self._start = self._end = 0
 
-    def mark_handled(self) -> None:
+    def release_request_memory(self) -> None:
         """Record that the broker has handled all posted requests. Requests that are still open no
         longer need their frames."""
         waiting = len(self.in_flight)
@@ -365,7 +367,7 @@ class TcpConnection:
 
     # --- out ------------------------------------------------------------------------------
 
-    def respond(self, parts: list[ResponsePart]) -> None:
+    def queue_response(self, parts: list[ResponsePart]) -> None:
         """Queue the response to the oldest open request. `flush` sends it."""
         if self.in_flight:
             self._server.queued_bytes -= self.in_flight.popleft()
@@ -399,12 +401,12 @@ class TcpConnection:
             return
         self._write()
         if not self.is_closed and (self._buffer is not None or not self._stream.is_reading):
-            self.resume()
+            self.process_buffered_and_read()
 
     def _on_writable(self) -> None:
         self._write()
         if not self.is_closed and not self._out:
-            self.resume()
+            self.process_buffered_and_read()
 
     def _write(self) -> None:
         out = self._out
@@ -468,7 +470,7 @@ class TcpConnection:
         self._stream.close()
         self._server.on_connection_closed(self)
 
-    def expire(self, now: float) -> None:
+    def close_if_client_idle(self, now: float) -> None:
         """Handle a passed deadline: close the connection, unless the client waits for this
         broker."""
         if self.is_paused and not self._out:

@@ -78,7 +78,7 @@ class _FaultyDirection:
         rates = [fault.bytes_per_s for fault in self.faults if fault.bytes_per_s]
         return max(1, int(min(rates) * RATE_STEP_S)) if rates else 0
 
-    def count_bytes(self, size: int, now: float) -> None:
+    def charge_rate_limit(self, size: int, now: float) -> None:
         if rates := [fault.bytes_per_s for fault in self.faults if fault.bytes_per_s]:
             self.free_at = max(now, self.free_at) + size / min(rates)
 
@@ -155,12 +155,12 @@ class FaultyStream:
         room = way.chunk_limit()
         wanted = min(room or len(buffer), len(buffer))
         size = self.inner.receive(buffer[:wanted])
-        way.count_bytes(size, self._loop.time())
+        way.charge_rate_limit(size, self._loop.time())
         if size < wanted:
             way.due = None
         return size
 
-    def receive_both(self, first: memoryview, second: memoryview) -> int:
+    def receive_scatter(self, first: memoryview, second: memoryview) -> int:
         return self.receive(first)
 
     # --- responses --------------------------------------------------------------------------
@@ -192,7 +192,7 @@ class FaultyStream:
         self._out.cancel_timer()
         self.inner.stop_writing()
 
-    def _begin_to_send(self, parts: Parts) -> int:
+    def _apply_send_faults(self, parts: Parts) -> int:
         """Apply the faults before a send, and return how many bytes may be sent now; 0 for no
         limit."""
         way, now = self._out, self._loop.time()
@@ -204,7 +204,7 @@ class FaultyStream:
         return way.chunk_limit()
 
     def _count_sent(self, size: int, parts: Parts) -> int:
-        self._out.count_bytes(size, self._loop.time())
+        self._out.charge_rate_limit(size, self._loop.time())
         if not parts:
             self._out.due = None
         return size
@@ -215,16 +215,16 @@ class FaultyStream:
             self.inner.send_some(deque([data]), max(1, len(data) // 2))
 
     def send(self, parts: Parts) -> int:
-        room = self._begin_to_send(parts)
+        room = self._apply_send_faults(parts)
         inner = self.inner
         return self._count_sent(inner.send_some(parts, room) if room else inner.send(parts), parts)
 
     def send_some(self, parts: Parts, size_max: int) -> int:
-        room = self._begin_to_send(parts)
+        room = self._apply_send_faults(parts)
         return self._count_sent(self.inner.send_some(parts, min(size_max, room or size_max)), parts)
 
     def send_file(self, parts: Parts, size_max: int) -> int:
-        room = self._begin_to_send(parts)
+        room = self._apply_send_faults(parts)
         return self._count_sent(self.inner.send_file(parts, min(size_max, room or size_max)), parts)
 
     # --- the end --------------------------------------------------------------------------

@@ -21,7 +21,7 @@ limit, a new connection replaces the oldest one that has sent no request for 10 
 authentication, it replaces the oldest one whose client has not authenticated for so long. If there
 is none, the new connection is closed at once, so that its client knows. Kafka leaves it in the
 backlog until the client gives up. With TLS, a connection counts from the beginning of its handshake
-(`handshakes.py`).
+(`tls_handshakes.py`).
 
 **Before authentication**, a request may have `sasl.server.max.receive.size` bytes. It counts as
 memory for requests, like any other.
@@ -39,7 +39,7 @@ from kcluster.core.turn import ConnectionClosed, ConnectionFailed, Event, Reply,
 from kcluster.wire.bus.faults import ClientFault
 from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import Cancellable, Loop
-from kcluster.world.tcp.acceptor import Acceptor, Bind
+from kcluster.world.tcp.acceptor import Acceptor, ListenAddress
 from kcluster.world.tcp.arenas import BufferPool, ReceiveArena
 from kcluster.world.tcp.connection import TcpConnection
 from kcluster.world.tcp.large_reads import PAUSE_S, LargeReadQueue
@@ -47,7 +47,7 @@ from kcluster.world.tcp.meter import RequestMeter
 from kcluster.world.tcp.socket_stream import ByteStream, SocketStream
 
 if TYPE_CHECKING:
-    from kcluster.world.tcp.handshakes import BrokerTlsConfig, HandshakeRunner
+    from kcluster.world.tcp.tls_handshakes import BrokerTlsConfig, HandshakeRunner
 
 SWEEP_S = 1.0
 """How often deadlines are checked. A connection may expire this much too late."""
@@ -74,7 +74,7 @@ class KafkaServer:
 
     def __init__(
         self,
-        binds: Sequence[Bind],
+        binds: Sequence[ListenAddress],
         loop: Loop,
         disk: RealDisk,
         *,
@@ -149,10 +149,10 @@ class KafkaServer:
 
     def enable_tls(self, certificates: BrokerTlsConfig, user_of: Callable[[bytes], str]) -> None:
         """Use TLS for all connections. See `HandshakeRunner` for `user_of`."""
-        from kcluster.world.tcp.handshakes import HandshakeRunner  # noqa: PLC0415 - imports ssl
+        from kcluster.world.tcp.tls_handshakes import HandshakeRunner  # noqa: PLC0415 - imports ssl
 
         self._handshakes = HandshakeRunner(
-            certificates, self.loop, self._open_connection, self.report_failure, user_of
+            certificates, self.loop, self._open_connection, self.post_connection_failure, user_of
         )
 
     def start(self, post: Callable[[Event], None]) -> None:
@@ -168,7 +168,7 @@ class KafkaServer:
         for reply in replies:
             connection = self.connections.get(reply.connection)
             if connection is not None:
-                connection.respond(reply.parts)
+                connection.queue_response(reply.parts)
                 if reply.is_authenticated:
                     connection.mark_authenticated()
                 if reply.mute_ms:
@@ -185,12 +185,12 @@ class KafkaServer:
         if self._paused:
             self._schedule_unpause()
 
-    def release(self) -> None:
+    def release_request_memory(self) -> None:
         """Free the memory of all requests that were passed to the broker, which has now handled
         them. This is called after each batch of events if `unhandled` is not empty."""
-        self.arenas.release()
+        self.arenas.mark_reusable()
         for connection in self.unhandled.values():
-            connection.mark_handled()
+            connection.release_request_memory()
         self.unhandled.clear()
         if self._paused:
             self._schedule_unpause()
@@ -212,7 +212,7 @@ class KafkaServer:
             return False
         return connection is not next(iter(self.incomplete.values()), None)
 
-    def paused_s(self) -> float:
+    def longest_memory_pause_s(self) -> float:
         """For how many seconds connections have been paused for lack of memory; 0 if none is."""
         first = next(iter(self._paused.values()), None)
         return 0.0 if first is None else self.loop.time() - first.paused_at
@@ -258,7 +258,9 @@ class KafkaServer:
         are closed, a few at a time, and not only as many as are needed right now: otherwise the
         waiting connections would be delayed again and again."""
         now = self.loop.time()
-        slow = [sender for sender in self.incomplete.values() if sender.is_slow(now)]
+        slow = [
+            sender for sender in self.incomplete.values() if sender.is_request_arriving_slowly(now)
+        ]
         for connection in slow[:CUTS_AT_ONCE]:
             self.cut_off += 1
             connection.close()
@@ -301,7 +303,7 @@ class KafkaServer:
         if self._faults:
             connection.set_faults(self._faults)
 
-    def report_failure(self, origin: RequestOrigin, cause: str) -> None:
+    def post_connection_failure(self, origin: RequestOrigin, cause: str) -> None:
         """Tell the broker why a connection cannot be used, because its user may want to know."""
         self.post(ConnectionFailed(origin.client, cause))
 
@@ -321,7 +323,7 @@ class KafkaServer:
         now = self.loop.time()
         for connection in list(self.connections.values()):
             if connection.deadline < now:
-                connection.expire(now)
+                connection.close_if_client_idle(now)
         if self._handshakes is not None:
             self._handshakes.expire()
         counts = self.refused, self.evicted, self.cut_off

@@ -29,7 +29,7 @@ class RequestMeter:
         counts[0] += took_ns
         counts[bisect_left(_BOUNDS_NS, took_ns) + 1] += 1
 
-    def read(self) -> list[RequestTimes]:
+    def latency_histograms(self) -> list[RequestTimes]:
         """The histograms of all APIs that were called, in the order of their keys."""
         return [
             RequestTimes(api, sum(buckets), total_ns // 1000, buckets)

@@ -29,7 +29,7 @@ class MuteState:
         self._until = 0.0
         """When the mute ends, by the loop's clock."""
 
-    def begin(self, seconds: float) -> None:
+    def mute_for(self, seconds: float) -> None:
         until = self._loop.time() + seconds
         self._until = max(self._until, until)
         if not self._is_on:

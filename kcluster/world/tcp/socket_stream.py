@@ -4,8 +4,8 @@
 here, `TlsStream`, which encrypts the bytes, and `FaultyStream`, which loses or delays those of
 another one. All keep these rules:
 
-- Every method returns at once. `receive`, `receive_both`, `send`, `send_some` and `send_file` raise
-  BlockingIOError when they can do nothing now, and another OSError when the connection is broken.
+- Every method returns at once. `receive`, `receive_scatter`, `send`, `send_some` and `send_file`
+  raise BlockingIOError if they can do nothing now, and another OSError if the connection is broken.
 - `start_reading` and `start_writing` call back when a new try is worth it, whichever event of the
   socket that takes. Bytes that the class has read from the socket in advance count as received.
 - A part stays in the queue until the socket has taken its last byte. The caller only adds parts at
@@ -65,7 +65,7 @@ class ByteStream(Protocol):
         ...
 
     def receive(self, buffer: memoryview, /) -> int: ...
-    def receive_both(self, first: memoryview, second: memoryview) -> int: ...
+    def receive_scatter(self, first: memoryview, second: memoryview) -> int: ...
     def send(self, parts: Parts) -> int: ...
     def send_some(self, parts: Parts, size_max: int) -> int: ...
     def send_file(self, parts: Parts, size_max: int) -> int: ...
@@ -136,7 +136,7 @@ class SocketStream(WatchedSocket):
         """Receives bytes into a buffer. Returns how many, and 0 at the end of the stream. It is the
         socket's own method, which saves a call for each request."""
 
-    def receive_both(self, first: memoryview, second: memoryview) -> int:
+    def receive_scatter(self, first: memoryview, second: memoryview) -> int:
         """Fill `first`, and then `second`, with one system call."""
         return self._socket.recvmsg_into([first, second])[0]
 

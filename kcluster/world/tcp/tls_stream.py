@@ -105,7 +105,7 @@ class TlsStream(WatchedSocket):
             self._schedule_buffered_read()
         return size
 
-    def receive_both(self, first: memoryview, second: memoryview) -> int:
+    def receive_scatter(self, first: memoryview, second: memoryview) -> int:
         size = self.receive(first)
         if size == len(first) and self._is_ahead:
             size += self._decrypt(second)

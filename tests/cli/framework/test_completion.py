@@ -25,9 +25,9 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     monkeypatch.delenv("KCLUSTER_CLUSTER", raising=False)
     for name, brokers in (("dev", 2), ("other", 1)):
-        workdir = Workdir.claim(name)
-        workdir.set_up_brokers(brokers, None)
-        workdir.save()
+        workdir = Workdir.lock_and_load(name)
+        workdir.assign_broker_ports(brokers, None)
+        workdir.save_cluster_file()
         workdir.release()
     for place in ("broker-1/orders-0", "broker-2/orders-1", "broker-2/click-log-0",
                   "broker-1/__consumer_offsets-0", "broker-1/logs"):  # fmt: skip

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main
-from kcluster.cli.framework import loader
+from kcluster.cli.framework import command_loader
 from kcluster.cli.records import transport_and_errors
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.processes.datadir.workdir import Workdir
@@ -75,7 +75,7 @@ def test_a_saved_name_means_the_address_and_the_credentials(
         code, told = run(f"{line} -c prod")
         assert (code, "prod is the saved name" in told) == (2, True)
     with pytest.raises(UsageError, match="prod is the saved name"):
-        Workdir.claim("prod")
+        Workdir.lock_and_load("prod")
     monkeypatch.setenv("KCLUSTER_CLUSTER", "prod")
     assert "orders" in run("topic ls")[1]
     assert run("forget")[0] == 0
@@ -83,7 +83,7 @@ def test_a_saved_name_means_the_address_and_the_credentials(
 
 
 def test_commands_declare_their_cluster_before_the_address_that_depends_on_it() -> None:
-    commands = [loader.load_commands()]
+    commands = [command_loader.load_commands()]
     for command in commands:
         commands += getattr(command, "commands", {}).values()
         names = [param.name for param in command.params]

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
-from kcluster.cli.framework import loader, parameters
+from kcluster.cli.framework import command_loader, parameters
 from tests.support.cli.parsing import ALL, ROOT, parse
 from tests.support.pages import PAGES, blocks
 
@@ -122,4 +122,4 @@ def test_the_table_of_commands_describes_the_real_commands() -> None:
         assert set(info.options) == options, name
         assert info.is_group == hasattr(command, "commands"), name
         assert info.is_hidden == command.hidden, name
-        assert name in loader.load_commands(name).commands
+        assert name in command_loader.load_commands(name).commands

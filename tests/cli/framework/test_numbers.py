@@ -8,8 +8,8 @@ import pytest
 
 from kcluster.basics import quantities
 from kcluster.cli import main
-from kcluster.cli.framework import loader, numbers, parameters
-from kcluster.client import positions
+from kcluster.cli.framework import command_loader, numbers, parameters
+from kcluster.client import position_parser
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.errors import UsageError
 
@@ -69,7 +69,7 @@ def test_other_text_is_not_a_duration(text: str) -> None:
     ],
 )  # fmt: skip
 def test_positions_accept_numbers_with_units(text: str, place: OffsetSpec) -> None:
-    assert positions.parse_position(text) == place
+    assert position_parser.parse_position(text) == place
 
 
 def test_every_option_that_is_a_number_takes_units() -> None:
@@ -86,10 +86,10 @@ def test_every_option_that_is_a_number_takes_units() -> None:
                 found += 1
                 low, high = reader.declaration.low or 0, reader.declaration.high or 10**9
                 if low <= 1000 <= high and param.metavar not in (*numbers.SIZES, numbers.SECONDS):
-                    assert reader.read("1k") == 1000, param.name
-                    assert reader.read("1_000") == 1000, param.name
+                    assert reader.parse_value("1k") == 1000, param.name
+                    assert reader.parse_value("1_000") == 1000, param.name
 
-    look(loader.load_commands())
+    look(command_loader.load_commands())
     assert found > 30
 
 

@@ -34,9 +34,9 @@ def test_a_name_cannot_control_the_terminal_or_begin_a_line(
         show(NAME)
     output.print_check("ok", NAME, NAME, NAME)
     output.table(["NAME"], [[NAME]])
-    output.console().print(output.styled_line(NAME))
-    output.error(UsageError(NAME, NAME, NAME))
-    output.error(ApiError(ErrorCode.INVALID_REQUEST, NAME))
+    output.make_console().print(output.styled_line(NAME))
+    output.print_error(UsageError(NAME, NAME, NAME))
+    output.print_error(ApiError(ErrorCode.INVALID_REQUEST, NAME))
     lines = "".join(capsys.readouterr()).replace("\r\x1b[K", "").split("\n")
     assert all(line.isprintable() and not line.startswith("try: b") for line in lines)
 
@@ -47,7 +47,7 @@ def test_json_keeps_the_real_value(
 ) -> None:
     monkeypatch.setattr(sys.stdout, "isatty", lambda: is_terminal)
     value = {"name": f"{NAME}\U000e0041"}
-    output.json(value)
+    output.print_json(value)
     printed = capsys.readouterr().out
     assert json.loads(printed) == value
     assert ("\x9b" in printed) != is_terminal

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli.framework import loader, parameters
+from kcluster.cli.framework import command_loader, parameters
 
-UP: Any = loader.load_commands("up").commands["up"]
+UP: Any = command_loader.load_commands("up").commands["up"]
 
 
 def parse(*words: str) -> dict[str, Any]:
@@ -45,7 +45,7 @@ def test_a_number_outside_its_range_is_refused(value: str) -> None:
 
 
 def test_choices_are_known_without_running_a_command() -> None:
-    status: Any = loader.load_commands("status").commands["status"]
+    status: Any = command_loader.load_commands("status").commands["status"]
     known = {param.name: parameters.choices(param) for param in status.params}
     assert known["output_format"] == ["table", "wide", "json"]
     assert known["cluster"] == []

@@ -11,10 +11,10 @@ import msgspec
 import pytest
 
 from kcluster.cli import main
-from kcluster.cli.framework import connection_options, loader, parameters, read_only_guard
+from kcluster.cli.framework import command_loader, connection_options, parameters, read_only_guard
 from kcluster.client.admin import connect_admin
 from kcluster.client.producer import Producer
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import saved_cluster_file
 from kcluster.supervisor_client.saved_clusters import SavedCluster
@@ -22,7 +22,7 @@ from tests.support.cli.parsing import TRAITS
 from tests.support.cli.prompts import answer
 from tests.support.client.secure_broker import SecureBroker, running
 
-COMMANDS = dict(parameters.commands_in(loader.load_commands()))
+COMMANDS = dict(parameters.commands_in(command_loader.load_commands()))
 DELETIONS = [
     "topic delete orders", "topic trim orders --before end", "group delete billing",
     "group reset billing --to start", "acl rm --topic orders",
@@ -68,20 +68,20 @@ def run(
 
 
 @pytest.fixture
-def reached(run: Run, monkeypatch: pytest.MonkeyPatch) -> list[Target]:
+def reached(run: Run, monkeypatch: pytest.MonkeyPatch) -> list[ConnectionTarget]:
     """The clusters to which commands would have connected."""
-    targets: list[Target] = []
+    targets: list[ConnectionTarget] = []
 
-    def stop(target: Target) -> None:
+    def stop(target: ConnectionTarget) -> None:
         targets.append(target)
         raise UsageError("the test ends the command here", "", "")
 
-    monkeypatch.setattr(Target, "connect", stop)
+    monkeypatch.setattr(ConnectionTarget, "connect", stop)
     return targets
 
 
 def test_a_read_only_name_refuses_every_change(
-    run: Run, reached: list[Target], monkeypatch: pytest.MonkeyPatch
+    run: Run, reached: list[ConnectionTarget], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     Path("admin").write_text("security.protocol=PLAINTEXT")
     lines = [
@@ -102,7 +102,9 @@ def test_a_read_only_name_refuses_every_change(
     assert reached == []
 
 
-def test_commands_that_read_get_a_read_only_connection(run: Run, reached: list[Target]) -> None:
+def test_commands_that_read_get_a_read_only_connection(
+    run: Run, reached: list[ConnectionTarget]
+) -> None:
     for line in [
         "topic ls", "topic list", "topic config a", "group config a", "consume a", "status",
         "group reset a --to start --dry-run", "copy --to test",
@@ -176,7 +178,7 @@ def test_ls_shows_read_only_names_and_forget_frees_them(run: Run, broker: Secure
 @pytest.mark.extended
 def test_a_change_names_the_saved_cluster_on_standard_error(
     run: Run,
-    reached: list[Target],
+    reached: list[ConnectionTarget],
     broker: SecureBroker,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -193,7 +195,7 @@ def test_a_change_names_the_saved_cluster_on_standard_error(
 @pytest.mark.extended
 @pytest.mark.parametrize("line", DELETIONS)
 def test_a_deletion_asks_on_a_terminal(
-    line: str, run: Run, reached: list[Target], monkeypatch: pytest.MonkeyPatch
+    line: str, run: Run, reached: list[ConnectionTarget], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run(f"{line} -c test")
     assert len(reached) == 1, "without a terminal, it goes on"
@@ -207,7 +209,7 @@ def test_a_deletion_asks_on_a_terminal(
 
 
 def test_only_the_command_line_can_answer(
-    run: Run, reached: list[Target], monkeypatch: pytest.MonkeyPatch
+    run: Run, reached: list[ConnectionTarget], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     answer(monkeypatch, "")
     monkeypatch.setenv("KCLUSTER_TOPIC_DELETE_YES", "1")

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli import main
-from kcluster.cli.framework import loader
-from kcluster.cli.framework.foreign_commands import (
+from kcluster.cli.framework import command_loader
+from kcluster.cli.framework.other_tool_commands import (
     DELETE,
     SCRIPTS,
     VERBS,
@@ -18,7 +18,7 @@ from kcluster.cli.framework.foreign_commands import (
 from kcluster.cli.framework.suggest import CommandTree, unknown_command_error
 from tests.support.cli.parsing import ALL, TRAITS
 
-KNOWN = CommandTree(loader.cached_commands())
+KNOWN = CommandTree(command_loader.cached_commands())
 DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
 
 
@@ -199,7 +199,7 @@ def test_every_suggestion_names_an_existing_command() -> None:
 
 
 def test_no_name_of_another_tool_is_also_a_command_of_kcluster() -> None:
-    is_used = {words: KNOWN.find(words.split()).is_group for words in WORDS}
+    is_used = {words: KNOWN.find(words.split()).has_subcommands for words in WORDS}
     assert all(is_used.values()), is_used
 
 

@@ -12,7 +12,7 @@ from kcluster.basics.command_hints import SYNONYMS
 from kcluster.basics.model import COORDINATOR
 from kcluster.cli import main
 from kcluster.cli.framework import read_only_guard
-from kcluster.cli.framework.options import process_ids
+from kcluster.cli.framework.options import parse_process_ids
 from kcluster.errors import UsageError
 from tests.support.cli.parsing import ALL
 
@@ -95,4 +95,4 @@ def test_help_and_completion_have_controller_wherever_they_have_coordinator(
     for line in ("kill-broker --help", "__complete start-broker --co", "__complete logs co"):
         main.run(line.split())
         assert {"controller", "coordinator"} <= set(re.findall(r"\w+", capsys.readouterr().out))
-    assert process_ids(["controller", "coordinator"], [1]) == [COORDINATOR]
+    assert parse_process_ids(["controller", "coordinator"], [1]) == [COORDINATOR]

@@ -10,8 +10,8 @@ import pytest
 
 from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
-from kcluster.cli.framework import output, prestart
-from kcluster.cli.framework.options import broker_ids, parse_duration_ms, parse_settings
+from kcluster.cli.framework import output, supervisor_prestart
+from kcluster.cli.framework.options import parse_broker_ids, parse_duration_ms, parse_settings
 from kcluster.errors import UsageError
 
 
@@ -19,7 +19,7 @@ from kcluster.errors import UsageError
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     # No command line in these tests gets to the point at which it needs a supervisor.
-    monkeypatch.setattr(prestart, "launch_supervisor", lambda: None)
+    monkeypatch.setattr(supervisor_prestart, "launch_supervisor", lambda: None)
     return tmp_path / "home"
 
 
@@ -109,7 +109,9 @@ def test_an_error_says_what_happened_why_and_what_to_try(
 def test_the_three_parts_of_an_error_are_printed_on_lines_of_their_own(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    output.error(UsageError("port 19093 is in use", "broker 2 needs it", "kcluster up --any-port"))
+    output.print_error(
+        UsageError("port 19093 is in use", "broker 2 needs it", "kcluster up --any-port")
+    )
     assert capsys.readouterr().err.splitlines() == [
         "error: port 19093 is in use",
         "broker 2 needs it",
@@ -196,9 +198,9 @@ def test_times_are_read_with_their_units() -> None:
 
 
 def test_broker_ids_are_read_in_many_ways() -> None:
-    assert broker_ids(["1", "broker-2", "3,4", "1"]) == [1, 2, 3, 4]
+    assert parse_broker_ids(["1", "broker-2", "3,4", "1"]) == [1, 2, 3, 4]
     with pytest.raises(UsageError):
-        broker_ids(["two"])
+        parse_broker_ids(["two"])
 
 
 def test_a_setting_may_hold_an_equals_sign() -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.client import Admin, ClientSecurity
 from kcluster.client.security import local_user
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import ArgumentError, UsageError
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.wire.security import Security
@@ -76,6 +76,6 @@ def test_the_name_of_a_user_is_not_enough_elsewhere() -> None:
     with pytest.raises(ArgumentError, match="ends with a line break"):
         ClientSecurity(user="alice", password="wonderland\n")
     for given in ({}, {"user": "alice"}, {"security": ClientSecurity()}):
-        for connect in (Target.connect, Target.start_connecting):
+        for connect in (ConnectionTarget.connect, ConnectionTarget.start_connecting):
             with pytest.raises(UsageError, match="either bootstrap addresses or the name"):
-                connect(Target("127.0.0.1:1", "dev", **given))
+                connect(ConnectionTarget("127.0.0.1:1", "dev", **given))

@@ -10,7 +10,7 @@ import pytest
 
 from kcluster.client import Admin, AsyncAdmin, AuthenticationFailed, ClientSecurity
 from kcluster.client.runners.driver import ConnectionLost, ResponseReceived
-from kcluster.client.security.connection_security import open_socket
+from kcluster.client.security.connection_security import open_broker_socket
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.client.transport.secure_tcp import SecureTcpTransport
 from kcluster.errors import UsageError
@@ -245,6 +245,8 @@ def test_a_blocking_socket_takes_the_same_steps(broker: SecureBroker, authority:
     broker.context, broker.mechanisms = showing(authority.issue()), ("SCRAM-SHA-512",)
     [address] = parse_bootstrap(broker.address)
     security = ClientSecurity(ca=authority.pem, user="alice", password="wonder, land=1")
-    open_socket(address, security, 10).close()
+    open_broker_socket(address, security, 10).close()
     with pytest.raises(AuthenticationFailed, match="refuses user alice"):
-        open_socket(address, ClientSecurity(ca=authority.pem, user="alice", password="x"), 10)
+        open_broker_socket(
+            address, ClientSecurity(ca=authority.pem, user="alice", password="x"), 10
+        )

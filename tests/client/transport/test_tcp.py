@@ -17,7 +17,7 @@ from kcluster.client.transport.tcp import TcpTransport
 from kcluster.client_core import wait_explainer
 from kcluster.client_core.exchange import Timeouts
 from kcluster.errors import UsageError
-from kcluster.pytest_plugin.existing import ExistingKafka
+from kcluster.pytest_plugin.existing_kafka import ExistingKafka
 from kcluster.wire.codec.frame import response_frame
 from kcluster.wire.codec.message import Message, encode_parts
 from kcluster.wire.messages.api_versions import ApiVersion, ApiVersionsResponse

@@ -11,7 +11,7 @@ import zmq
 from kcluster.client.runners.driver import ConnectionLost
 from kcluster.client.transport import zmq as over_bus
 from kcluster.client.transport.zmq import BusTransport
-from kcluster.supervisor_client.control import SupervisorStopped
+from kcluster.supervisor_client.control import SupervisorSuspended
 from kcluster.wire.bus.servers import Envelope, KafkaResponse, ProcessState, encode
 
 
@@ -23,7 +23,7 @@ def test_a_client_keeps_the_last_known_states_while_the_supervisor_is_paused(
 
     def processes() -> Sequence[ProcessState]:
         if not answers:
-            raise SupervisorStopped("the supervisor does not answer")
+            raise SupervisorSuspended("the supervisor does not answer")
         return answers.pop()
 
     transport = BusTransport(processes)
@@ -34,7 +34,7 @@ def test_a_client_keeps_the_last_known_states_while_the_supervisor_is_paused(
         assert transport.state_of(1) == "paused"
     finally:
         transport.close()
-    with pytest.raises(SupervisorStopped):
+    with pytest.raises(SupervisorSuspended):
         BusTransport(processes)
 
 

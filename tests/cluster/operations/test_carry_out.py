@@ -33,7 +33,7 @@ def codes(monkeypatch: pytest.MonkeyPatch) -> list[ErrorCode]:
     def do(operation: Operation[Any]) -> Any:
         """Respond to the first request. An operation that would repeat it times out."""
         request, code = next(operation).request, codes.pop(0)
-        response = api_of(request).response()
+        response = api_of(request).response_class()
         if isinstance(response, IncrementalAlterConfigsResponse):
             response.responses = [AlterConfigsResourceResponse(error_code=code)]
         else:
@@ -59,7 +59,9 @@ def reassigner() -> Reassigner:
     image = ClusterImage()
     image.replay(TopicCreated("orders", b"id"))
     image.replay(PartitionChanged(b"id", 0, [1], [1], 1, 0, 0))
-    connections: Any = SimpleNamespace(control=SimpleNamespace(name="dev"), image=lambda: image)
+    connections: Any = SimpleNamespace(
+        control=SimpleNamespace(name="dev"), metadata_image=lambda: image
+    )
     return Reassigner(connections)
 
 
@@ -92,4 +94,4 @@ def test_a_move_that_was_cancelled_does_not_count_as_complete(
     monkeypatch.setattr(carry_out, "LAG_S", 0)
     monkeypatch.setattr(reassigner, "progress", list)
     with pytest.raises(UsageError, match=r"orders-0 has the replicas \[1\], not \[2\]"):
-        reassigner.wait([MOVE], 1000)
+        reassigner.wait_and_finalize([MOVE], 1000)

@@ -7,8 +7,8 @@ from typing import cast
 from kcluster.cluster.operations import kill as kills
 from kcluster.cluster.operations.kill import KillPlan
 from kcluster.core import traces as t
-from kcluster.observe.failover import Failover
-from kcluster.observe.timeline import Timeline
+from kcluster.observe.failover import FailoverRunner
+from kcluster.observe.failover_timeline import Timeline
 from kcluster.wire.bus import control as c
 from tests.support.observe.failovers import begun, image
 from tests.support.observe.fake_journal import FakeJournal
@@ -23,7 +23,7 @@ class FakeFailover:
         self._after_ms = iter(fenced_after_ms)
         self._stuck = stuck
 
-    def kill(self, command: c.Kill, until: str, timeout_ms: int) -> Timeline:
+    def kill_and_follow(self, command: c.Kill, until: str, timeout_ms: int) -> Timeline:
         self.commands.append(command)
         journal = FakeJournal()
         timeline = begun(command.ids, image(leaders=(3,)), journal)
@@ -44,7 +44,11 @@ def run(
     victims = iter(ids)
     done: list[Timeline] = []
     for timeline in kills._repeat_kills(
-        plan, 1000, cast(Failover, fake), lambda: [next(victims)], lambda: len(done) >= stops_after
+        plan,
+        1000,
+        cast(FailoverRunner, fake),
+        lambda: [next(victims)],
+        lambda: len(done) >= stops_after,
     ):
         done.append(timeline)
     return done

@@ -41,7 +41,7 @@ LED = "broker 2 leads now; its log ended at 984"
     ],
 )
 def test_each_step_has_a_sentence(seen: tuple[int, ...], texts: list[str]) -> None:
-    assert LeaderAheadResult("orders", 0, 1, [2, 3], *seen).sentences == [BEGIN, *texts]
+    assert LeaderAheadResult("orders", 0, 1, [2, 3], *seen).report_lines == [BEGIN, *texts]
 
 
 @pytest.mark.parametrize(("end_offset", "lost"), [(984, 0), (990, 6)])

@@ -74,8 +74,8 @@ class Asker:
             self.until_no_error(lambda: self.admin.ask(request, self.leader, 9))  # noqa: B023
 
     def ask(self, broker: int, api: str, **fields: Any) -> Any:
-        request = msgspec.convert(fields, BY_NAME[api].request)
-        return self.brokers[broker].ask(request, BY_NAME[api].response)
+        request = msgspec.convert(fields, BY_NAME[api].request_class)
+        return self.brokers[broker].ask(request, BY_NAME[api].response_class)
 
     def until_no_error(self, ask: Callable[[], Any]) -> None:
         wait(ask, lambda answer: all("=" in word for word in shown(answer)))

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition
+from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, ConfigKey
 from kcluster.config.groups import GROUP_SETTINGS
 from kcluster.errors import ApiError
 from tests.compat.java import tools
@@ -40,7 +40,7 @@ STRICTER: Final = {
 }
 
 
-def accepts(definition: Definition, value: str) -> bool:
+def accepts(definition: ConfigKey, value: str) -> bool:
     try:
         definition.parse(value)
     except ApiError:

@@ -13,7 +13,7 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.client import Admin, TopicPartition
-from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Definition
+from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, ConfigKey
 from kcluster.config.groups import GROUP_SETTINGS
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.config.topics import MIN_ISR
@@ -217,7 +217,7 @@ def test_the_new_consumers_of_java_succeed_or_fail_alike(
     assert (outcome(pair.kafka.bootstrap), outcome(pair.like_bootstrap)) == (expected, expected)
 
 
-def verdicts(admin: Admin, kind: str, settings: Mapping[str, Definition]) -> dict[str, str]:
+def verdicts(admin: Admin, kind: str, settings: Mapping[str, ConfigKey]) -> dict[str, str]:
     """`accepted` or the name of the error, for a usual value and for those around each bound."""
     found = {}
     for name, setting in settings.items():

@@ -67,11 +67,11 @@ def test_clusters_in_another_case_are_the_same(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
-    workdir = Workdir.claim("dev")
+    workdir = Workdir.lock_and_load("dev")
     workdir.commit_start()
     workdir.release()
     with pytest.raises(UsageError, match="belongs to cluster dev"):
-        Workdir.claim("Dev")
+        Workdir.lock_and_load("Dev")
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.sasl.keys import read_keys
+from kcluster.core.sasl.jwt_keys import read_keys
 from kcluster.core.sasl.scram import derive_credential, salted_password
 from kcluster.core.traces import SignInFailed
 from kcluster.core.turn import Request

@@ -260,7 +260,7 @@ def test_changed_settings_of_a_group_apply_from_the_next_heartbeat_on() -> None:
     other = beat(group_id="other")
     assert groups.ask(other, 1).heartbeat_interval_ms == 500
     groups.stage.wait(6900)
-    assert len(groups.shard().find_consumer("g").members) == 1
+    assert len(groups.shard().find_consumer_group("g").members) == 1
     groups.stage.wait(600)
-    assert len(groups.shard().find_consumer("g").members) == 0
-    assert len(groups.shard().find_consumer("other").members) == 1
+    assert len(groups.shard().find_consumer_group("g").members) == 0
+    assert len(groups.shard().find_consumer_group("other").members) == 1

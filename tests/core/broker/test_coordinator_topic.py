@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kcluster.basics.model import OFFSETS_TOPIC
-from kcluster.core.coordinators.placement import partition_of
+from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
@@ -16,7 +16,7 @@ from tests.support.core.broker.stage import Stage
 
 def test_an_id_is_served_by_the_shard_of_its_partition() -> None:
     stage = Stage(2)
-    placement = r.GroupPlacement.ABSOLUTE_HASH
+    placement = r.GroupHashScheme.ABSOLUTE_HASH
     stage.dictate(
         r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID, placement),
         *[
@@ -32,7 +32,7 @@ def test_an_id_is_served_by_the_shard_of_its_partition() -> None:
     for number in range(40):
         id = f"group-{number}"
         partition = partition_of(id, 12, placement)
-        groups.serve(
+        groups.run_on_shard(
             stage[1].turn,
             id,
             lambda turn, shard: told.append(shard.log.tp.partition),

@@ -80,10 +80,10 @@ def test_the_first_request_creates_the_topic_and_waits_for_its_leaders() -> None
 
 @pytest.mark.parametrize(
     ("placement", "partition"),
-    [(r.GroupPlacement.ABSOLUTE_HASH, 2), (r.GroupPlacement.MASKED_HASH, 6)],
+    [(r.GroupHashScheme.ABSOLUTE_HASH, 2), (r.GroupHashScheme.MASKED_HASH, 6)],
 )
 def test_a_group_is_found_and_served_where_its_topic_places_it(
-    placement: r.GroupPlacement, partition: int
+    placement: r.GroupHashScheme, partition: int
 ) -> None:
     """Broker 1 leads only the partition that `new-group` belongs to by this rule."""
     stage = Stage(2)

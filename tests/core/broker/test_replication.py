@@ -9,7 +9,7 @@ from kcluster.core import traces
 from kcluster.core.broker.periodic_tasks import RetentionDue, TaskDue
 from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import FollowerPhase
-from kcluster.core.turn import MessageReceived, Request, Sync, SyncCompleted
+from kcluster.core.turn import MessageReceived, Request, SyncCompleted, SyncFile
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
@@ -675,7 +675,7 @@ def test_a_missing_first_segment_is_noticed_once_there_is_a_second_one() -> None
     stage.create([1], **{"segment.bytes": "14"})
     for value in (b"a", b"b"):
         write(stage, 1, value)
-    stage[1].disk.remove("orders-0/00000000000000000000.log")
+    stage[1].disk.remove_durably("orders-0/00000000000000000000.log")
     stage.change(isr=[], leader=-1)
     stage.restart(1, "crash")
     for _ in range(2):
@@ -699,7 +699,7 @@ def test_a_missing_first_segment_does_not_matter_once_the_leader_has_deleted_it(
         stage.deliver()
     stage.change(isr=[1])
     stage[1].log.advance_log_start(stage[1].turn, 1)
-    stage[2].disk.remove("orders-0/00000000000000000000.log")
+    stage[2].disk.remove_durably("orders-0/00000000000000000000.log")
     for is_damaged in (True, False):
         stage.restart(2)
         [register] = stage[2].heard(bus.Register)
@@ -766,7 +766,7 @@ def test_a_sync_that_failed_and_a_push_in_one_turn_stop_the_log_and_not_the_brok
         stage.deliver()
     follower = stage[2]
     follower.log.syncs.flush(follower.turn)
-    [sync] = [operation for operation in follower.turn.disk if isinstance(operation, Sync)]
+    [sync] = [operation for operation in follower.turn.disk if isinstance(operation, SyncFile)]
     write(stage, 1, b"c")
     [wire] = [wire for wire in stage.wires if wire[1] == 2]
     push = MessageReceived(1, 1, bus.decode(wire[2]).message, wire[3])

@@ -136,7 +136,7 @@ def test_a_fetch_session_meets_the_faults_of_its_partitions(partition: int, code
 )
 def test_a_partition_that_no_request_can_name_is_refused(fault: dict[str, Any]) -> None:
     with pytest.raises(InvalidInput):
-        RequestFault(error=REFUSED, **fault).check()
+        RequestFault(error=REFUSED, **fault).validate()
 
 
 def test_metadata_with_an_error_still_names_the_brokers() -> None:

@@ -9,7 +9,7 @@ from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.records import ConfigChanged
-from kcluster.core.turn import DiskOperation, Sync
+from kcluster.core.turn import DiskOperation, SyncFile
 from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.broker.stage import TP, Member, Stage, produce
 from tests.support.core.broker.trimming import filled, trim, trimmed
@@ -116,7 +116,7 @@ def test_a_follower_keeps_what_it_does_not_know_to_be_committed() -> None:
     stage[1].asks(trim(-1), 2)
     assert stage[1].log.log_start_offset == 11
     for id in (2, 3):
-        assert stage[id].log.apply_retention(stage[id].turn, decides=False) == []
+        assert stage[id].log.apply_retention(stage[id].turn, may_advance_start=False) == []
     stage.kill(1)
     stage.change(leader=2, isr=[2, 3])
     assert stage[2].records() == [*(b"%d" % number for number in range(10)), b"last"]
@@ -165,7 +165,7 @@ def test_a_kill_during_a_deletion_does_not_look_like_damage(by: str) -> None:
             nonlocal left
             if not left:
                 raise Killed
-            left -= not isinstance(operation, Sync)
+            left -= not isinstance(operation, SyncFile)
             return perform(operation)
 
         member.perform = perform_some  # type: ignore[method-assign]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.broker.bus_requests import RESPONSE_MS
+from kcluster.core.broker.inter_broker_client import RESPONSE_MS
 from kcluster.core.broker.transactional_requests import BUSY_MS
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kcluster.basics.limits import Limits
 from kcluster.core.broker import transactional_produce
-from kcluster.core.broker.bus_requests import RESPONSE_MS
+from kcluster.core.broker.inter_broker_client import RESPONSE_MS
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.core.broker.connections import BUS_CLIENT_MS
 from kcluster.core.metadata import records as r
-from kcluster.core.watchers import WATCHERS_MAX
+from kcluster.core.state_watchers import WATCHERS_MAX
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.metadata.responses import RESPONSES_KEPT
+from kcluster.core.metadata.response_cache import RESPONSES_KEPT
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus import servers as bus
@@ -51,7 +51,7 @@ def asks(
     if not responses:
         return None
     assert only(p.sent[start:], bus.Forwarded) == bus.Forwarded(number)
-    return decode(APIS[request.KEY].response, responses[0].payload[0], version)
+    return decode(APIS[request.KEY].response_class, responses[0].payload[0], version)
 
 
 def metadata(p: Playbook) -> list[Any]:

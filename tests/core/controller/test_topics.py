@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
-from kcluster.core.metadata.records import GroupPlacement
+from kcluster.core.metadata.records import GroupHashScheme
 from kcluster.core.traces import PartitionsAdded
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.wire.bus import servers as bus
@@ -50,7 +50,7 @@ def test_a_new_topic_has_an_id_leaders_and_full_isrs(p: Playbook) -> None:
 
 def test_a_new_offsets_topic_records_that_its_groups_are_placed_as_in_kafka(p: Playbook) -> None:
     create(p, topic(OFFSETS_TOPIC, 12, 3))
-    assert p.image.topics[OFFSETS_TOPIC].group_placement is GroupPlacement.ABSOLUTE_HASH
+    assert p.image.topics[OFFSETS_TOPIC].group_placement is GroupHashScheme.ABSOLUTE_HASH
 
 
 def test_defaults_are_one_partition_and_up_to_three_replicas(p: Playbook) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import Send
+from kcluster.core.turn import OutgoingMessage
 from kcluster.wire.bus import monitoring
 from tests.support.core.controller.playbook import Playbook
 
@@ -20,7 +20,7 @@ def images(book: Playbook) -> list[tuple[monitoring.Image, ClusterImage]]:
     return found
 
 
-def image_of(send: Send) -> ClusterImage:
+def image_of(send: OutgoingMessage) -> ClusterImage:
     image = ClusterImage()
     for record in r.decode_all(bytes(send.payload[0])):
         image.replay(record)

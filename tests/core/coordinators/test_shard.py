@@ -42,7 +42,7 @@ class Notes(Shard):
     def on_loaded(self, turn: Turn, took_ms: int) -> None:
         self.took_ms = took_ms
 
-    def discard(self, turn: Turn) -> None:
+    def discard_state(self, turn: Turn) -> None:
         self.notes.clear()
 
     def write(
@@ -67,7 +67,7 @@ class Scene:
         self.deadlines = Deadlines()
         self.shard = Notes(self.log, self.deadlines)
         self.told: list[str] = []
-        while loads and self.shard.load(self.turn):
+        while loads and self.shard.load_next_part(self.turn):
             pass
 
     def ask(self, name: str, error: ErrorCode = ErrorCode.NONE) -> None:
@@ -76,7 +76,7 @@ class Scene:
                 raise ApiError(error)
             self.told.append(name)
 
-        self.shard.serve(
+        self.shard.serve_when_loaded(
             self.turn, act, lambda turn, code: self.told.append(f"{name}: {code.name}")
         )
 
@@ -110,7 +110,7 @@ def test_a_log_is_read_in_parts_and_only_the_last_record_of_each_key_is_replayed
     monkeypatch.setattr(loading, "REPLAYED_AT_ONCE", 2)
     scene = Scene(FakeShardLog(notes(*[b"x"] * 7, keys=b"a b c a b d e".split()), 7), loads=False)
     replayed = []
-    while scene.shard.load(scene.turn):
+    while scene.shard.load_next_part(scene.turn):
         replayed.append(list(scene.shard.replayed))
         assert scene.shard.phase is ShardPhase.LOADING
         scene.turn.now_ms += 1
@@ -118,14 +118,14 @@ def test_a_log_is_read_in_parts_and_only_the_last_record_of_each_key_is_replayed
     assert replayed == [[], [], [], [2, 3], [2, 3, 4, 5], [2, 3, 4, 5, 6]]
     assert scene.shard.phase is ShardPhase.ACTIVE
     assert scene.shard.took_ms == 6
-    assert not scene.shard.load(scene.turn)
+    assert not scene.shard.load_next_part(scene.turn)
 
 
 def test_a_log_that_lost_its_beginning_meanwhile_is_read_from_where_it_starts() -> None:
     scene = Scene(FakeShardLog(notes(*[b"x"] * 9), 9), loads=False)
-    assert scene.shard.load(scene.turn)
+    assert scene.shard.load_next_part(scene.turn)
     scene.log.log_start_offset = 7
-    while scene.shard.load(scene.turn):
+    while scene.shard.load_next_part(scene.turn):
         pass
     assert scene.shard.replayed == [0, 1, 2, 7, 8]
 
@@ -162,7 +162,7 @@ def test_a_shard_whose_log_cannot_be_decoded_refuses_requests(
 ) -> None:
     scene = Scene(log, loads=False)
     scene.ask("early")
-    while scene.shard.load(scene.turn):
+    while scene.shard.load_next_part(scene.turn):
         pass
     scene.ask("late")
     assert scene.told == ["early: COORDINATOR_NOT_AVAILABLE", "late: COORDINATOR_NOT_AVAILABLE"]

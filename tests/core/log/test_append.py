@@ -8,8 +8,8 @@ from itertools import count
 import pytest
 
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import PartitionLog, Restart
-from kcluster.core.turn import Append, SyncCompleted, Turn
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
+from kcluster.core.turn import AppendToFile, SyncCompleted, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import Record, build_batch, patch_header
@@ -40,7 +40,7 @@ def test_all_batches_of_a_turn_are_one_append_per_file() -> None:
     bench = Bench()
     for _ in range(3):
         bench.produce(batch())
-    appends = [op for op in bench.turn.disk if isinstance(op, Append)]
+    appends = [op for op in bench.turn.disk if isinstance(op, AppendToFile)]
     assert len(appends) == 1
     assert len(appends[0].buffers) == 3
 
@@ -67,13 +67,13 @@ def test_a_repeated_batch_gets_the_offsets_of_the_original() -> None:
     assert bench.log.log_end_offset == 6
 
 
-@pytest.mark.parametrize("restart", [Restart.CLEAN, Restart.CRASH])
-def test_a_repeated_batch_is_recognized_after_a_restart(restart: Restart) -> None:
+@pytest.mark.parametrize("restart", [RestartKind.CLEAN, RestartKind.CRASH])
+def test_a_repeated_batch_is_recognized_after_a_restart(restart: RestartKind) -> None:
     bench = Bench(SMALL)
     for n in range(6):
         bench.produce(batch(2, producer_id=5, producer_epoch=0, base_sequence=2 * n))
         bench.commit()
-    if restart is Restart.CLEAN:
+    if restart is RestartKind.CLEAN:
         bench.shut_down()
     bench.reopen(restart)
     for n in range(1, 6):
@@ -171,7 +171,7 @@ def test_an_incomplete_write_is_cut_off() -> None:
     perform = bench.disk.perform
 
     def short(operation: object) -> int:
-        if isinstance(operation, Append):
+        if isinstance(operation, AppendToFile):
             bench.disk.files[operation.path].data += b"\0\0\0torn"
             return errnos.EFBIG
         return perform(operation)  # type: ignore[arg-type]
@@ -255,11 +255,11 @@ def test_a_failed_sync_of_a_deleted_log_of_the_same_name_is_ignored() -> None:
     """Seed 720696: the sync had waited for another one, and meanwhile the file was deleted."""
     tokens = count(1)
     was = PartitionLog(TP, DIRECTORY, SimDisk(), LogConfig(), sync_tokens=tokens)
-    was.open(Turn(), Restart.CLEAN)
+    was.open(Turn(), RestartKind.CLEAN)
     token = was.syncs.sync_file(Turn(), was.chain.active.path)
     bench = Bench()
     bench.log = PartitionLog(TP, DIRECTORY, SimDisk(), LogConfig(), sync_tokens=tokens)
-    bench.log.open(bench.turn, Restart.CLEAN)
+    bench.log.open(bench.turn, RestartKind.CLEAN)
     bench.log.syncs.on_synced(SyncCompleted(bench.log.chain.active.path, token, errnos.ENOENT))
     bench.produce()
     assert not bench.log.failure

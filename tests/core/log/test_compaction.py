@@ -10,10 +10,11 @@ import pytest
 from kcluster.config import LONG_MAX
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.cleaning import ENTRY_BYTES
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.producers import ProducerStates
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode, InvalidRecords
+from kcluster.wire.records.batch_rewriting import is_empty_batch_before, trim_empty_batch
 from kcluster.wire.records.batches import (
     CONTROL,
     DELETE_HORIZON,
@@ -24,7 +25,6 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.walk import has_empty_batch_before, trim_empty_batch
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench
 from tests.support.core.log.compacting import (
     Writer,
@@ -70,7 +70,7 @@ def test_a_log_keeps_the_last_value_of_each_key_whenever_it_is_compacted(chunk: 
             match random.randrange(5):
                 case 0:
                     bench.shut_down()
-                    bench.reopen(random.choice([Restart.CLEAN, Restart.CRASH]))
+                    bench.reopen(random.choice([RestartKind.CLEAN, RestartKind.CRASH]))
                     bench.log.set_high_watermark(bench.log.log_end_offset)
                 case 1:
                     bench.log.roll(bench.turn)
@@ -122,7 +122,7 @@ def test_the_state_of_producers_can_be_computed_from_the_compacted_log(seed: int
     for name in bench.disk.list(DIRECTORY):
         if name.endswith(".snapshot"):
             del bench.disk.files[f"{DIRECTORY}/{name}"]
-    bench.reopen(Restart.CRASH)
+    bench.reopen(RestartKind.CRASH)
     assert _sequences(bench) == before
 
 
@@ -246,7 +246,7 @@ def test_a_repeated_batch_is_recognized_after_compaction_and_restart() -> None:
     for name in bench.disk.list(DIRECTORY):
         if name.endswith(".snapshot"):
             del bench.disk.files[f"{DIRECTORY}/{name}"]
-    bench.reopen(Restart.CRASH)
+    bench.reopen(RestartKind.CRASH)
     for n in range(3, 8):
         again = bench.produce(keyed((b"a", b"%d" % n), **idempotent, base_sequence=n))
         assert again.is_duplicate
@@ -330,7 +330,7 @@ def test_a_log_is_due_because_of_its_dirty_ratio_or_its_age() -> None:
 def test_an_unsynced_segment_is_synced_before_it_is_compacted() -> None:
     bench = Bench(compacted_config())
     written(bench, keyed((b"a", b"1")), keyed((b"a", b"2")))
-    bench.reopen(Restart.CRASH)
+    bench.reopen(RestartKind.CRASH)
     bench.log.set_high_watermark(2)
     assert plan.plan_compaction(bench.log, bench.turn) is None
     bench.commit()
@@ -364,7 +364,7 @@ def test_small_segments_are_merged_up_to_segment_bytes() -> None:
     assert len(sizes) < 6
     assert max(sizes) <= 1000
     bench.shut_down()
-    assert bench.reopen(Restart.CLEAN).log_end_offset == 12
+    assert bench.reopen(RestartKind.CLEAN).log_end_offset == 12
 
 
 def test_a_damaged_batch_is_reported_and_gets_no_new_crc() -> None:
@@ -456,7 +456,7 @@ def test_a_follower_can_catch_up_from_every_offset() -> None:
         while follower.log.log_end_offset < end:
             at = follower.log.log_end_offset
             data, following = leader.log.read_bytes(at, 700, end)
-            if has_empty_batch_before(data, at):
+            if is_empty_batch_before(data, at):
                 data = trim_empty_batch(data, at)
             follower.replicate(data)
             follower.commit()

@@ -10,8 +10,8 @@ import pytest
 
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage
-from kcluster.core.log.partition_log import Restart
-from kcluster.core.log.retention import FileDeletionDue, delete_files
+from kcluster.core.log.partition_log import RestartKind
+from kcluster.core.log.retention import FileDeletionDue, delete_dropped_files
 from kcluster.core.turn import FileSpan
 from kcluster.errors import CorruptLogError
 from tests.support.core.log.bench import DIRECTORY, Bench
@@ -50,7 +50,7 @@ def prepared(bench: Bench) -> SegmentSwap:
     assert found is not None
     job = found.make_job(1, bench.turn.wall_ms, 1 << 20)
     swap = SegmentSwap(bench.log, clean_now(job, bench.disk), found.segments)
-    swap.prepare(bench.turn)
+    swap.create_swap_files(bench.turn)
     return swap
 
 
@@ -71,8 +71,8 @@ def deaths(seed: int) -> Iterator[tuple[Bench, Writer, FragileDisk]]:
 
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", quick_first(range(6), 1))
-@pytest.mark.parametrize("restart", [Restart.CRASH, Restart.CLEAN])
-def test_a_kill_before_any_operation_loses_nothing(seed: int, restart: Restart) -> None:
+@pytest.mark.parametrize("restart", [RestartKind.CRASH, RestartKind.CLEAN])
+def test_a_kill_before_any_operation_loses_nothing(seed: int, restart: RestartKind) -> None:
     for bench, writer, _ in deaths(seed):
         bench.reopen(restart)
         check_after(bench, writer)
@@ -83,7 +83,7 @@ def test_a_kill_before_any_operation_loses_nothing(seed: int, restart: Restart) 
 def test_a_power_failure_before_any_operation_loses_nothing(seed: int) -> None:
     for number, (bench, writer, disk) in enumerate(deaths(seed)):
         disk.lose_power(Random(seed * 1000 + number))
-        bench.reopen(Restart.LOSSY)
+        bench.reopen(RestartKind.LOSSY)
         check_after(bench, writer)
 
 
@@ -94,7 +94,7 @@ def test_an_interrupted_recovery_can_be_repeated(seed: int) -> None:
         for operations in range(60):
             disk.left = operations
             try:
-                bench.reopen(Restart.CRASH)
+                bench.reopen(RestartKind.CRASH)
             except Killed:
                 disk.left = -1
                 if operations % 3 == 0:
@@ -116,7 +116,7 @@ def check_after(bench: Bench, writer: Writer) -> None:
     compact(bench)
     check_against(bench, writer)
     bench.shut_down()
-    bench.reopen(Restart.CLEAN)
+    bench.reopen(RestartKind.CLEAN)
     check_against(bench, writer)
 
 
@@ -150,7 +150,7 @@ def test_the_log_may_change_while_it_is_compacted() -> None:
         expected = {r.key: r.value for o, r in sorted(writer.records.items()) if o >= start}
         assert living(content(bench)) == living(expected)
         bench.log_start_offset = start
-        bench.reopen(Restart.CRASH)
+        bench.reopen(RestartKind.CRASH)
         assert living(content(bench)) == living(expected)
 
 
@@ -169,7 +169,7 @@ def test_a_log_may_be_compacted_and_have_retention() -> None:
         assert living(content(bench)) == living(expected)
         bench.log_start_offset = start
         bench.shut_down()
-        bench.reopen(Restart.CLEAN)
+        bench.reopen(RestartKind.CLEAN)
         assert living(content(bench)) == living(expected)
 
 
@@ -186,7 +186,7 @@ def test_a_truncation_below_the_compacted_segments_cancels_the_swap() -> None:
     assert not [name for name in bench.disk.list(DIRECTORY) if name.endswith(".swap")]
     assert log.log_end_offset == log.first_dirty_offset == cut
     bench.recovery_point = log.flushed_end
-    assert bench.reopen(Restart.CRASH).log_end_offset == cut
+    assert bench.reopen(RestartKind.CRASH).log_end_offset == cut
 
 
 def test_a_reply_of_the_same_turn_reads_the_old_segment() -> None:
@@ -213,7 +213,7 @@ def test_retention_does_not_break_a_reply_of_the_same_turn() -> None:
     bench.turn.reply(1, list(log.read(0, 300, log.log_end_offset).spans))
     log.config = compacted_config(applies_retention=True, retention_bytes=0)
     assert log.apply_retention(bench.turn)
-    delete_files(log, bench.turn)
+    delete_dropped_files(log, bench.turn)
     [reply] = bench.turn.replies
     operations, bench.turn.disk = bench.turn.disk, []
     for operation in operations:
@@ -264,7 +264,7 @@ def test_an_incomplete_swap_file_is_ignored() -> None:
     for path, file in bench.disk.files.items():
         if path.endswith(".log.swap"):
             file.data[-1] ^= 1
-    bench.reopen(Restart.CRASH)
+    bench.reopen(RestartKind.CRASH)
     check_after(bench, writer)
 
 
@@ -275,4 +275,4 @@ def test_a_missing_segment_is_noticed_in_spite_of_a_swap_file() -> None:
     bench.shut_down()
     assert disk.files.pop(missing)
     with pytest.raises(CorruptLogError):
-        bench.reopen(Restart.CLEAN)
+        bench.reopen(RestartKind.CLEAN)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.core.log import damage
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimFile
@@ -29,20 +29,20 @@ def test_a_valid_batch_after_an_invalid_one_is_damage_after_a_crash(at: float) -
     data = active(bench)
     data[int(len(data) * at)] ^= 1
     with pytest.raises(CorruptLogError):
-        bench.reopen(Restart.CRASH)
-    assert bench.reopen(Restart.CRASH, repair=True).log_end_offset < 10
+        bench.reopen(RestartKind.CRASH)
+    assert bench.reopen(RestartKind.CRASH, repair=True).log_end_offset < 10
 
 
 def test_a_valid_batch_after_an_invalid_one_is_cut_off_after_a_power_failure() -> None:
     bench = wide()
     active(bench)[len(active(bench)) // 2] ^= 1
-    assert 0 < bench.reopen(Restart.LOSSY).log_end_offset < 10
+    assert 0 < bench.reopen(RestartKind.LOSSY).log_end_offset < 10
 
 
 def test_an_incomplete_last_batch_is_cut_off_after_a_crash() -> None:
     bench = wide()
     del active(bench)[-5:]
-    assert bench.reopen(Restart.CRASH).log_end_offset == 9
+    assert bench.reopen(RestartKind.CRASH).log_end_offset == 9
 
 
 @pytest.mark.parametrize("from_end", [1, 10])
@@ -50,7 +50,7 @@ def test_a_complete_last_batch_with_a_wrong_crc_is_damage(from_end: int) -> None
     bench = wide()
     active(bench)[-from_end] ^= 1
     with pytest.raises(CorruptLogError, match="CRC"):
-        bench.reopen(Restart.CRASH)
+        bench.reopen(RestartKind.CRASH)
 
 
 def test_a_log_without_segments_is_damaged_except_after_a_power_failure() -> None:
@@ -59,8 +59,8 @@ def test_a_log_without_segments_is_damaged_except_after_a_power_failure() -> Non
     bench.disk.files[f"{DIRECTORY}/partition.metadata"] = SimFile(bytearray(b"version: 0"))
     del bench.disk.files[path]
     with pytest.raises(CorruptLogError, match="no segment"):
-        bench.reopen(Restart.CRASH)
-    assert bench.reopen(Restart.LOSSY).log_end_offset == 0
+        bench.reopen(RestartKind.CRASH)
+    assert bench.reopen(RestartKind.LOSSY).log_end_offset == 0
     assert bench.disk.size(path) == 0
 
 
@@ -75,7 +75,7 @@ def test_a_sealed_segment_that_is_too_short_is_damage() -> None:
     sealed = bench.log.chain.items[1]
     del bench.disk.files[sealed.path].data[-10:]
     with pytest.raises(CorruptLogError):
-        bench.reopen(Restart.CRASH)
+        bench.reopen(RestartKind.CRASH)
 
 
 def test_a_log_that_ends_below_its_high_watermark_is_damaged() -> None:
@@ -84,16 +84,16 @@ def test_a_log_that_ends_below_its_high_watermark_is_damaged() -> None:
     turn = Turn()
     bench.log = type(bench.log)(bench.log.tp, DIRECTORY, bench.disk, bench.config)
     with pytest.raises(CorruptLogError, match="was committed to 10"):
-        bench.log.open(turn, Restart.CRASH, high_watermark=10)
+        bench.log.open(turn, RestartKind.CRASH, high_watermark=10)
     assert not turn.disk
 
 
-@pytest.mark.parametrize("restart", [Restart.CLEAN, Restart.CRASH])
+@pytest.mark.parametrize("restart", [RestartKind.CLEAN, RestartKind.CRASH])
 def test_a_log_without_its_first_segment_is_damaged_unless_its_start_was_moved(
-    restart: Restart,
+    restart: RestartKind,
 ) -> None:
     bench = filled()
-    if restart is Restart.CLEAN:
+    if restart is RestartKind.CLEAN:
         bench.shut_down()
     [first, second] = bench.log.chain.bases[:2]
     del bench.disk.files[f"{DIRECTORY}/{first:020d}.log"]

@@ -11,12 +11,12 @@ from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.log.checkpoints import format_offsets, parse_offsets
 from kcluster.core.log.leader_epochs import LeaderEpochs
-from kcluster.core.log.partition_log import PartitionLog, Restart
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.segment import LOG, file_name
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
+from kcluster.wire.records.batch_rewriting import RecordWalker
 from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, read_records
-from kcluster.wire.records.walk import RecordWalker
 from tests.fuzz.seeds import far_in_the_future
 from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 
@@ -46,7 +46,7 @@ def starts(data: bytearray) -> list[int]:
     return found
 
 
-def refused(bench: Bench, restart: Restart = Restart.CLEAN) -> None:
+def refused(bench: Bench, restart: RestartKind = RestartKind.CLEAN) -> None:
     """Opening the log fails and leaves its files unchanged."""
     turn = Turn()
     log = PartitionLog(TP, DIRECTORY, bench.disk, CONFIG)
@@ -60,7 +60,7 @@ def test_a_negative_leader_epoch_of_the_last_batch_is_reported_as_damage() -> No
     data = log_file(bench, bench.log.chain.bases[-1])
     data[starts(data)[-1] + EPOCH_AT] ^= 0x80
     refused(bench)
-    log = bench.reopen(Restart.CLEAN, repair=True)
+    log = bench.reopen(RestartKind.CLEAN, repair=True)
     assert log.log_end_offset == 19
 
 
@@ -73,7 +73,7 @@ def test_a_wrong_base_offset_in_an_unchecked_segment_is_reported_as_damage(byte:
     data[starts(data)[1] + byte] ^= 0x81
     refused(bench)
     end_offset = bench.log.chain.bases[1] + 1
-    log = bench.reopen(Restart.CLEAN, repair=True)
+    log = bench.reopen(RestartKind.CLEAN, repair=True)
     assert log.log_end_offset == end_offset
     assert len(starts(bytearray(bench.content()))) == end_offset
 
@@ -91,7 +91,7 @@ def test_recovery_that_fails_at_its_end_leaves_the_files_unchanged() -> None:
     data = log_file(bench, 0)
     struct.pack_into(">q", data, starts(data)[1], 1 << 60)
     refused(bench)
-    log = bench.reopen(Restart.CLEAN, repair=True)
+    log = bench.reopen(RestartKind.CLEAN, repair=True)
     assert log.log_end_offset == 1, "the valid records before it are kept"
     assert list(log.producers.last_batches()) == [3]
 
@@ -121,7 +121,7 @@ def test_truncating_the_batch_with_the_log_start_lowers_the_log_start() -> None:
     bench.commit()
     before = bench.content()
     bench.log_start_offset = bench.log.log_start_offset
-    log = bench.reopen(Restart.CRASH)
+    log = bench.reopen(RestartKind.CRASH)
     assert (log.log_start_offset, log.log_end_offset) == (5, 7)
     assert bench.content() == before
 
@@ -171,7 +171,7 @@ def test_a_snapshot_and_the_log_give_the_same_state_of_producers() -> None:
     bench.commit()
     before = bench.log.producers.last_batches()
     bench.shut_down()
-    assert bench.reopen(Restart.CLEAN).producers.last_batches() == before
+    assert bench.reopen(RestartKind.CLEAN).producers.last_batches() == before
 
 
 def test_a_lookup_by_timestamp_skips_records_with_impossible_timestamps() -> None:

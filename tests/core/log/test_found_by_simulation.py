@@ -3,7 +3,7 @@
 from random import Random
 
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.wire.records.batches import iter_batches
 from tests.support.core.log.bench import Bench, batch
 
@@ -38,7 +38,7 @@ def test_a_leader_epoch_without_records_is_dropped_for_later_records_of_an_older
     assert bench.log.end_offset_for_epoch(0) == (0, 4)
     assert bench.log.end_offset_for_epoch(1) == (0, 4)
     bench.recovery_point = bench.log.flushed_end
-    log = bench.reopen(Restart.CRASH)
+    log = bench.reopen(RestartKind.CRASH)
     assert log.end_offset_for_epoch(1) == (0, 4)
     assert log.log_end_offset == 6
 
@@ -58,7 +58,7 @@ def test_truncated_records_do_not_return_in_front_of_later_ones() -> None:
         flushed = bench.log.flushed_end
         bench.recovery_point = flushed if draw % 2 else 0
         bench.disk.lose_power(Random(draw))
-        log = bench.reopen(Restart.LOSSY)
+        log = bench.reopen(RestartKind.LOSSY)
         assert bench.content() == b"".join(written[: log.log_end_offset]), f"draw {draw}"
         assert log.log_end_offset >= flushed, f"draw {draw}"
         assert log.end_offset_for_epoch(1) == (1, 4)

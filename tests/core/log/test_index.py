@@ -26,13 +26,13 @@ def offset_index(pairs: list[tuple[int, int]]) -> OffsetIndex:
 @given(RISING, st.integers(0, 2**31 - 1))
 def test_floor_is_the_last_entry_not_above(pairs: list[tuple[int, int]], wanted: int) -> None:
     index = offset_index(pairs)
-    assert index.floor(wanted) == sum(offset <= wanted for offset, _ in pairs) - 1
-    assert index.floor_position(wanted) == sum(at <= wanted for _, at in pairs) - 1
+    assert index.floor_slot(wanted) == sum(offset <= wanted for offset, _ in pairs) - 1
+    assert index.slot_for_position(wanted) == sum(at <= wanted for _, at in pairs) - 1
 
 
 @given(RISING)
 def test_offset_index_file_is_kafkas_big_endian_pairs(pairs: list[tuple[int, int]]) -> None:
-    data = offset_index(pairs).encode()
+    data = offset_index(pairs).encode_file()
     assert data == b"".join(struct.pack(">ii", *pair) for pair in pairs)
     decoded = OffsetIndex.decode(data)
     assert decoded is not None
@@ -59,9 +59,9 @@ def test_the_time_index_keeps_only_ascending_timestamps(steps: list, wanted: int
         if timestamp >= 0 and (not kept or timestamp > kept[-1][0]):
             kept.append((timestamp, offset))
     assert list(zip(index.timestamps, index.offsets, strict=True)) == kept
-    assert index.encode() == b"".join(struct.pack(">qi", *entry) for entry in kept)
-    assert index.floor(wanted) == sum(t < wanted for t, _ in kept) - 1
-    decoded = TimeIndex.decode(index.encode())
+    assert index.encode_file() == b"".join(struct.pack(">qi", *entry) for entry in kept)
+    assert index.slot_before(wanted) == sum(t < wanted for t, _ in kept) - 1
+    decoded = TimeIndex.decode(index.encode_file())
     assert decoded is not None
     assert list(zip(decoded.timestamps, decoded.offsets, strict=True)) == kept
 
@@ -69,8 +69,8 @@ def test_the_time_index_keeps_only_ascending_timestamps(steps: list, wanted: int
 def test_sealing_adds_the_largest_timestamp_unless_it_is_there() -> None:
     index = TimeIndex()
     index.append_if_later(100, 1)
-    assert index.encode(100, 5) == struct.pack(">qi", 100, 1)
-    assert index.encode(101, 5) == struct.pack(">qiqi", 100, 1, 101, 5)
+    assert index.encode_file(100, 5) == struct.pack(">qi", 100, 1)
+    assert index.encode_file(101, 5) == struct.pack(">qiqi", 100, 1, 101, 5)
     assert len(index) == 1
 
 

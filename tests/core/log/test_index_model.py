@@ -59,8 +59,8 @@ class IndexMachine(RuleBasedStateMachine):
             offset = position = sought
         offset, position = max(offset + near, 0), max(position + near, 0)
         entries = self.entries
-        assert self.offset_index.floor(offset) == sum(o <= offset for o, _ in entries) - 1
-        assert self.offset_index.floor_position(position) == (
+        assert self.offset_index.floor_slot(offset) == sum(o <= offset for o, _ in entries) - 1
+        assert self.offset_index.slot_for_position(position) == (
             sum(at <= position for _, at in entries) - 1
         )
         assert self.offset_index.entries_from(position) == [
@@ -69,13 +69,15 @@ class IndexMachine(RuleBasedStateMachine):
 
     @rule(timestamp=st.integers(-1, 62))
     def look_up_a_time(self, timestamp: int) -> None:
-        assert self.time_index.floor(timestamp) == sum(t < timestamp for t, _ in self.times) - 1
+        assert (
+            self.time_index.slot_before(timestamp) == sum(t < timestamp for t, _ in self.times) - 1
+        )
 
     @rule(timestamp=st.integers(-1, 70))
     def write_and_load(self, timestamp: int) -> None:
         """Write the indexes, as for a sealed segment, and load them again."""
-        offsets = OffsetIndex.decode(self.offset_index.encode())
-        times = TimeIndex.decode(self.time_index.encode(timestamp, self.offset + 1))
+        offsets = OffsetIndex.decode(self.offset_index.encode_file())
+        times = TimeIndex.decode(self.time_index.encode_file(timestamp, self.offset + 1))
         assert offsets is not None
         assert times is not None
         self.offset_index = offsets

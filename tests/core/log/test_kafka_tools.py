@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producers import ProducerStates
 from kcluster.wire.records.batches import Record, build_batch, iter_batches
 from kcluster.wire.records.compression import Compression
@@ -80,19 +80,19 @@ def test_dump_log_segments_reports_no_problem_in_the_files(story: str, tmp_path:
     jars()
     bench = filled()
     if story == "running":
-        bench.log.checkpoint(bench.turn)
+        bench.log.save_indexes_and_epochs(bench.turn)
         bench.commit()
         bench.produce(batch(2, size=3000), 9)
     elif story == "shut down":
         bench.shut_down()
     elif story == "cut and gone on":
-        bench.log.checkpoint(bench.turn)
+        bench.log.save_indexes_and_epochs(bench.turn)
         bench.log.truncate_to(bench.turn, bench.log.log_end_offset // 2)
         bench.produce(batch(3), 9)
-        bench.log.checkpoint(bench.turn)
+        bench.log.save_indexes_and_epochs(bench.turn)
     else:
         bench.disk.files[bench.log.chain.active.path].data += b"\0\0\0\0torn"
-        bench.reopen(Restart.CRASH)
+        bench.reopen(RestartKind.CRASH)
         bench.shut_down()
     bench.commit()
     files = export(bench, tmp_path)

@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producer_replay import rebuild_producers
-from kcluster.core.turn import Append
+from kcluster.core.turn import AppendToFile
 from kcluster.wire.records.batches import HEADER, iter_batches, patch_header, read_records
 from tests.support.core.log.bench import WALL_MS, Bench, batch
 from tests.support.core.log.examples import EXAMPLES
@@ -177,10 +177,10 @@ class LogMachine(RuleBasedStateMachine):
         self.entries.clear()
         self.start = self.end = start
 
-    @rule(restart=st.sampled_from([Restart.CRASH, Restart.CLEAN]))
-    def restart(self, restart: Restart) -> None:
+    @rule(restart=st.sampled_from([RestartKind.CRASH, RestartKind.CLEAN]))
+    def restart(self, restart: RestartKind) -> None:
         self.commit(True)
-        if restart is Restart.CLEAN:
+        if restart is RestartKind.CLEAN:
             self.bench.shut_down()
         else:
             # The checkpointed recovery point may be lower than the flushed end.
@@ -193,7 +193,7 @@ class LogMachine(RuleBasedStateMachine):
     def checkpoint(self) -> None:
         self.commit(True)
         self.bench.recovery_point = self.bench.log.flushed_end
-        self.bench.log.checkpoint(self.bench.turn)
+        self.bench.log.save_indexes_and_epochs(self.bench.turn)
 
     @rule()
     def flush(self) -> None:
@@ -210,7 +210,7 @@ class LogMachine(RuleBasedStateMachine):
         self.bench.recovery_point = min(self.bench.recovery_point, flushed)
         self.bench.log_start_offset = self.start
         self.bench.disk.lose_power(None if seed is None else Random(seed))
-        log = self.bench.reopen(Restart.LOSSY)
+        log = self.bench.reopen(RestartKind.LOSSY)
         assert log.log_end_offset >= flushed, "no flushed record is lost"
         kept = [entry for entry in self.entries if entry.end <= flushed]
         # Above that, any complete batches may be left, even ones that had been truncated.
@@ -223,7 +223,7 @@ class LogMachine(RuleBasedStateMachine):
         before = bench.log.producers.last_batches()
         for n in range(count):
             bench.produce(batch(1, size=size, timestamp=WALL_MS + self.end + n), self.epoch)
-        paths = [op.path for op in bench.turn.disk if isinstance(op, Append)]
+        paths = [op.path for op in bench.turn.disk if isinstance(op, AppendToFile)]
         bench.disk.fail_next[paths[which % len(paths)]] = errno.ENOSPC
         bench.commit()
         log = bench.log
@@ -234,7 +234,7 @@ class LogMachine(RuleBasedStateMachine):
         bench.log_start_offset = self.start
         bench.recovery_point = min(bench.recovery_point, log.flushed_end)
         bench.disk.fail_next.clear()
-        assert bench.reopen(Restart.CRASH).log_end_offset == log.log_end_offset
+        assert bench.reopen(RestartKind.CRASH).log_end_offset == log.log_end_offset
         self._adopt(self.entries)
 
     def _adopt(self, kept: list[Entry]) -> None:

@@ -11,8 +11,8 @@ from random import Random
 import pytest
 
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import Restart
-from kcluster.core.turn import Append, Sync, SyncCompleted
+from kcluster.core.log.partition_log import RestartKind
+from kcluster.core.turn import AppendToFile, SyncCompleted, SyncFile
 from kcluster.sim.disk import PendingSync
 from kcluster.wire.records.batches import iter_batches
 from tests.support.core.log.bench import Bench, batch
@@ -30,7 +30,7 @@ Epochs = list[int]
 class Life(Bench):
     def __init__(self, random: Random) -> None:
         self.random = random
-        self.on_their_way: list[tuple[Sync, PendingSync | None]] = []
+        self.on_their_way: list[tuple[SyncFile, PendingSync | None]] = []
         """Unfinished syncs. None stands for one that waits for another sync of the same file."""
         super().__init__(LogConfig(segment_bytes=random.choice([300, 400, 700, 1500])))
         self.epoch = 0
@@ -41,11 +41,11 @@ class Life(Bench):
     def commit(self, *, synced: bool = False) -> None:
         operations, self.turn.disk = self.turn.disk, []
         for operation in operations:
-            if type(operation) is Sync:
+            if type(operation) is SyncFile:
                 self.on_their_way.append((operation, self._begun(operation.path)))
                 continue
             assert not self.disk.perform(operation)
-            if type(operation) is Append:
+            if type(operation) is AppendToFile:
                 operation.owner.on_written(self.turn, operation)
         assert not self.turn.disk
         self.turn.clear()
@@ -103,20 +103,20 @@ class Life(Bench):
 
     def checkpoint_all(self) -> None:
         self.recovery_point = self.log.flushed_end
-        self.log.checkpoint(self.turn)
+        self.log.save_indexes_and_epochs(self.turn)
         self.commit()
 
-    def restart(self, restart: Restart) -> None:
+    def restart(self, restart: RestartKind) -> None:
         flushed = self.mine[: self.log.flushed_end]
         self.recovery_point = min(self.recovery_point, len(flushed))
         self.on_their_way.clear()
-        if restart is Restart.LOSSY:
+        if restart is RestartKind.LOSSY:
             self.disk.lose_power(self.random)
         log = self.reopen(restart)
         content, start = self.content(), log.log_start_offset
         found = [header.leader_epoch for _, header in iter_batches(content)]
         assert content == b"".join(record(start + n, epoch) for n, epoch in enumerate(found))
-        if restart is Restart.CRASH:
+        if restart is RestartKind.CRASH:
             assert found == self.mine
             return
         assert any(found == leader[start : start + len(found)] for leader in self.leaders), found
@@ -143,7 +143,9 @@ class Life(Bench):
             elif chance < 0.95:
                 self.checkpoint_all()
             else:
-                self.restart(self.random.choice([Restart.CRASH, Restart.LOSSY, Restart.LOSSY]))
+                self.restart(
+                    self.random.choice([RestartKind.CRASH, RestartKind.LOSSY, RestartKind.LOSSY])
+                )
                 self.elect()
 
 

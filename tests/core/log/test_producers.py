@@ -148,8 +148,8 @@ def test_the_state_below_an_offset_and_the_later_batches_give_the_whole_state() 
         put(whole, sequence, producer=producer, offset=offset)
     for start in range(len(appended) + 1):
         state = ProducerStates.decode(whole.state_below(start).encode())
-        assert not state.reaches_offset(start)
-        assert not start or state.reaches_offset(start - 1) == (start > 1)
+        assert not state.has_batch_at_or_after(start)
+        assert not start or state.has_batch_at_or_after(start - 1) == (start > 1)
         for offset, (producer, sequence) in enumerate(appended[start:], start):
             put(state, sequence, producer=producer, offset=offset)
         assert state.last_batches() == whole.last_batches()

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producers import BATCHES_KEPT
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.log.bench import Bench, batch
@@ -140,15 +140,15 @@ class ProducerMachine(RuleBasedStateMachine):
         self.leader_epoch += 1
 
     @rule(
-        restart=st.sampled_from(list(Restart)),
+        restart=st.sampled_from(list(RestartKind)),
         loses_snapshots=st.booleans(),
         damages=st.booleans(),
     )
-    def come_back(self, restart: Restart, loses_snapshots: bool, damages: bool) -> None:
+    def come_back(self, restart: RestartKind, loses_snapshots: bool, damages: bool) -> None:
         """Restart. Lost or damaged snapshots do not change the state."""
         bench = self.bench
         bench.commit()
-        if restart is Restart.CLEAN:
+        if restart is RestartKind.CLEAN:
             bench.shut_down()
         bench.recovery_point = min(bench.recovery_point, bench.log.flushed_end)
         for name in [name for name in bench.disk.files if name.endswith(".snapshot")]:

@@ -7,9 +7,9 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core import traces
-from kcluster.core.log.partition_log import PartitionLog, Restart
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.segment import LOG, file_name
-from kcluster.core.turn import Replace, Turn
+from kcluster.core.turn import ReplaceFile, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimFile
 from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
@@ -24,16 +24,17 @@ def state(log: PartitionLog) -> tuple[object, ...]:
     return (
         log.log_start_offset, log.log_end_offset, log.last_epoch, log.epochs.entries(),
         log.producers.last_batches(), log.segment_sizes(),
-        [(list(s.indexes.offsets.offsets), list(s.indexes.offsets.positions)) for s in log.chain],
+        [(list(s.indexes.offset_index.offsets),
+            list(s.indexes.offset_index.positions)) for s in log.chain],
         [s.indexes.largest_timestamp() for s in log.chain],
     )  # fmt: skip
 
 
-@pytest.mark.parametrize("restart", Restart)
-def test_the_log_is_the_same_after_a_restart(restart: Restart) -> None:
+@pytest.mark.parametrize("restart", RestartKind)
+def test_the_log_is_the_same_after_a_restart(restart: RestartKind) -> None:
     bench = filled()
     before, content = state(bench.log), bench.content()
-    if restart is Restart.CLEAN:
+    if restart is RestartKind.CLEAN:
         bench.shut_down()
     assert state(bench.reopen(restart)) == before
     assert bench.content() == content
@@ -63,7 +64,7 @@ def test_recovery_reports_how_much_it_has_cut_off() -> None:
     bench = filled()
     active(bench).extend(b"torn")
     turn = Turn()
-    PartitionLog(TP, DIRECTORY, bench.disk, CONFIG).open(turn, Restart.CRASH)
+    PartitionLog(TP, DIRECTORY, bench.disk, CONFIG).open(turn, RestartKind.CRASH)
     assert turn.traces == [traces.LogRecovered("orders", 0, 20, 4)]
 
 
@@ -71,20 +72,20 @@ def test_all_segments_after_an_incomplete_one_are_deleted() -> None:
     bench = filled()
     bases = bench.log.chain.bases
     bench.disk.files[bench.log.chain.items[1].path].data[70] ^= 1
-    bench.reopen(Restart.LOSSY)
+    bench.reopen(RestartKind.LOSSY)
     assert bench.log.log_end_offset == bases[1]
     logs = [name for name in bench.disk.list(DIRECTORY) if name.endswith(".log")]
     assert len(logs) == 2
-    assert bench.reopen(Restart.CRASH).log_end_offset == bases[1]
+    assert bench.reopen(RestartKind.CRASH).log_end_offset == bases[1]
 
 
-@pytest.mark.parametrize("restart", Restart)
+@pytest.mark.parametrize("restart", RestartKind)
 @pytest.mark.parametrize("segment", [1, -1])
 def test_a_file_that_ends_below_the_recovery_point_is_reported(
-    restart: Restart, segment: int
+    restart: RestartKind, segment: int
 ) -> None:
     bench = filled(flushed=True)
-    if restart is Restart.CLEAN:
+    if restart is RestartKind.CLEAN:
         bench.shut_down()
     bench.disk.files[bench.log.chain.items[segment].path].data[-30:] = b""
     files = {name: bytes(file.data) for name, file in bench.disk.files.items()}
@@ -96,8 +97,8 @@ def test_a_file_that_ends_below_the_recovery_point_is_reported(
     assert bench.content()
 
 
-@pytest.mark.parametrize("restart", Restart)
-def test_a_missing_segment_is_noticed(restart: Restart) -> None:
+@pytest.mark.parametrize("restart", RestartKind)
+def test_a_missing_segment_is_noticed(restart: RestartKind) -> None:
     for victim in (0, 1, -1):
         bench = filled(flushed=True)
         del bench.disk.files[bench.log.chain.items[victim].path]
@@ -123,7 +124,7 @@ def test_a_segment_that_a_power_failure_brought_back_replaces_no_records(
     # This segment existed before a truncation, which was not synced to disk.
     stale = batch(2, size=60, base_offset=inside, leader_epoch=0)
     bench.disk.files[path(file_name(inside, LOG))] = SimFile(bytearray(stale))
-    bench.reopen(Restart.LOSSY)
+    bench.reopen(RestartKind.LOSSY)
     assert (bench.content(), state(bench.log)) == (whole, before)
     assert path(file_name(inside, LOG)) not in bench.disk.files
 
@@ -132,7 +133,7 @@ def test_a_segment_that_a_power_failure_brought_back_replaces_no_records(
 def test_a_flipped_bit_in_a_sealed_segment_is_never_served(place: int) -> None:
     """`place` is in the offset, length or epoch (which the CRC does not cover), the CRC, or a
     record."""
-    for restart in Restart:
+    for restart in RestartKind:
         bench = filled(flushed=True)
         bench.shut_down()
         bench.disk.files[bench.log.chain.items[1].path].data[place + 131 * 0] ^= 4
@@ -156,8 +157,8 @@ def test_a_batch_with_a_damaged_epoch_is_cut_off_with_all_later_ones(victim: int
     data = bench.disk.files[segment.path].data
     data[at : at + 4] = (int.from_bytes(data[at : at + 4], "big") ^ 1 << bit).to_bytes(4, "big")
     with pytest.raises(CorruptLogError):
-        bench.reopen(Restart.CRASH)
-    log = bench.reopen(Restart.CRASH, repair=True)
+        bench.reopen(RestartKind.CRASH)
+    log = bench.reopen(RestartKind.CRASH, repair=True)
     assert log.log_end_offset == base_offset
     assert before.startswith(bench.content())
 
@@ -166,7 +167,7 @@ def test_verify_segment_checks_the_whole_segment() -> None:
     bench = filled(flushed=True)
     bench.shut_down()
     bench.disk.files[bench.log.chain.items[1].path].data[90] ^= 4
-    log = bench.reopen(Restart.CLEAN)
+    log = bench.reopen(RestartKind.CLEAN)
     log.verify_segment(log.chain.bases[0])
     with pytest.raises(CorruptLogError):
         log.verify_segment(log.chain.bases[1])
@@ -175,18 +176,18 @@ def test_verify_segment_checks_the_whole_segment() -> None:
 def test_each_range_is_checked_once() -> None:
     bench = filled(flushed=True)
     bench.shut_down()
-    log = bench.reopen(Restart.CLEAN)
+    log = bench.reopen(RestartKind.CLEAN)
     segment = log.chain.items[1]
-    assert not segment.is_checked(0, segment.size)
+    assert not segment.is_range_verified(0, segment.size)
     bench.content()
-    assert segment.is_checked(0, segment.size)
+    assert segment.is_range_verified(0, segment.size)
     assert segment._checked == [(0, segment.size)]
 
 
 @pytest.mark.parametrize("damage", ["missing", "cut", "flipped", "empty"])
 @pytest.mark.parametrize("suffix", ["index", "timeindex"])
-@pytest.mark.parametrize("restart", Restart)
-def test_a_damaged_index_is_rebuilt(damage: str, suffix: str, restart: Restart) -> None:
+@pytest.mark.parametrize("restart", RestartKind)
+def test_a_damaged_index_is_rebuilt(damage: str, suffix: str, restart: RestartKind) -> None:
     bench = filled(flushed=True)
     bench.shut_down()
     before = bench.content()
@@ -210,15 +211,17 @@ def test_a_damaged_index_is_rebuilt(damage: str, suffix: str, restart: Restart) 
 
 
 @pytest.mark.parametrize("content", [None, b"", b"rubbish", b"0\n1\n0 0\n"])
-@pytest.mark.parametrize("restart", Restart)
-def test_the_epoch_cache_is_rebuilt_from_the_log(content: bytes | None, restart: Restart) -> None:
+@pytest.mark.parametrize("restart", RestartKind)
+def test_the_epoch_cache_is_rebuilt_from_the_log(
+    content: bytes | None, restart: RestartKind
+) -> None:
     bench = filled(flushed=True)
     bench.shut_down()
     name = path("leader-epoch-checkpoint")
     if content is None:
         del bench.disk.files[name]
     else:
-        bench.disk.perform(Replace(name, content))
+        bench.disk.perform(ReplaceFile(name, content))
     log = bench.reopen(restart)
     assert log.epochs.entries() == [(0, 0), (1, 8), (2, 16)]
     assert bytes(bench.disk.files[name].data).startswith(b"0\n4\n0 0\n1 8\n2 16\n2147483647 ")
@@ -227,13 +230,13 @@ def test_the_epoch_cache_is_rebuilt_from_the_log(content: bytes | None, restart:
 def test_the_epoch_cache_of_an_empty_log_is_written_again_when_it_was_damaged() -> None:
     bench = Bench(CONFIG)
     name = path("leader-epoch-checkpoint")
-    bench.disk.perform(Replace(name, b""))
-    bench.reopen(Restart.LOSSY)
+    bench.disk.perform(ReplaceFile(name, b""))
+    bench.reopen(RestartKind.LOSSY)
     assert bench.disk.files[name].data.startswith(b"0\n1\n")
 
 
-@pytest.mark.parametrize("restart", [Restart.CLEAN, Restart.CRASH])
-def test_a_leader_epoch_without_records_survives_a_restart(restart: Restart) -> None:
+@pytest.mark.parametrize("restart", [RestartKind.CLEAN, RestartKind.CRASH])
+def test_a_leader_epoch_without_records_survives_a_restart(restart: RestartKind) -> None:
     bench = filled()
     bench.log.assign_epoch(bench.turn, 7, 20)
     bench.commit()
@@ -245,7 +248,7 @@ def test_a_leader_epoch_without_records_survives_a_restart(restart: Restart) -> 
 
 def test_snapshots_above_the_log_end_are_deleted() -> None:
     bench = filled()
-    newest = bench.log.snapshots.newest
+    newest = bench.log.snapshots.newest_offset
     for segment in bench.log.chain.items[1:]:
         del bench.disk.files[segment.path]
     log = bench.reopen()
@@ -272,16 +275,16 @@ def test_a_snapshot_of_another_offset_is_ignored() -> None:
     bench.shut_down()
     before = bench.log.producers.last_batches()
     for offset in bench.log.snapshots.offsets:
-        bench.disk.remove(bench.log.snapshots.path(offset))
-    bench.disk.perform(Replace(path("00000000000000000001.snapshot"), later))
-    assert bench.reopen(Restart.CLEAN).producers.last_batches() == before
+        bench.disk.remove_durably(bench.log.snapshots.path(offset))
+    bench.disk.perform(ReplaceFile(path("00000000000000000001.snapshot"), later))
+    assert bench.reopen(RestartKind.CLEAN).producers.last_batches() == before
 
 
 def test_files_of_unfinished_deletions_are_deleted() -> None:
     bench = filled()
     for name in ("00000000000000000000.log.deleted", "leader-epoch-checkpoint.tmp"):
-        bench.disk.perform(Replace(path(name), b"old"))
-    bench.disk.perform(Replace(path("00000000000000000099.index"), b""))
+        bench.disk.perform(ReplaceFile(path(name), b"old"))
+    bench.disk.perform(ReplaceFile(path("00000000000000000099.index"), b""))
     bench.reopen()
     left = bench.disk.list(DIRECTORY)
     assert not [name for name in left if name.endswith((".deleted", ".tmp")) or "99.index" in name]
@@ -308,7 +311,7 @@ def test_an_emptied_log_still_knows_the_producers_of_its_snapshot() -> None:
     known = bench.log.producers.last_batches()
     bench.disk.files[path("00000000000000000000.log")].data.clear()
     bench.log_start_offset = 4
-    for restart in (Restart.LOSSY, Restart.CRASH):
+    for restart in (RestartKind.LOSSY, RestartKind.CRASH):
         log = bench.reopen(restart)
         assert (log.log_start_offset, log.log_end_offset) == (4, 4)
         assert log.producers.last_batches() == known
@@ -322,15 +325,15 @@ def test_a_log_that_ends_below_its_log_start_is_emptied_and_begins_there() -> No
     assert bench.produce(batch(), 3).base_offset == 30
 
 
-@pytest.mark.parametrize("restart", Restart)
+@pytest.mark.parametrize("restart", RestartKind)
 def test_a_log_that_starts_at_its_end_loses_its_active_segment_to_retention(
-    restart: Restart,
+    restart: RestartKind,
 ) -> None:
     """Once, followers never deleted their active segment, whatever their log start was."""
     bench = filled()
     bench.log_start_offset = end_offset = bench.log.log_end_offset
     log = bench.reopen(restart)
-    log.apply_retention(bench.turn, decides=False)
+    log.apply_retention(bench.turn, may_advance_start=False)
     bench.commit()
     assert log.segment_sizes() == [(end_offset, 0)]
     assert [name for name in bench.disk.list(DIRECTORY) if name.endswith(LOG)] == [
@@ -361,7 +364,7 @@ def test_retention_deletes_nothing_because_of_a_damaged_time_index(damage: str) 
                 file.data[-12 + 3] ^= 1
             else:
                 del file.data[-12 if damage == "lost its end" else 0 :]
-    log = bench.reopen(Restart.CLEAN)
+    log = bench.reopen(RestartKind.CLEAN)
     log.set_high_watermark(20)
     bench.turn.wall_ms = WALL_MS + 1000
     assert log.apply_retention(bench.turn) == []

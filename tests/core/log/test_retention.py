@@ -10,9 +10,9 @@ import pytest
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.log.damage import MAGIC_POSITION
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.log.retention import FileDeletionDue, delete_files
+from kcluster.core.log.retention import FileDeletionDue, delete_dropped_files
 from kcluster.core.log.segment import Segment
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
@@ -87,7 +87,7 @@ def test_files_are_renamed_and_deleted_after_the_delay() -> None:
     bench.turn.wall_ms = WALL_MS + 6001
     bench.turn.now_ms = 50
     assert bench.log.apply_retention(bench.turn) == [0]
-    delete_files(bench.log, bench.turn)
+    delete_dropped_files(bench.log, bench.turn)
     [(due_ms, timer)] = bench.turn.timers
     assert due_ms == 750
     assert isinstance(timer, FileDeletionDue)
@@ -179,7 +179,7 @@ def test_records_synced_after_a_deleted_segment_count_as_flushed() -> None:
     """Found by the model test: nothing was left to sync, so `flushed_end` never rose again. With
     `flush.messages=1`, no further record was acknowledged."""
     bench = filled(segments_of(1), 2)
-    bench.reopen(Restart.LOSSY)
+    bench.reopen(RestartKind.LOSSY)
     log = bench.log
     assert [segment.base_offset for segment in log.chain] == [0, 1]
     log.roll(bench.turn)
@@ -212,7 +212,7 @@ def test_a_producer_whose_batches_were_deleted_is_known_after_a_power_failure(
     bench.log_start_offset = 2
     bench.commit()
     bench.disk.lose_power(Random(seed))
-    bench.reopen(Restart.LOSSY)
+    bench.reopen(RestartKind.LOSSY)
     again = bench.produce(batch(size=100, producer_id=7, producer_epoch=0, base_sequence=1))
     assert (again.is_duplicate, again.base_offset) == (True, 1)
 
@@ -238,7 +238,7 @@ def with_a_transaction_and_no_snapshots() -> Bench:
     bench.log.roll(bench.turn)
     bench.shut_down()
     del bench.disk.files[bench.log.snapshots.path(1)]
-    bench.reopen(Restart.CLEAN).set_high_watermark(1)
+    bench.reopen(RestartKind.CLEAN).set_high_watermark(1)
     return bench
 
 
@@ -314,7 +314,7 @@ def test_an_emptied_log_knows_its_producers_after_a_power_failure(seed: int) -> 
     bench.log_start_offset = 42
     bench.commit()
     bench.disk.lose_power(Random(seed))
-    assert list(bench.reopen(Restart.LOSSY).producers.last_batches()) == [7]
+    assert list(bench.reopen(RestartKind.LOSSY).producers.last_batches()) == [7]
 
 
 @pytest.mark.parametrize("seed", range(30))
@@ -332,5 +332,5 @@ def test_all_batches_of_a_producer_are_known_when_a_deleted_segment_is_back(seed
     assert bench.log.apply_retention(bench.turn) == [3]
     bench.commit()
     bench.disk.lose_power(Random(seed))
-    _, batches = bench.reopen(Restart.LOSSY).producers.last_batches()[7]
+    _, batches = bench.reopen(RestartKind.LOSSY).producers.last_batches()[7]
     assert [first for first, *_ in batches] == [0, 1, 2, 3, 4]

@@ -10,7 +10,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 from tests.support.core.log.bench import WALL_MS, Bench
@@ -239,13 +239,13 @@ class TransactionMachine(RuleBasedStateMachine):
         self.read_everything()
 
     @rule(
-        restart=st.sampled_from(list(Restart)),
+        restart=st.sampled_from(list(RestartKind)),
         loses_snapshots=st.booleans(),
         damages_indexes=st.booleans(),
     )
-    def come_back(self, restart: Restart, loses_snapshots: bool, damages_indexes: bool) -> None:
+    def come_back(self, restart: RestartKind, loses_snapshots: bool, damages_indexes: bool) -> None:
         bench = self.bench
-        if restart is Restart.CLEAN:
+        if restart is RestartKind.CLEAN:
             bench.shut_down()
         bench.recovery_point = min(bench.recovery_point, bench.log.flushed_end)
         bench.log_start_offset = self.start

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import Restart
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.transaction_index import AbortedTransaction, TransactionIndex
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
@@ -64,7 +64,7 @@ def test_a_marker_above_the_high_watermark_does_not_count_after_a_restart_either
     bench.commit()
     end(bench, 1)
     bench.shut_down()
-    log = bench.reopen(Restart.CLEAN)
+    log = bench.reopen(RestartKind.CLEAN)
     log.set_high_watermark(4)
     assert log.last_stable_offset == 0
     log.set_high_watermark(5)
@@ -139,7 +139,7 @@ def test_a_damaged_transaction_index_is_rebuilt_and_reported() -> None:
     path = f"{DIRECTORY}/{1:020}.txnindex"
     whole = bytes(bench.disk.files[path].data)
     del bench.disk.files[path].data[-1]
-    log = bench.reopen(Restart.CLEAN)
+    log = bench.reopen(RestartKind.CLEAN)
     assert log.repairs == [f"{path} was rebuilt: {path} has 33 bytes"]
     assert bench.disk.files[path].data == whole
     commit(bench)
@@ -177,7 +177,7 @@ def test_markers_of_older_coordinators_and_epochs_are_refused() -> None:
     fenced = ErrorCode.TRANSACTION_COORDINATOR_FENCED
     assert refusal(end, bench, 1, epoch=4, coordinator_epoch=7) == fenced
     bench.shut_down()
-    bench.reopen(Restart.CLEAN)
+    bench.reopen(RestartKind.CLEAN)
     assert refusal(end, bench, 1, epoch=4, coordinator_epoch=7) == fenced
     assert refusal(bench.produce, transactional(1, 1, epoch=3)) == ErrorCode.INVALID_PRODUCER_EPOCH
     assert bench.produce(transactional(1, 0, epoch=4)).base_offset == 3
@@ -322,4 +322,4 @@ def test_no_old_snapshot_brings_a_transaction_back_whose_marker_is_removed() -> 
         if offset != 2:  # The transaction was open there.
             del bench.disk.files[bench.log.snapshots.path(offset)]
     bench.recovery_point = bench.log.flushed_end
-    assert bench.reopen(Restart.CRASH).producers.transactions.open == {}
+    assert bench.reopen(RestartKind.CRASH).producers.transactions.open == {}

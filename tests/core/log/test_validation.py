@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords
-from kcluster.wire.records import skim
+from kcluster.wire.records import record_summaries
 from kcluster.wire.records.batches import (
     Record,
     build_batch,
@@ -175,8 +175,8 @@ def test_a_batch_that_is_too_large_to_be_checked_is_accepted(
     codec: Compression, claimed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A lookup by timestamp returns the beginning of such a batch, so that no record is missed."""
-    limits = type(skim.LIMITS)(unpacked_batch_bytes=300_000)
-    monkeypatch.setattr(skim, "LIMITS", limits)
+    limits = type(record_summaries.LIMITS)(unpacked_batch_bytes=300_000)
+    monkeypatch.setattr(record_summaries, "LIMITS", limits)
     bench = Bench(LogConfig(is_compacted=True))
     bench.produce(build_batch([Record(b"v", b"k", timestamp=WALL_MS - 9)] * 3))
     records = [Record(bytes(90_000), b"k", timestamp=WALL_MS + n) for n in range(9)]

@@ -10,7 +10,7 @@ import pytest
 from kcluster.config import LogConfig
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords, RemoteProtocolError
 from kcluster.wire.codec.varint import encode_signed
-from kcluster.wire.records import skim, streaming_compression
+from kcluster.wire.records import record_summaries, streaming_compression
 from kcluster.wire.records.batches import (
     HEADER_BYTES,
     LENGTH_OVERHEAD,
@@ -130,7 +130,7 @@ def test_a_batch_with_a_changed_byte_is_accepted_only_if_consumers_can_read_it()
 def test_records_are_checked_across_the_pieces_of_a_large_batch(
     codec: Compression, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(skim, "WHOLE_BYTES", 1000)
+    monkeypatch.setattr(record_summaries, "WHOLE_BYTES", 1000)
     monkeypatch.setattr(streaming_compression, "PIECE_BYTES", 1000)
     first = record(70_000, bytes(70_000), 1, 1, b"a", -1)
     for headers, expected in ((0, 0), (1, INVALID)):
@@ -139,7 +139,9 @@ def test_records_are_checked_across_the_pieces_of_a_large_batch(
 
 
 def test_records_and_headers_are_checked_up_to_their_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(skim, "LIMITS", type(skim.LIMITS)(unpacked_records=3))
+    monkeypatch.setattr(
+        record_summaries, "LIMITS", type(record_summaries.LIMITS)(unpacked_records=3)
+    )
     good = [record(delta=delta) for delta in range(3)]
 
     def code(body: bytes, count: int) -> ErrorCode:

@@ -90,11 +90,11 @@ WRITTEN_BEFORE_PLACEMENTS = (
 def test_a_topic_keeps_the_group_placement_of_its_record_in_snapshots() -> None:
     image = replayed(
         r.decode(WRITTEN_BEFORE_PLACEMENTS),
-        r.TopicCreated("newer", ID, r.GroupPlacement.ABSOLUTE_HASH),
+        r.TopicCreated("newer", ID, r.GroupHashScheme.ABSOLUTE_HASH),
     )
     for each in (image, decode_snapshot(encode_snapshot(image))):
-        assert each.topics[OFFSETS_TOPIC].group_placement is r.GroupPlacement.MASKED_HASH
-        assert each.topics["newer"].group_placement is r.GroupPlacement.ABSOLUTE_HASH
+        assert each.topics[OFFSETS_TOPIC].group_placement is r.GroupHashScheme.MASKED_HASH
+        assert each.topics["newer"].group_placement is r.GroupHashScheme.ABSOLUTE_HASH
     assert r.encode(image.records()[0]) == WRITTEN_BEFORE_PLACEMENTS
 
 

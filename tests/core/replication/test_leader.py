@@ -19,7 +19,7 @@ class Everyone:
     def __init__(self, *fenced: int) -> None:
         self.fenced = fenced
 
-    def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
+    def isr_eligible_epoch(self, broker_id: int, incarnation: int) -> int:
         return -1 if broker_id in self.fenced or incarnation != 1 else 10 * broker_id
 
     def registered_epoch(self, broker_id: int) -> int:
@@ -39,7 +39,7 @@ def leader(
 def wrote(state: LeaderState, end: int, now_ms: int) -> None:
     """The leader's log now ends at `end`."""
     state.log.log_end_offset = state.log.written_end = end
-    state.update_position(end, now_ms)
+    state.set_own_end_offset(end, now_ms)
 
 
 def opened(state: LeaderState, broker: int, log_end: int, now_ms: int = 0) -> FollowerProgress:
@@ -64,14 +64,14 @@ def test_only_the_last_acknowledgement_of_a_record_has_to_be_settled() -> None:
     first, last = opened(state, 2, 0), opened(state, 3, 0)
     wrote(state, 10, 0)
     first.on_ack(10, 10, 0)
-    assert state.is_held_back_by_others(first)
+    assert state.waits_for_other_follower(first)
     last.on_ack(10, 10, 0)
-    assert not state.is_held_back_by_others(last)
+    assert not state.waits_for_other_follower(last)
 
     smaller = leader([1, 2])
     opened(smaller, 2, 0)
     wrote(smaller, 10, 0)
-    assert not smaller.is_held_back_by_others(opened(smaller, 3, 10)), (
+    assert not smaller.waits_for_other_follower(opened(smaller, 3, 10)), (
         "the follower may join the ISR"
     )
 
@@ -113,10 +113,10 @@ def test_a_proposed_member_counts_at_once_and_a_removed_one_until_the_controller
     follower = opened(state, 3, 0)
     assert state.propose_expansion(follower, 0, Everyone())
     assert state.maximal_isr == {1, 2, 3}
-    change = state.isr_change_to_send(0)
+    change = state.poll_isr_change(0)
     assert change is not None
     assert change.isr_broker_epochs == [10, 20, 30]
-    assert state.isr_change_to_send(1) is None
+    assert state.poll_isr_change(1) is None
     proposal = state.proposal
     assert proposal is not None
     assert state.on_isr_outcome(proposal, IsrOutcome(bytes(16), 0, 0, 5, 8, [1, 2, 3]), 2)

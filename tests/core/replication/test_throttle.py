@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.config import LONG_MAX, Settings, check_topic_config
-from kcluster.core.broker import throttling
+from kcluster.core.broker import replication_quotas
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.replication.throttle import BURST_MS, Throttles, TokenBucket
@@ -103,7 +103,7 @@ def test_leaders_share_the_rate_of_a_follower() -> None:
     for index, (leader, isr) in enumerate([(1, [1]), (2, [2]), (1, [1]), (3, [3, 4])]):
         image.replay(r.PartitionChanged(b"t", index, [leader, 4], isr, leader, 0, 0))
     throttles = Throttles()
-    throttling.configure_throttles(throttles, image, Settings())
+    replication_quotas.configure_throttles(throttles, image, Settings())
     rates = {id: bucket.rate for id, bucket in throttles._followers.items()}
     assert rates == {1: 900, 2: 900, 3: 900, 4: 300}, "brokers 1 and 2 lead what broker 4 lacks"
 

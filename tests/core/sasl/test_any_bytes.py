@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess
-from kcluster.core.sasl.keys import read_keys
+from kcluster.core.sasl.jwt_keys import read_keys
 from kcluster.core.sasl.oauth import OauthExchange
 from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
 from kcluster.core.sasl.scram import ScramExchange

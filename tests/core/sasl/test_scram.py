@@ -55,7 +55,7 @@ def test_the_example_of_rfc_7677() -> None:
 def test_a_client_with_the_password_authenticates_and_can_trust_the_broker(
     mechanism: ScramMechanism,
 ) -> None:
-    client = ScramClient("user", "pencil", mechanism.title)
+    client = ScramClient("user", "pencil", mechanism.sasl_name)
     response = authenticated(client, mechanism)
     assert isinstance(response, AuthSuccess)
     assert response.user == "user"

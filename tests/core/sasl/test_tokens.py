@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge
-from kcluster.core.sasl.keys import InvalidToken, read_keys
+from kcluster.core.sasl.jwt_keys import InvalidToken, read_keys
 from kcluster.core.sasl.oauth import INVALID, OauthExchange
-from kcluster.core.sasl.tokens import TokenRules, read_token
+from kcluster.core.sasl.tokens import TokenRules, validate_token
 from tests.support.core.sasl import first_messages, token_cases
 from tests.support.core.sasl import token_maker as maker
 
@@ -22,7 +22,7 @@ UNSIGNED = f"{maker.unsigned(CLAIMS, alg='none')}."
 
 
 def read(token: str, **rules: Any) -> tuple[str, int]:
-    return read_token(token, msgspec.structs.replace(RULES, **rules), NOW_MS)
+    return validate_token(token, msgspec.structs.replace(RULES, **rules), NOW_MS)
 
 
 def test_a_signed_token_names_the_user_and_its_end() -> None:

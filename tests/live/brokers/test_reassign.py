@@ -63,8 +63,8 @@ def replicas(cluster: LiveCluster, topic: str) -> dict[int, list[int]]:
 
 
 def judged(made: CheckedLoad) -> None:
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert (report.verdict, report.lost, report.anomalies) == ("ok", 0, {}), report
 
 

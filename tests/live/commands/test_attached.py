@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.cli.attached import LINE_BYTES_MAX
+from kcluster.cli.stdin_commands import LINE_BYTES_MAX
 from tests.support.commands import kcluster
 from tests.support.waiting import wait_until
 

@@ -64,9 +64,9 @@ def learner(cluster: LiveCluster) -> Iterator[Learner]:
 def test_each_step_of_a_lesson_is_noticed_and_explained_with_figures(
     learner: Learner, name: str
 ) -> None:
-    learner.begin(name)
+    learner.begin_lesson(name)
     lesson = learner.lesson
-    while (step := lesson.step) is not None:
+    while (step := lesson.current_step) is not None:
         learner.press_x()
         noticed = learner.until_noticed(NOTICED_S)
         # A line whose figures are not known would be missing.
@@ -84,7 +84,9 @@ def test_each_step_of_a_lesson_is_noticed_and_explained_with_figures(
         cut = lesson.figures["Truncated.from_offset"] - lesson.figures["Truncated.to_offset"]  # type: ignore[operator]
         assert cut >= int(str(lesson.figures["lost"])), "this is the log of another broker"
     why = lesson.lesson.end.why
-    assert len(learner.course.fill_in(why).splitlines()) == len(why.strip().splitlines())
+    assert len(learner.course.resolve_placeholders(why).splitlines()) == len(
+        why.strip().splitlines()
+    )
     learner.course.go_forward(time.monotonic_ns())
     assert learner.course.progress.done == [name]
 
@@ -92,7 +94,7 @@ def test_each_step_of_a_lesson_is_noticed_and_explained_with_figures(
 @pytest.mark.extended
 def test_a_step_stays_open_while_something_else_is_done(learner: Learner) -> None:
     """The lesson about the ISR waits for a pause, and its topic has other troubles."""
-    learner.begin("07-isr")
+    learner.begin_lesson("07-isr")
     learner.run("topic create learn-other -p 1", "produce learn-isr hello", "elect-leaders")
     learner.run("topic delete learn-other")
     assert learner.lesson.place == 1

@@ -12,7 +12,7 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.registry import values
-from kcluster.registry.client import SchemaEntry, local_registry
+from kcluster.registry.client import SchemaEntry, local_registry_client
 from tests.support.pages import DOCS, blocks
 from tests.support.registry.served import record
 
@@ -51,7 +51,7 @@ def test_production_is_read_once_and_each_test_finds_its_last_records(tmp_path: 
     (tmp_path / "test_orders.py").write_text(example + FURTHER_TESTS)
     order = record("Order", number="int", customer=record("Customer", id="long", email="string"))
     with Cluster(brokers=1, schema_registry=True) as production:
-        registry = local_registry(production.name)
+        registry = local_registry_client(production.name)
         assert registry is not None
         with registry:
             registry.register("other-value", SchemaEntry('"int"'))

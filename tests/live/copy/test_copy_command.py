@@ -17,9 +17,9 @@ import pytest
 
 from kcluster import AsyncCluster, Cluster
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.errors import ArgumentError, CheckFailed, UsageError
-from kcluster.registry.client import SchemaEntry, local_registry
+from kcluster.registry.client import SchemaEntry, local_registry_client
 from kcluster.supervisor_client.find import saved_cluster_file
 from kcluster.tools.copy import partition, run
 from kcluster.tools.copy.report import CopyProblem, CopyResult, CopyWatcher
@@ -125,8 +125,8 @@ class Interrupted(CopyWatcher):
 
 def copied(request: CopyRequest, watcher: CopyWatcher | None = None) -> CopyResult:
     with ClusterCopy(
-        CopyEndpoint(PROD, Target(cluster=PROD)),
-        CopyEndpoint(LAPTOP, Target(cluster=LAPTOP)),
+        CopyEndpoint(PROD, ConnectionTarget(cluster=PROD)),
+        CopyEndpoint(LAPTOP, ConnectionTarget(cluster=LAPTOP)),
         request,
     ) as c:
         return c.execute_plan(watcher)
@@ -377,7 +377,7 @@ def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
     write(source.name, source.topic(first, partitions=2), range(2))
     (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
     script = Script(lambda _: any(each.startswith(new) for each in script.notes))
-    sides = (CopyEndpoint(name, Target(cluster=name)) for name in (source.name, LAPTOP))
+    sides = (CopyEndpoint(name, ConnectionTarget(cluster=name)) for name in (source.name, LAPTOP))
     request = CopyRequest(mask=file, follow=True, strict=is_strict)
     with ClusterCopy(next(sides), next(sides), request) as copy:
         source.topic(new)
@@ -412,8 +412,8 @@ def test_a_registry_that_does_not_answer_holds_up_no_record(
         return answers.is_set() and bool(other.subjects())
 
     sides = (
-        CopyEndpoint(PROD, Target(cluster=PROD), one),
-        CopyEndpoint(LAPTOP, Target(cluster=LAPTOP), other),
+        CopyEndpoint(PROD, ConnectionTarget(cluster=PROD), one),
+        CopyEndpoint(LAPTOP, ConnectionTarget(cluster=LAPTOP), other),
     )
     with ClusterCopy(*sides, CopyRequest([name], follow=True)) as copy:
         assert copy.execute_plan(Script(step)).differences == []
@@ -454,7 +454,7 @@ def test_a_copy_follows_new_records_partitions_topics_and_offsets(
                 admin.commit("follower", {tp: 1})
         return progress.records == 7 and laptop.committed("follower") == {tp: 1}
 
-    sides = (CopyEndpoint(name, Target(cluster=name)) for name in (source.name, LAPTOP))
+    sides = (CopyEndpoint(name, ConnectionTarget(cluster=name)) for name in (source.name, LAPTOP))
     with ClusterCopy(next(sides), next(sides), CopyRequest(follow=True)) as copy:
         result = copy.execute_plan(Script(grow))
     assert (result.is_complete, result.differences) == (True, [])
@@ -468,7 +468,7 @@ def test_registries_are_found_and_an_id_that_is_taken_is_refused_before_anything
     names = ["copy-schemas", "copy-taken", "copy-free"]
     source, *_ = [own_cluster(name, brokers=1, has_registry=True) for name in names]
     source.topic("orders")
-    one, taken, free = [local_registry(name) for name in names]
+    one, taken, free = [local_registry_client(name) for name in names]
     assert one and taken and free
     one.register("orders-value", SchemaEntry('"string"'))
     taken.register("other-value", SchemaEntry('"int"'))

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.client import Admin, Consumer, Producer
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.tools.copy.records import RecordCopier
 from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.wire.bus import control
@@ -25,13 +25,13 @@ def target(live_home: Path) -> Iterator[LiveCluster]:
 
 
 def copy_of(topic: str, source: LiveCluster, target: LiveCluster, *, follows: bool) -> RecordCopier:
-    sides = Target(source.bootstrap), Target(target.bootstrap)
+    sides = ConnectionTarget(source.bootstrap), ConnectionTarget(target.bootstrap)
     return RecordCopier(*sides, [TopicCopyTask(topic)], follows=follows)
 
 
 def copy_until(copy: RecordCopier, is_reached: Callable[[], object]) -> None:
     while not is_reached():
-        copy.step(20)
+        copy.copy_for(20)
 
 
 def write(cluster: LiveCluster, topic: str, *values: bytes) -> None:
@@ -60,9 +60,9 @@ def test_a_topic_that_is_created_again_stops_the_copy_before_records_mix(
             admin.delete_topics(topic)
             admin.create_topic(topic, 1)
         write(cluster, topic, b"new", b"newer")
-        copy_until(copy, lambda: copy.stopped_partitions)
+        copy_until(copy, lambda: copy.failed_partitions)
         assert (
-            copy.stopped_partitions[0].text
+            copy.failed_partitions[0].text
             == f"the topic was deleted in the {side}, and created again"
         )
     with copy_of(topic, cluster, target, follows=False) as copy:
@@ -82,7 +82,7 @@ def test_the_copy_ends_before_an_open_transaction_and_says_so(
         producer.flush()
         with copy_of(topic, cluster, target, follows=False) as copy:
             copy_until(copy, lambda: copy.is_caught_up)
-            assert (list(copy.open_transactions.values()), copy.blocked_partitions) == ([1], {})
+            assert (list(copy.open_transactions.values()), copy.blocked_by_transaction) == ([1], {})
     assert values(target, topic) == [b"before"]
 
 
@@ -102,7 +102,7 @@ def test_requests_shrink_for_a_target_that_closes_the_connection_above_a_size(
     with copy_of(wide, cluster, target, follows=False) as copy:
         copy_until(copy, lambda: copy.is_caught_up)
         copy.finish()
-        assert (copy.stopped_partitions, copy.compare()) == ([], [])
+        assert (copy.failed_partitions, copy.compare()) == ([], [])
     assert sorted(values(target, wide)) == sorted(wanted)
 
 
@@ -120,16 +120,16 @@ def test_two_copies_at_once_go_on_when_brokers_are_killed(
     ):
         kills = [(cluster, 1), (target, 1), (cluster, 2), (target, 1), (cluster, 3)]
         for number, (victim, broker) in enumerate(kills, 1):
-            while max(one.step(0).offsets_done, other.step(0).offsets_done) < 400 * number:
-                assert not one.stopped_partitions and not other.stopped_partitions
+            while max(one.copy_for(0).offsets_done, other.copy_for(0).offsets_done) < 400 * number:
+                assert not one.failed_partitions and not other.failed_partitions
             victim.control.run_command(control.Kill([broker]))
-            one.step(20)
+            one.copy_for(20)
             victim.control.run_command(control.Start([broker]))
         for copy in (one, other):
             while not copy.is_caught_up:
-                copy.step(20)
+                copy.copy_for(20)
             copy.finish()
-            assert (copy.stopped_partitions, copy.compare()) == ([], [])
+            assert (copy.failed_partitions, copy.compare()) == ([], [])
     assert values(target, topic) == wanted
 
 
@@ -146,5 +146,5 @@ def test_a_target_that_refuses_records_for_a_while_is_named_and_the_copy_goes_on
         copy_until(copy, lambda: "still waiting for the target" in caplog.text)
         cluster.control.run_command(control.Start([3]))
         copy_until(copy, lambda: copy.is_caught_up)
-        assert not copy.stopped_partitions
+        assert not copy.failed_partitions
     assert values(cluster, topic) == [b"one"]

@@ -13,7 +13,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.processes.datadir.workdir import process_name
-from kcluster.processes.supervisor.power_failure import lose_power
+from kcluster.processes.supervisor.power_failure import damage_unsynced_files
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import DiskFault
 from kcluster.world.failpoints import Failpoint, set_failpoints
@@ -187,7 +187,7 @@ def test_power_loss_of_one_replica_with_lazy_flush_loses_nothing(
     victim = random.choice(BROKERS)
     patient.write(random.randint(1, 40))
     cluster.kill(victim)
-    lost = lose_power(data_dir(patient, victim), random)
+    lost = damage_unsynced_files(data_dir(patient, victim), random)
     assert any(".log" in line for line in lost), "nothing was at stake"
     patient.write(3)
     cluster.start(victim)

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from kcluster.client import Producer
-from kcluster.cluster.operations.leader_ahead import kill_leader_ahead
+from kcluster.cluster.operations.leader_ahead import kill_leader_ahead_of_isr
 from kcluster.errors import ApiError
 from kcluster.supervisor_client.find import connect
 from tests.support.commands import kcluster
@@ -72,7 +72,7 @@ def test_a_single_record_does_not_wait_in_the_sockets_of_the_paused_followers(
         producer.wait(producer.send(topic, "first"))  # so that it is connected
         events = control.follow_events(-1, 200)
         next(events)
-        killed = threads.submit(kill_leader_ahead, cluster.name, f"{topic}-0", 100)
+        killed = threads.submit(kill_leader_ahead_of_isr, cluster.name, f"{topic}-0", 100)
         paused = (event for found in events for event in found if event.event == "Paused")
         next(paused), next(paused)
         producer.wait(producer.send(topic, "lost"))

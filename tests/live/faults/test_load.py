@@ -39,7 +39,7 @@ Change = Callable[[list[Record]], list[Record]]
 def written(cluster: LiveCluster, topic: str) -> CheckedLoad:
     """A load that is over, and not judged yet."""
     made = load(cluster, topic, partitions=1, readers=0)
-    made.finish()
+    made.stop_and_drain()
     return made
 
 
@@ -142,18 +142,18 @@ def test_with_a_retention_old_segments_expire_while_the_load_runs(cluster: LiveC
 def test_records_that_expire_unread_leave_the_verdict_incomplete(cluster: LiveCluster) -> None:
     plan = {"partitions": 1, "size": 10_000, "retention_bytes": 1 << 20, "readers": 0}
     made = load(cluster, "load-expiring-unread", **plan)
-    made.finish()
+    made.stop_and_drain()
     clean_up_logs(cluster.control, cluster.servers, [made.plan.topic])
-    report = made.check_replicas()
+    report = made.check_and_report()
     assert (report.verdict, exit_code(report)) == ("incomplete", 10)
     assert f"{report.expired:,} records could not be checked" in report.notes[0]
 
 
 def test_segments_that_expire_just_before_they_are_read_are_not_lost(cluster: LiveCluster) -> None:
     made = load(cluster, "load-expiring-late", partitions=1, size=10_000, retention_bytes=1 << 20)
-    made.finish()
+    made.stop_and_drain()
     [cleaned] = clean_up_logs(cluster.control, cluster.servers, [made.plan.topic]).partitions
-    report = made.check_replicas()
+    report = made.check_and_report()
     assert (report.verdict, report.lost) == ("ok", 0)
     assert report.expired == cleaned.log_start_offset > 0
 
@@ -211,11 +211,11 @@ def test_a_loss_that_was_planted_in_every_replica_is_found(
         return records
 
     with altered(made, cluster, [1, 2, 3], lose):
-        report = made.check_replicas()
+        report = made.check_and_report()
     assert (report.verdict, exit_code(report), report.lost) == ("violated", 11, 1)
     assert found(report) == {"lost-write": 1}
     assert "on brokers 1, 2, 3" in report.anomalies["lost-write"].examples[0]
-    assert made.check_replicas().verdict == "ok"
+    assert made.check_and_report().verdict == "ok"
 
 
 def test_divergence_that_was_planted_in_one_replica_is_found(
@@ -228,10 +228,10 @@ def test_divergence_that_was_planted_in_one_replica_is_found(
         return [*records[:1], *records[1:]]
 
     with altered(made, cluster, [2], diverge):
-        report = made.check_replicas()
+        report = made.check_and_report()
     assert (report.verdict, found(report)) == ("violated", {"diverged-logs": 1})
     assert "brokers 1 and 2" in report.anomalies["diverged-logs"].examples[0]
-    assert made.check_replicas().verdict == "ok"
+    assert made.check_and_report().verdict == "ok"
 
 
 def test_a_replica_that_was_cut_short_is_found(cluster: LiveCluster, topic: str) -> None:
@@ -242,7 +242,7 @@ def test_a_replica_that_was_cut_short_is_found(cluster: LiveCluster, topic: str)
     try:
         with path.open("r+b") as file:
             file.truncate(last)
-        report = made.check_replicas()
+        report = made.check_and_report()
     finally:
         path.write_bytes(content)
     assert (report.verdict, exit_code(report)) == ("violated", 11)
@@ -260,7 +260,7 @@ def test_a_duplicate_that_was_planted_is_found(cluster: LiveCluster, topic: str)
         return records
 
     with altered(made, cluster, [1, 2, 3], repeat):
-        report = made.check_replicas()
+        report = made.check_and_report()
     assert (report.verdict, report.duplicated) == ("violated", 1)
     assert found(report) == {"duplicate": 1, "lost-write": 1}
 
@@ -276,7 +276,7 @@ def test_a_reordering_that_was_planted_is_found(cluster: LiveCluster, topic: str
         return records
 
     with altered(made, cluster, [1, 2, 3], swap):
-        report = made.check_replicas()
+        report = made.check_and_report()
     assert swapped[0] > 1
     assert (report.verdict, report.lost) == ("violated", 0)
     assert report.reordered == swapped[0] - 1
@@ -294,16 +294,16 @@ def test_transactions_are_committed_in_full_while_brokers_are_killed(
         cluster.kill(broker)
         await_acknowledgements(made, 200)
         cluster.heal()
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert (report.verdict, report.anomalies, report.notes) == ("ok", {}, [])
     assert report.transactions is not None
     assert report.transactions.committed > 0 and report.transactions.aborted > 0
     assert report.unknown_written > 0, "no aborted record was written"
 
-    outcomes = made._histories[0].outcomes
+    outcomes = made._transaction_histories[0].outcomes
     outcomes[outcomes.index(OK)] = ABORTED
-    report = made.check_replicas()
+    report = made.check_and_report()
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert set(found(report)) == {"aborted-read"}
 
@@ -315,8 +315,8 @@ def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) 
     made = load(cluster, planted.PLANTED, partitions=4)
     while any(len(seen.tokens) < 2 * planted.BEGIN for seen in made._seen):
         await_acknowledgements(made, 100)
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert report.lost > 1 and report.duplicated > 1 and report.reordered > 0
     assert {(each.anomaly, each.partition) for each in report.findings} == {
@@ -346,8 +346,8 @@ def test_acks_all_loses_nothing_while_any_process_is_killed(
                 killed[victim] += 1
     cluster.wait_healthy()
     await_acknowledgements(made, 500)
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert report.verdict == "ok", report
     assert (report.lost, report.duplicated, report.reordered) == (0, 0, 0)
     assert report.acknowledged > 1000
@@ -361,8 +361,8 @@ def test_acks_1_loses_what_only_a_killed_leader_had(cluster: LiveCluster, topic:
     killed = kill_with_followers_asleep(cluster.control, cluster.bootstrap, topic)
     killing.await_in_sync(cluster.bootstrap, topic, 3)
     await_acknowledgements(made, 500)
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert killed > 0
     assert (report.verdict, exit_code(report)) == ("lost", 11)
     assert report.lost > 100
@@ -390,8 +390,8 @@ def test_an_unclean_election_loses_records_and_is_named(cluster: LiveCluster) ->
     cluster.start(*others)
     cluster.wait(lambda _: cluster.leader(topic) in others, "an unclean election")
     cluster.heal()
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert (report.verdict, exit_code(report)) == ("lost", 11)
     assert not any(anomaly.is_promised for anomaly in report.anomalies.values()), report.anomalies
     for finding in report.findings:
@@ -407,8 +407,8 @@ def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
     cluster.kill(0, 1, 2, 3)
     sent = made.meter.sent
     wait_until(lambda: made.meter.sent > sent + 100, "records that no broker can acknowledge")
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert (report.verdict, exit_code(report)) == ("incomplete", 10), report
     assert "no broker could be reached in 0.5 s" in report.notes
     assert report.unknown > 0
@@ -421,8 +421,8 @@ def test_a_replica_that_stays_away_is_said(cluster: LiveCluster, topic: str) -> 
     cluster.kill(3)
     killing.await_isr(cluster.bootstrap, topic, {1, 2})
     await_acknowledgements(made, 500)
-    made.finish()
-    report = made.check_replicas()
+    made.stop_and_drain()
+    report = made.check_and_report()
     assert (report.verdict, exit_code(report), report.lost) == ("incomplete", 10, 0)
     assert any("ISR [1, 2] of [1, 2, 3]" in note for note in report.notes), report.notes
     assert [replica.is_in_sync for replica in report.replicas] == [True, True, False]

@@ -12,7 +12,7 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.client import ApiError, TopicPartition
-from kcluster.cluster.timeout import ClusterTimeout
+from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import InvalidInput
 from kcluster.tools.chaos.checkers.client_hazards import (
     SINGLE_USES,

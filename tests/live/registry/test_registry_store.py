@@ -13,16 +13,16 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.client import Admin, Producer
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core import operations
 from kcluster.errors import ErrorCode
 from kcluster.registry import parsed_schemas
 from kcluster.registry.records import SchemaVersion, encode_record
 from kcluster.registry.store import STORE_MS, SchemaStore
-from kcluster.registry.topic import PARTITION, TOPIC, SchemasTopic, TopicPosition
+from kcluster.registry.topic import PARTITION, TOPIC, SchemasTopic, SchemasTopicPosition
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.request_fault import RequestFault
-from kcluster.wire.name_lookup import api_key
+from kcluster.wire.code_lookup import api_key
 from tests.support.live.clusters import LiveCluster
 from tests.support.registry.in_memory import ask, record
 
@@ -34,7 +34,7 @@ STRANGE = encode_record(SchemaVersion(subject="other", version=1, id=41, schema=
 
 @contextlib.contextmanager
 def registry(bootstrap: str, timeout_ms: int = STORE_MS) -> Iterator[Ask]:
-    with contextlib.closing(SchemaStore(lambda: Target(bootstrap), timeout_ms)) as store:
+    with contextlib.closing(SchemaStore(lambda: ConnectionTarget(bootstrap), timeout_ms)) as store:
         yield functools.partial(ask, store)
 
 
@@ -124,7 +124,7 @@ def test_a_write_that_arrives_after_a_later_decision_is_not_appended(
     one: Ask, admin: Admin
 ) -> None:
     register(one, "A")
-    late, at = SchemasTopic(), TopicPosition()
+    late, at = SchemasTopic(), SchemasTopicPosition()
     for _ in range(2):
         at = admin.do(late.read(at)).position
     assert register(one, "B") == {"id": 2}

@@ -127,10 +127,10 @@ def test_a_kill_from_the_screen_is_seen_in_leader_isr_and_lag(
             "the broker down, in the matrix",
         )
         await screen.until(
-            lambda: screen.app.page.partition().leader not in (victim, -1),  # type: ignore[union-attr]
+            lambda: screen.app.current_page.selected_partition().leader not in (victim, -1),  # type: ignore[union-attr]
             "another leader",
         )
-        partition = screen.app.page.partition()
+        partition = screen.app.current_page.selected_partition()
         assert partition is not None
         assert victim not in partition.isr
         await screen.until_seen("ISR", "ELECTION")

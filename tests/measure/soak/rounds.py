@@ -135,8 +135,8 @@ class Rounds:
         try:
             yield load
         finally:
-            load.finish()
-        report = load.check_replicas()
+            load.stop_and_drain()
+        report = load.check_and_report()
         if exit_code(report):
             found = {kind: each.examples[0] for kind, each in report.anomalies.items()}
             raise Broken(f"the load of {topic} is {report.verdict}: {found} {report.notes}")

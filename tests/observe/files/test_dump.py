@@ -270,8 +270,8 @@ def small_files() -> dict[str, bytes]:
     image.replay(r.ClusterCreated("cluster"))
     image.next_offset = 1
     return {
-        file_name(BASE, INDEX): index.encode(),
-        file_name(BASE, TIME_INDEX): times.encode(),
+        file_name(BASE, INDEX): index.encode_file(),
+        file_name(BASE, TIME_INDEX): times.encode_file(),
         file_name(BASE + 15, SNAPSHOT): producers.encode(),
         "leader-epoch-checkpoint": epochs.encode(),
         checkpoints.HIGH_WATERMARKS: checkpoints.format_offsets({TopicPartition("orders", 0): 115}),

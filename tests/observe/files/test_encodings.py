@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.cli.framework import defaults
+from kcluster.cli.framework import option_defaults
 from kcluster.errors import UsageError
 from kcluster.observe.files import encodings
 from kcluster.observe.files.encodings import BINARY, LineReader
@@ -140,7 +140,7 @@ TOML = '# Größe\n[up]\nbrokers = 5\nhost = "::1"\n'
 def test_config_files_are_read_in_all_these_encodings(tmp_path: Path, content: bytes) -> None:
     place = tmp_path / "kcluster.toml"
     place.write_bytes(content)
-    assert {key: value for key, (value, _) in defaults.read_values([place]).items()} == {
+    assert {key: value for key, (value, _) in option_defaults.read_values([place]).items()} == {
         ("up", "brokers"): 5,
         ("up", "host"): "::1",
     }
@@ -154,7 +154,7 @@ def test_characters_of_word_processors_are_named(tmp_path: Path) -> None:
     ):
         place.write_text(text, "utf-8")
         with pytest.raises(UsageError, match="is not valid TOML") as raised:
-            defaults.read_values([place])
+            option_defaults.read_values([place])
         assert raised.value.why.endswith(f"there is {odd}")
 
 
@@ -162,4 +162,4 @@ def test_a_config_file_in_a_legacy_code_page_is_refused_with_its_line(tmp_path: 
     place = tmp_path / "kcluster.toml"
     place.write_bytes(b"[up]\n" + TOML.encode("cp1252"))
     with pytest.raises(UsageError, match=r"kcluster\.toml: line 2 is not UTF-8"):
-        defaults.read_values([place])
+        option_defaults.read_values([place])

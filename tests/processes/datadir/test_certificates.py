@@ -17,7 +17,7 @@ from kcluster.processes.datadir import certificate_authority, certificates
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers, issue_for_client
 from kcluster.processes.network import listeners
 from kcluster.supervisor_client.find import ClusterFile
-from kcluster.supervisor_client.listeners import OtherListener
+from kcluster.supervisor_client.listeners import ExtraListener
 
 
 def hosts_in(directory: Path) -> list[object]:
@@ -68,7 +68,7 @@ def test_the_certificate_has_all_hosts_of_the_cluster(monkeypatch: pytest.Monkey
         "c",
         host="0.0.0.0",
         advertise="kafka",
-        listeners=[OtherListener("127.0.0.1", 29092, "broker.test")],
+        listeners=[ExtraListener("127.0.0.1", 29092, "broker.test")],
     )
     found = set(certificates.certificate_hosts(cluster))
     assert {"localhost", "::1", "192.0.2.7", "kafka", "broker.test"} < found

@@ -22,7 +22,7 @@ from kcluster.supervisor_client.find import (
     list_recorded_clusters,
     read_cluster,
 )
-from kcluster.supervisor_client.listeners import OtherListener
+from kcluster.supervisor_client.listeners import ExtraListener
 
 
 @pytest.fixture(autouse=True)
@@ -37,8 +37,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def start(name: str = "dev", directory: Path | None = None, **wanted: bool) -> Workdir:
     """Sets up the directory of a cluster with two brokers. No process is started."""
-    workdir = Workdir.claim(name, directory, **wanted)
-    workdir.set_up_brokers(2, None)
+    workdir = Workdir.lock_and_load(name, directory, **wanted)
+    workdir.assign_broker_ports(2, None)
     workdir.commit_start()
     return workdir
 
@@ -95,8 +95,8 @@ def test_a_copy_gets_its_own_ports_name_and_cluster_id(home: Path) -> None:
 
 def test_a_copy_gets_its_own_ports_on_all_listeners(home: Path) -> None:
     original = start()
-    original.cluster.listeners = [OtherListener("127.0.0.1", 41_500, "gate", 9092)]
-    original.set_up_brokers(2, None)
+    original.cluster.listeners = [ExtraListener("127.0.0.1", 41_500, "gate", 9092)]
+    original.assign_broker_ports(2, None)
     original.commit_start()
     shutil.copytree(home / "dev", home / "copy")
     copy = start("copy")
@@ -291,7 +291,7 @@ def test_a_refused_start_of_a_new_cluster_leaves_nothing(home: Path, tmp_path: P
     home.mkdir()
     (tmp_path / "mine").mkdir()
     for directory in (None, tmp_path / "some" / "where", tmp_path / "mine"):
-        Workdir.claim("dev", directory).abort_start()
+        Workdir.lock_and_load("dev", directory).abort_start()
         late = start("dev", directory)
         late.data_dir(1).mkdir()
         late.roll_back_start()
@@ -310,9 +310,9 @@ def test_a_refused_start_keeps_topics_that_a_client_has_created(home: Path) -> N
 
 def test_a_refused_start_does_not_change_an_existing_cluster(home: Path) -> None:
     before = stopped()
-    late = Workdir.claim("dev")
+    late = Workdir.lock_and_load("dev")
     late.cluster.options = {"num.partitions": "7"}
-    late.set_up_brokers(2, None)
+    late.assign_broker_ports(2, None)
     late.commit_start()
     late.next_incarnation()
     late.roll_back_start()
@@ -326,5 +326,5 @@ def test_a_damaged_cluster_file_does_not_delete_data(home: Path) -> None:
     stopped()
     (home / "dev" / "cluster.json").write_text("{")
     with pytest.raises(UsageError, match="damaged"):
-        Workdir.claim("dev")
+        Workdir.lock_and_load("dev")
     assert (home / "dev" / "broker-1" / "orders-0").is_dir()

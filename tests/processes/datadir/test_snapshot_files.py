@@ -178,7 +178,7 @@ def test_only_the_owner_can_read_copies_of_the_metadata_log(cluster: Path) -> No
     restore(cluster, snapshot)
     assert modes(cluster) == private
     (cluster / "snapshots/before/coordinator").chmod(0o755)
-    files.recover_snapshots(cluster)
+    files.finish_interrupted_restore(cluster)
     assert modes(cluster / "snapshots/before") == private
 
 
@@ -218,7 +218,7 @@ def test_an_interrupted_restore_is_finished_or_has_no_effect(
             patched.setattr(Path, "rename", interrupted)
             with contextlib.suppress(KeyboardInterrupt):
                 files.commit_restore(cluster, snapshot)
-        files.recover_snapshots(cluster)
+        files.finish_interrupted_restore(cluster)
         outcomes.append(is_restored(cluster))
         assert (cluster / "coordinator" / METADATA).is_dir()
         assert [path.name for path in (cluster / "snapshots").iterdir()] == ["before"]

@@ -28,7 +28,7 @@ def base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def start(name: str = "test") -> Workdir:
-    workdir = Workdir.claim(name, is_ephemeral=True, in_memory=True)
+    workdir = Workdir.lock_and_load(name, is_ephemeral=True, in_memory=True)
     workdir.commit_start()
     return workdir
 

@@ -8,25 +8,25 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.token_keys import SETTING, TokenKeys
+from kcluster.processes.datadir.token_keys import SETTING, JwksFile
 from tests.support.core.sasl.token_maker import key_set
 
 
 def test_changed_keys_are_read_and_unreadable_ones_leave_the_earlier(tmp_path: Path) -> None:
     path, warnings = tmp_path / "my keys.json", list[str]()
     path.write_bytes(key_set(kid="first"))
-    keys = TokenKeys(path.as_uri(), warnings.append)
+    keys = JwksFile(path.as_uri(), warnings.append)
 
     def after(data: bytes, at_s: int) -> list[str | None]:
         path.write_bytes(data)
         os.utime(path, (at_s, at_s))
-        return [key.id for key in keys.read()]
+        return [key.id for key in keys.current_keys()]
 
     assert after(key_set(kid="second"), 1) == ["second"]
     assert after(b"{}", 2) == ["second"]
     path.unlink()
-    assert keys.read() == keys.read()
-    assert keys.read()[0].id == "second"
+    assert keys.current_keys() == keys.current_keys()
+    assert keys.current_keys()[0].id == "second"
     assert len(warnings) == 2
     assert after(key_set(kid="third"), 3) == ["third"]
 
@@ -36,8 +36,8 @@ def test_changed_keys_are_read_and_unreadable_ones_leave_the_earlier(tmp_path: P
 )
 def test_anything_but_a_readable_file_is_refused(url: str) -> None:
     with pytest.raises(UsageError, match=SETTING):
-        TokenKeys(url, print)
+        JwksFile(url, print)
 
 
 def test_without_a_file_there_are_no_keys() -> None:
-    assert TokenKeys("", print).read() == ()
+    assert JwksFile("", print).current_keys() == ()

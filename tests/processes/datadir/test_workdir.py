@@ -22,7 +22,7 @@ from kcluster.supervisor_client import find
 
 
 def claimed(name: str = "dev", **wanted: object) -> Workdir:
-    made = Workdir.claim(name, **wanted)  # type: ignore[arg-type]
+    made = Workdir.lock_and_load(name, **wanted)  # type: ignore[arg-type]
     made.commit_start()
     return made
 
@@ -41,17 +41,17 @@ def test_a_directory_is_held_by_one_supervisor_at_a_time(home: Path) -> None:
     first = claimed()
     assert w.lock_holder_pid(home / "dev") == os.getpid()
     with pytest.raises(UsageError, match=f"in use .pid {os.getpid()}"):
-        Workdir.claim("dev")
+        Workdir.lock_and_load("dev")
     first.release()
     assert w.lock_holder_pid(home / "dev") is None
-    Workdir.claim("dev").release()
+    Workdir.lock_and_load("dev").release()
 
 
 def test_a_cluster_in_another_directory_is_found_by_its_name(tmp_path: Path) -> None:
     claimed(directory=tmp_path / "elsewhere").release()
     assert w.cluster_directory("dev") == tmp_path / "elsewhere"
     assert find.list_clusters() == [("dev", tmp_path / "elsewhere")]
-    Workdir.claim("dev").release()  # and needs no --dir the next time
+    Workdir.lock_and_load("dev").release()  # and needs no --dir the next time
 
 
 def test_a_home_may_be_relative(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,22 +75,22 @@ def test_a_link_may_be_deleted_while_it_is_read(
 def test_a_cluster_cannot_have_a_second_directory(tmp_path: Path) -> None:
     claimed().release()
     with pytest.raises(UsageError, match="cluster dev is in"):
-        Workdir.claim("dev", tmp_path / "elsewhere")
+        Workdir.lock_and_load("dev", tmp_path / "elsewhere")
 
 
 def test_a_directory_with_other_files_is_refused(tmp_path: Path) -> None:
     (tmp_path / "photos").mkdir()
     (tmp_path / "photos" / "cat.jpg").touch()
     with pytest.raises(UsageError, match="not empty"):
-        Workdir.claim("dev", tmp_path / "photos")
+        Workdir.lock_and_load("dev", tmp_path / "photos")
 
 
 def test_a_start_that_was_killed_while_it_made_certificates_can_be_repeated(home: Path) -> None:
     (home / "dev" / "security").mkdir(parents=True)
     with pytest.raises(UsageError, match="not empty"):
-        Workdir.claim("dev")
+        Workdir.lock_and_load("dev")
     (home / "dev" / "lock").touch()
-    Workdir.claim("dev").abort_start()
+    Workdir.lock_and_load("dev").abort_start()
 
 
 def test_incarnations_rise_over_restarts(home: Path) -> None:
@@ -98,19 +98,19 @@ def test_incarnations_rise_over_restarts(home: Path) -> None:
     used = [first.next_incarnation() for _ in range(w.INCARNATION_BLOCK + 5)]
     assert used == sorted(set(used))
     os.close(first._lock_fd)  # as if the process was killed
-    assert Workdir.claim("dev").next_incarnation() > used[-1]
+    assert Workdir.lock_and_load("dev").next_incarnation() > used[-1]
 
 
 def test_ports_are_kept_and_the_next_cluster_takes_another_block() -> None:
     first = claimed()
-    first.set_up_brokers(3, None)
+    first.assign_broker_ports(3, None)
     ports = [broker.port for broker in first.cluster.brokers]
     first.release()
     second = claimed("other")
-    second.set_up_brokers(2, None)
+    second.assign_broker_ports(2, None)
     assert not set(ports) & {broker.port for broker in second.cluster.brokers}
-    again = Workdir.claim("dev")
-    again.set_up_brokers(3, None)
+    again = Workdir.lock_and_load("dev")
+    again.assign_broker_ports(3, None)
     assert [broker.port for broker in again.cluster.brokers] == ports
 
 
@@ -121,9 +121,9 @@ def test_the_error_for_a_port_in_use_names_the_process() -> None:
         taken.listen()
         port = taken.getsockname()[1]
         with pytest.raises(UsageError, match=f"port {port} is in use .pid {os.getpid()},") as error:
-            made.set_up_brokers(1, port)
+            made.assign_broker_ports(1, port)
         assert error.value.hint == "kcluster up --any-port"
-        made.set_up_brokers(1, port, is_any_port=True)
+        made.assign_broker_ports(1, port, is_any_port=True)
         [broker] = made.cluster.brokers
         assert broker.port != port
 
@@ -133,9 +133,9 @@ def test_any_port_keeps_a_requested_port_that_is_free() -> None:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
     made = claimed()
-    made.set_up_brokers(1, port, is_any_port=True)
+    made.assign_broker_ports(1, port, is_any_port=True)
     assert [broker.port for broker in made.cluster.brokers] == [port]
-    made.set_up_brokers(1, None, is_any_port=True)
+    made.assign_broker_ports(1, None, is_any_port=True)
     assert ([broker.port for broker in made.cluster.brokers], made.notes) == ([port], [])
 
 
@@ -144,7 +144,7 @@ def test_any_port_says_when_it_moves_the_ports_of_a_cluster() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         old = other.getsockname()[1]
         made.cluster.brokers = [find.BrokerEntry(1, old)]
-        made.set_up_brokers(1, None, is_any_port=True)
+        made.assign_broker_ports(1, None, is_any_port=True)
     new = made.cluster.brokers[0].port
     assert made.notes == [f"a port was in use, so the ports now begin at {new}, not {old}"]
 
@@ -174,7 +174,7 @@ def test_ports_that_another_cluster_has_reserved_are_not_used(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     made = claimed()
-    made.set_up_brokers(3, None)
+    made.assign_broker_ports(3, None)
     block = [broker.port for broker in made.cluster.brokers]
     made.release()
     tried = []
@@ -188,22 +188,22 @@ def test_ports_that_another_cluster_has_reserved_are_not_used(
     with another_cluster_keeps(block[1]):
         other = claimed("other")
         other.cluster.brokers = []
-        other.set_up_brokers(3, None, is_any_port=True)
+        other.assign_broker_ports(3, None, is_any_port=True)
         assert not set(block) & {broker.port for broker in other.cluster.brokers}
-        again = Workdir.claim("dev")
+        again = Workdir.lock_and_load("dev")
         with pytest.raises(UsageError, match=f"port {block[1]} belongs to another cluster"):
-            again.set_up_brokers(3, None)
+            again.assign_broker_ports(3, None)
         again.abort_start()
         assert block[1] not in tried, "a broker of that cluster could not listen meanwhile"
-    again = Workdir.claim("dev")
-    again.set_up_brokers(3, None)
+    again = Workdir.lock_and_load("dev")
+    again.assign_broker_ports(3, None)
     assert [broker.port for broker in again.cluster.brokers] == block
 
 
 @pytest.mark.extended
 def test_the_port_of_a_removed_broker_is_free_again(tmp_path: Path) -> None:
     made = claimed()
-    made.set_up_brokers(2, None)
+    made.assign_broker_ports(2, None)
     [first, second] = [broker.port for broker in made.cluster.brokers]
     made.remove_broker(2)
     with another_cluster_keeps(second):
@@ -214,12 +214,12 @@ def test_the_port_of_a_removed_broker_is_free_again(tmp_path: Path) -> None:
 
 def test_a_start_can_add_brokers_but_not_remove_them() -> None:
     made = claimed()
-    made.set_up_brokers(2, None)
+    made.assign_broker_ports(2, None)
     ports = [broker.port for broker in made.cluster.brokers]
-    made.set_up_brokers(3, None)
+    made.assign_broker_ports(3, None)
     assert [broker.port for broker in made.cluster.brokers][:2] == ports
     with pytest.raises(UsageError, match="has 3 brokers, not 2"):
-        made.set_up_brokers(2, None)
+        made.assign_broker_ports(2, None)
 
 
 def test_purge_deletes_only_files_of_the_cluster(tmp_path: Path) -> None:
@@ -233,33 +233,33 @@ def test_purge_deletes_only_files_of_the_cluster(tmp_path: Path) -> None:
 
 def test_the_id_of_a_removed_broker_is_not_used_again() -> None:
     made = claimed()
-    made.set_up_brokers(3, None)
+    made.assign_broker_ports(3, None)
     ports = {broker.id: broker.port for broker in made.cluster.brokers}
     made.data_dir(2).mkdir()
     (made.data_dir(2) / "recovery-point-offset-checkpoint").write_text("0\n0\n")
     made.remove_broker(2)
     assert not made.data_dir(2).exists()
     made.release()
-    again = Workdir.claim("dev")
-    again.set_up_brokers(2, None)
+    again = Workdir.lock_and_load("dev")
+    again.assign_broker_ports(2, None)
     assert {broker.id: broker.port for broker in again.cluster.brokers} == {
         1: ports[1],
         3: ports[3],
     }
-    again.set_up_brokers(3, None)
+    again.assign_broker_ports(3, None)
     assert [broker.id for broker in again.cluster.brokers] == [1, 3, 4]
 
 
 def test_a_restored_broker_has_its_old_port_beside_the_others() -> None:
     made = claimed()
-    made.set_up_brokers(3, None)
+    made.assign_broker_ports(3, None)
     saved = list(made.cluster.brokers)
     made.remove_broker(2)
     made.add_broker()
     made.restore_brokers(saved)
     assert made.cluster.brokers == saved
     made.remove_broker(2)
-    made.set_up_brokers(2, 21192)  # the cluster was started with --port meanwhile
+    made.assign_broker_ports(2, 21192)  # the cluster was started with --port meanwhile
     made.remove_broker(1)
     made.restore_brokers(saved)
     ports = [broker.port for broker in made.cluster.brokers]
@@ -272,7 +272,7 @@ def test_a_restored_broker_has_its_old_port_beside_the_others() -> None:
 
 def test_a_partition_that_was_set_aside_stays_when_its_broker_is_removed() -> None:
     made = claimed()
-    made.set_up_brokers(2, None)
+    made.assign_broker_ports(2, None)
     stray = made.data_dir(2) / "orders-0.abc-stray"
     stray.mkdir(parents=True)
     made.remove_broker(2)
@@ -281,13 +281,13 @@ def test_a_partition_that_was_set_aside_stays_when_its_broker_is_removed() -> No
 
 def test_fresh_deletes_the_cluster_but_keeps_its_directory_and_certificates(tmp_path: Path) -> None:
     made = claimed(directory=tmp_path / "data")
-    made.set_up_brokers(3, None)
-    made.save()
+    made.assign_broker_ports(3, None)
+    made.save_cluster_file()
     (tmp_path / "data" / "broker-1").mkdir()
     (made.security_dir / "passwords").mkdir(parents=True)
     (made.security_dir / "ca.pem").touch()
     made.release()
-    refused = Workdir.claim("dev", is_fresh=True)
+    refused = Workdir.lock_and_load("dev", is_fresh=True)
     refused.abort_start()
     assert (tmp_path / "data" / "broker-1").exists()
     again = claimed(is_fresh=True)
@@ -300,13 +300,13 @@ def test_a_damaged_cluster_file_is_an_error_and_not_a_new_cluster(home: Path) ->
     claimed().release()
     (home / "dev" / "cluster.json").write_text("{")
     with pytest.raises(UsageError, match="damaged"):
-        Workdir.claim("dev")
+        Workdir.lock_and_load("dev")
 
 
 @pytest.mark.parametrize("name", ["", "a/b", "..", "-x", "x" * 65])
 def test_a_name_that_could_be_a_path_is_refused(name: str) -> None:
     with pytest.raises(UsageError, match="invalid cluster name"):
-        Workdir.claim(name)
+        Workdir.lock_and_load(name)
 
 
 def test_how_a_broker_ended_follows_from_its_directory_and_the_boot_id(tmp_path: Path) -> None:
@@ -335,10 +335,10 @@ def test_where_the_boot_id_is_unknown_every_crash_may_have_lost_records(tmp_path
 
 def test_sockets_get_a_short_private_directory() -> None:
     made = claimed()
-    made.open_sockets()
+    made.create_socket_dir()
     path = Path(made.cluster.sockets)
     assert path.stat().st_mode & 0o777 == 0o700
-    assert len(made.endpoint(99, 2**31)) - len("ipc://") < 107
+    assert len(made.bus_endpoint(99, 2**31)) - len("ipc://") < 107
     made.release()
     assert not path.exists()
 
@@ -346,8 +346,8 @@ def test_sockets_get_a_short_private_directory() -> None:
 def test_a_directory_is_in_place_until_another_one_has_its_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made = Workdir.claim("dev", tmp_path / "data")
-    made.open_sockets()
+    made = Workdir.lock_and_load("dev", tmp_path / "data")
+    made.create_socket_dir()
     made.commit_start()
     assert made.is_at_original_path()
     with monkeypatch.context() as patched:
@@ -364,28 +364,28 @@ def test_a_directory_is_in_place_until_another_one_has_its_path(
 
 
 def test_brokers_are_spread_over_racks_and_keep_them(home: Path) -> None:
-    workdir = Workdir.claim("racked")
-    workdir.set_up_brokers(5, None, racks=["a", "b", "c"])
+    workdir = Workdir.lock_and_load("racked")
+    workdir.assign_broker_ports(5, None, racks=["a", "b", "c"])
     assert [broker.rack for broker in workdir.cluster.brokers] == ["a", "b", "c", "a", "b"]
-    workdir.set_up_brokers(6, None)
+    workdir.assign_broker_ports(6, None)
     assert [broker.rack for broker in workdir.cluster.brokers] == ["a", "b", "c", "a", "b", "c"]
     assert workdir.add_broker().rack == "a"
     assert workdir.add_broker("d").rack == "d"
-    workdir.set_up_brokers(8, None, racks=[])
+    workdir.assign_broker_ports(8, None, racks=[])
     assert {broker.rack for broker in workdir.cluster.brokers} == {""}
     workdir.abort_start()
 
 
 def test_broker_ids_begin_at_the_first_id_of_the_cluster(home: Path) -> None:
-    workdir = Workdir.claim("dev")
+    workdir = Workdir.lock_and_load("dev")
     workdir.cluster.first_id = 0
-    workdir.set_up_brokers(2, None)
+    workdir.assign_broker_ports(2, None)
     assert [broker.id for broker in workdir.cluster.brokers] == [0, 1]
     assert workdir.add_broker().id == 2
     workdir.remove_broker(0)
     workdir.release()
-    again = Workdir.claim("dev")
-    again.set_up_brokers(3, None)
+    again = Workdir.lock_and_load("dev")
+    again.assign_broker_ports(3, None)
     assert [broker.id for broker in again.cluster.brokers] == [1, 2, 3]
     assert again.cluster.first_id == 0
     again.release()
@@ -394,17 +394,17 @@ def test_broker_ids_begin_at_the_first_id_of_the_cluster(home: Path) -> None:
 def test_broker_ids_begin_at_1_by_default(home: Path) -> None:
     (home / "dev").mkdir(parents=True)
     (home / "dev" / "cluster.json").write_text('{"name":"dev"}')
-    workdir = Workdir.claim("dev")
-    workdir.set_up_brokers(2, None)
+    workdir = Workdir.lock_and_load("dev")
+    workdir.assign_broker_ports(2, None)
     assert [broker.id for broker in workdir.cluster.brokers] == [1, 2]
     workdir.release()
 
 
 def test_the_error_for_too_few_brokers_names_the_command_that_removes_one(home: Path) -> None:
     workdir = claimed()
-    workdir.set_up_brokers(4, None)
+    workdir.assign_broker_ports(4, None)
     with pytest.raises(UsageError, match="has 4 brokers, not 3") as refused:
-        workdir.set_up_brokers(3, None)
+        workdir.assign_broker_ports(3, None)
     assert "kcluster remove-broker 4 -c dev" in refused.value.hint
     workdir.release()
 
@@ -424,7 +424,7 @@ def test_a_cluster_in_another_directory_needs_no_data_home(unwritable_home: Path
     claimed(directory=directory).release()
     assert w.cluster_directory("dev") == directory
     assert find.list_clusters() == [("dev", directory)]
-    Workdir.claim("dev").purge()
+    Workdir.lock_and_load("dev").purge()
     assert find.list_clusters() == []
     ephemeral = claimed(is_ephemeral=True)
     assert w.cluster_directory("dev") == ephemeral.directory
@@ -434,7 +434,7 @@ def test_a_cluster_in_another_directory_needs_no_data_home(unwritable_home: Path
 
 def test_a_cluster_in_a_data_home_that_cannot_be_made_is_refused(unwritable_home: Path) -> None:
     with pytest.raises(UsageError, match=r"cannot use .*/file/home/dev") as refused:
-        Workdir.claim("dev")
+        Workdir.lock_and_load("dev")
     assert (refused.value.why, refused.value.hint) == ("Not a directory", "kcluster up --dir PATH")
 
 

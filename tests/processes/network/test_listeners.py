@@ -14,7 +14,7 @@ from kcluster.processes.network import listeners
 from kcluster.processes.network.listeners import BRIDGES, broker_binds, describe_remote_access
 from kcluster.processes.network.ports import port_problem
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
-from kcluster.supervisor_client.listeners import OtherListener
+from kcluster.supervisor_client.listeners import ExtraListener
 from kcluster.wire.bus.control import Up
 from kcluster.wire.security import Security
 
@@ -51,7 +51,7 @@ def test_brokers_listen_on_bridges_in_addition_to_the_hosts() -> None:
 
 
 def test_ports_of_another_listener_count_up_like_those_of_the_first() -> None:
-    other = OtherListener("192.0.2.5", 29092, "outside", 9092, first_port=19092)
+    other = ExtraListener("192.0.2.5", 29092, "outside", 9092, first_port=19092)
     cluster = ClusterFile("dev", listeners=[other])
     bind = broker_binds(cluster, 19094)[-1]
     assert (bind.host, bind.port) == ("192.0.2.5", 29094)
@@ -107,7 +107,7 @@ def test_the_error_for_a_foreign_address_lists_those_of_this_machine(
     [
         (ClusterFile("dev"), []),
         (ClusterFile("dev", host="127.0.0.1,127.0.0.2"), []),
-        (ClusterFile("dev", listeners=[OtherListener("127.0.0.1", 29092, "", 0, 19092)]), []),
+        (ClusterFile("dev", listeners=[ExtraListener("127.0.0.1", 29092, "", 0, 19092)]), []),
         (
             ClusterFile("dev", bridges=["172.17.0.1"]),
             ["from containers: 172.17.0.1:19092,172.17.0.1:19093",
@@ -128,7 +128,7 @@ def test_the_error_for_a_foreign_address_lists_those_of_this_machine(
              "authentication"],
         ),
         (
-            ClusterFile("dev", listeners=[OtherListener("127.0.0.1", 29092, "gate", 9092, 19092)]),
+            ClusterFile("dev", listeners=[ExtraListener("127.0.0.1", 29092, "gate", 9092, 19092)]),
             ["from where gate leads to this machine: gate:9092,gate:9093"],
         ),
     ],
@@ -172,7 +172,7 @@ def workdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir
     # Live tests start clusters on the usual ports meanwhile.
     monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 23092)
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
-    made = Workdir.claim("dev")
+    made = Workdir.lock_and_load("dev")
     yield made
     made.abort_start()
 
@@ -196,27 +196,27 @@ def test_ports_of_another_listener_stay_when_brokers_are_added_removed_or_moved(
     workdir: Workdir,
 ) -> None:
     port = free_port(8)
-    workdir.cluster.listeners = [OtherListener("127.0.0.1", port, "gate")]
-    workdir.set_up_brokers(3, None)
+    workdir.cluster.listeners = [ExtraListener("127.0.0.1", port, "gate")]
+    workdir.assign_broker_ports(3, None)
     assert other_ports(workdir) == [port, port + 1, port + 2]
     workdir.add_broker()
     assert other_ports(workdir) == [port, port + 1, port + 2, port + 3]
     workdir.remove_broker(1)
-    workdir.set_up_brokers(3, None)
+    workdir.assign_broker_ports(3, None)
     assert other_ports(workdir) == [port + 1, port + 2, port + 3]
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", workdir.cluster.brokers[0].port))
         taken.listen()
-        workdir.set_up_brokers(3, None, is_any_port=True)
+        workdir.assign_broker_ports(3, None, is_any_port=True)
     assert other_ports(workdir) == [port, port + 1, port + 2]
 
 
 def test_a_listener_on_the_ports_of_another_is_refused(workdir: Workdir) -> None:
-    workdir.set_up_brokers(2, None)
+    workdir.assign_broker_ports(2, None)
     taken = workdir.cluster.brokers[1].port
-    workdir.cluster.listeners = [OtherListener("127.0.0.1", taken, "gate")]
+    workdir.cluster.listeners = [ExtraListener("127.0.0.1", taken, "gate")]
     with pytest.raises(UsageError, match=f"{taken} to {taken + 1}") as refused:
-        workdir.set_up_brokers(2, None)
+        workdir.assign_broker_ports(2, None)
     assert refused.value.why.startswith(f"port {taken} belongs to another listener")
 
 
@@ -225,9 +225,9 @@ def test_the_error_names_a_port_of_another_listener_that_is_in_use(workdir: Work
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         port = taken.getsockname()[1]
-        workdir.cluster.listeners = [OtherListener("127.0.0.1", port, "gate")]
+        workdir.cluster.listeners = [ExtraListener("127.0.0.1", port, "gate")]
         with pytest.raises(UsageError, match=f"port {port} is in use") as refused:
-            workdir.set_up_brokers(1, None)
+            workdir.assign_broker_ports(1, None)
         assert refused.value.hint == "kcluster up --any-port"
-        workdir.set_up_brokers(1, None, is_any_port=True)
+        workdir.assign_broker_ports(1, None, is_any_port=True)
         assert other_ports(workdir) == [port + 10]

@@ -41,4 +41,4 @@ def test_faults_of_disks_are_refused_where_the_setting_is_off(command: c.Command
     assert isinstance(response, c.Refused)
     assert "-X fault.injection.enable=true" in response.hint
     supervisor.signal.assert_not_called()
-    supervisor.faults.begin.assert_not_called()
+    supervisor.faults.activate.assert_not_called()

@@ -44,7 +44,7 @@ def test_compactors_start_in_the_order_of_the_requests() -> None:
     async def story() -> None:
         line = Line(at_once=1)
         for id in (2, 1, 3, 2, 1):
-            line.compactors.request(id, 7, 1)
+            line.compactors.queue_job(id, 7, 1)
         assert line.begun == [2]
         for id in (2, 1, 3):
             await line.run_and_end(id)
@@ -58,10 +58,10 @@ def test_the_request_of_a_broker_that_ends_is_removed_from_the_queue() -> None:
     async def story() -> None:
         line = Line(at_once=1)
         for id in (1, 2, 3):
-            line.compactors.request(id, 7, 1)
+            line.compactors.queue_job(id, 7, 1)
         line.compactors.kill(2)
         await line.run_and_end(1)
-        line.compactors.request(2, 8, 1)
+        line.compactors.queue_job(2, 8, 1)
         assert line.begun == [1, 3]
         await line.run_and_end(3)
         await line.run_and_end(2)
@@ -74,7 +74,7 @@ def test_no_more_compactors_run_than_allowed() -> None:
     async def story() -> None:
         line = Line(at_once=2)
         for id in (1, 2, 3):
-            line.compactors.request(id, 7, 1)
+            line.compactors.queue_job(id, 7, 1)
         assert line.begun == [1, 2]
         await line.run_and_end(2)
         assert line.begun == [1, 2, 3]
@@ -87,9 +87,9 @@ def test_no_more_compactors_run_than_allowed() -> None:
 def test_a_repeated_request_gets_the_same_outcome() -> None:
     async def story() -> None:
         line = Line(at_once=1)
-        line.compactors.request(1, 7, 1)
+        line.compactors.queue_job(1, 7, 1)
         await line.run_and_end(1)
-        line.compactors.request(1, 7, 1)
+        line.compactors.queue_job(1, 7, 1)
         assert line.begun == [1]
         assert line.ended == [(1, 7, 1, -9), (1, 7, 1, -9)]
 

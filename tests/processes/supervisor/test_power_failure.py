@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync, Truncate
+from kcluster.core.turn import AppendToFile, DiskOperation, Rename, ReplaceFile, SyncFile, Truncate
 from kcluster.processes.servers.shutdown_marker import detect_restart_kind
-from kcluster.processes.supervisor.power_failure import lose_power
+from kcluster.processes.supervisor.power_failure import damage_unsynced_files
 from kcluster.world import platform
 from kcluster.world.disk import RealDisk
 from kcluster.world.faulty_disk import FaultyDisk
@@ -30,8 +30,8 @@ def run(directory: Path, *operations: DiskOperation, disk_type: Any = FaultyDisk
         assert disk.perform(operation) == 0
 
 
-def append(position: int, data: bytes, path: str = LOG) -> Append:
-    return Append(path, position, NOBODY, [data], len(data))
+def append(position: int, data: bytes, path: str = LOG) -> AppendToFile:
+    return AppendToFile(path, position, NOBODY, [data], len(data))
 
 
 def contents(tmp_path: Path, prepare: Callable[[Path], None], path: str = LOG) -> set[bytes]:
@@ -40,14 +40,14 @@ def contents(tmp_path: Path, prepare: Callable[[Path], None], path: str = LOG) -
     for seed in range(30):
         directory = tmp_path / str(seed)
         prepare(directory)
-        lose_power(directory, Random(seed))
+        damage_unsynced_files(directory, Random(seed))
         found.add((directory / path).read_bytes())
     return found
 
 
 def test_bytes_after_the_last_sync_may_be_lost_and_all_others_stay(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), Sync(LOG, 1), append(10_000, NEW))
+        run(directory, append(0, OLD), SyncFile(LOG, 1), append(10_000, NEW))
 
     found = contents(tmp_path, prepare)
     assert all(content.startswith(OLD) for content in found)
@@ -57,7 +57,7 @@ def test_bytes_after_the_last_sync_may_be_lost_and_all_others_stay(tmp_path: Pat
 
 def test_a_restart_of_the_process_makes_nothing_durable(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), Sync(LOG, 1), append(10_000, NEW))
+        run(directory, append(0, OLD), SyncFile(LOG, 1), append(10_000, NEW))
         run(directory, append(20_000, NEW))
 
     assert OLD in contents(tmp_path, prepare)
@@ -65,7 +65,7 @@ def test_a_restart_of_the_process_makes_nothing_durable(tmp_path: Path) -> None:
 
 def test_files_from_before_the_setting_stay(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), Replace("offsets", OLD), disk_type=RealDisk)
+        run(directory, append(0, OLD), ReplaceFile("offsets", OLD), disk_type=RealDisk)
         run(directory, append(10_000, NEW))
 
     found = contents(tmp_path, prepare)
@@ -76,7 +76,7 @@ def test_files_from_before_the_setting_stay(tmp_path: Path) -> None:
 
 def test_a_truncated_log_is_synced_only_up_to_there(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), Sync(LOG, 1), Truncate(LOG, 5_000), append(5_000, NEW))
+        run(directory, append(0, OLD), SyncFile(LOG, 1), Truncate(LOG, 5_000), append(5_000, NEW))
 
     found = contents(tmp_path, prepare)
     assert OLD[:5_000] in found
@@ -86,7 +86,11 @@ def test_a_truncated_log_is_synced_only_up_to_there(tmp_path: Path) -> None:
 @pytest.mark.parametrize("durable", [False, True])
 def test_a_replaced_file_may_be_empty_unless_it_was_synced(tmp_path: Path, durable: bool) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, Replace("offsets", OLD, not durable), Replace("offsets", NEW, durable))
+        run(
+            directory,
+            ReplaceFile("offsets", OLD, not durable),
+            ReplaceFile("offsets", NEW, durable),
+        )
 
     assert contents(tmp_path, prepare, "offsets") == ({NEW} if durable else {NEW, b""})
 
@@ -94,7 +98,7 @@ def test_a_replaced_file_may_be_empty_unless_it_was_synced(tmp_path: Path, durab
 def test_what_is_synced_stays_so_under_another_name(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
         run(directory, append(0, NEW))
-        run(directory, append(0, OLD, "new"), Sync("new", 1), Rename("new", LOG))
+        run(directory, append(0, OLD, "new"), SyncFile("new", 1), Rename("new", LOG))
 
     assert contents(tmp_path, prepare) == {OLD}
 
@@ -124,10 +128,10 @@ def test_a_power_failure_makes_the_next_start_lossy_and_the_rest_durable(tmp_pat
     run(tmp_path, append(0, OLD))
     assert detect_restart_kind(tmp_path, "this boot") == "lossy"
     (tmp_path / ".kcluster_boot_id").write_text("this boot")
-    assert lose_power(tmp_path, Random(3))
+    assert damage_unsynced_files(tmp_path, Random(3))
     left = (tmp_path / LOG).read_bytes()
     assert detect_restart_kind(tmp_path, "this boot") == "lossy"
-    assert lose_power(tmp_path, Random(4)) == []
+    assert damage_unsynced_files(tmp_path, Random(4)) == []
     assert (tmp_path / LOG).read_bytes() == left
 
 
@@ -137,7 +141,7 @@ def test_a_snapshot_that_shares_a_file_is_spared(tmp_path: Path) -> None:
         run(directory, append(0, OLD))
         shared = tmp_path / f"{seed}.snapshot"
         shared.hardlink_to(directory / LOG)
-        lose_power(directory, Random(seed))
+        damage_unsynced_files(directory, Random(seed))
         assert shared.read_bytes() == OLD
 
 

@@ -44,7 +44,7 @@ def test_whether_a_process_is_restarted_depends_on_policy_and_cause(
     process.commanded_end = commanded_end
     assert (process.record_exit(status, policy, 10, 10) is not None) == comes_back
     assert process.state == state
-    assert not process.has_process
+    assert not process.has_pid
 
 
 @pytest.mark.parametrize(

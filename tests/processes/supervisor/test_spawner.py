@@ -114,7 +114,7 @@ def test_a_guard_that_cannot_be_forked_is_a_new_interpreter(
 
     async def run() -> int:
         spawner = Spawner.with_zygote(["tests.support.processes.toy"], is_portable=True)
-        await spawner.start(workdir.log_path(SUPERVISOR))
+        await spawner.connect_to_zygote(workdir.log_path(SUPERVISOR))
         supervisor = Supervisor(workdir, spawner, asyncio.get_running_loop())
         await supervisor.up(20_000)
         parents = {psutil.Process(each.pid).ppid() for each in supervisor.processes.values()}

@@ -18,9 +18,9 @@ from kcluster.wire.bus.control import Up
 
 WRITER = """
 import os, sys
-from kcluster.processes.supervisor.startup import StarterChannel
+from kcluster.processes.supervisor.startup import ParentChannel
 from kcluster.wire.bus.control import Progress
-starter = StarterChannel()
+starter = ParentChannel()
 for _ in range(5_000):
     starter.write(Progress("ready", 1))
 print("goes on", file=sys.stderr)
@@ -54,7 +54,7 @@ def test_a_port_that_is_taken_while_certificates_are_made_is_not_used(
             stack.enter_context(socket.create_server(("127.0.0.1", first)))
 
         monkeypatch.setattr(certificates, "ensure_certificate", prepare)
-        workdir = startup._claim_and_configure(Up("dev", has_tls=True))
+        workdir = startup._lock_dir_and_configure(Up("dev", has_tls=True))
         stack.callback(workdir.release)
         assert workdir.cluster.brokers[0].port > first
 

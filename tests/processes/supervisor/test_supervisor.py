@@ -339,7 +339,7 @@ def test_a_start_waits_beyond_its_timeout_while_log_recovery_makes_progress(
     told = [line for line in cluster.lines if isinstance(line, c.Progress)]
     shares = [(each.done_bytes, each.total_bytes) for each in told if each.event == "recovering"]
     assert shares == [(done, 10) for done in range(1, 11)]
-    heard: list[c.BrokerRecovery] = []
+    heard: list[c.BrokerRecoveryProgress] = []
     with cluster.control() as control:
         control.on_working = lambda working: heard.extend(working.recoveries)
         control.run_command(c.Restart([1], timeout_ms=500))

@@ -187,9 +187,7 @@ def test_a_stored_schema_with_an_invalid_default_can_be_read_and_corrected() -> 
     text = json.dumps(record(field("string", default=None)))
     stored = parse(SchemaType.AVRO, text, {}, is_stored=True)
     assert stored.decode(b"\2x") == {"a": "x"}
-    assert (
-        schema(record(field(["null", "string"], default=None))).read_incompatibilities(stored) == []
-    )
+    assert schema(record(field(["null", "string"], default=None))).why_cannot_read(stored) == []
 
 
 @pytest.mark.extended
@@ -229,8 +227,8 @@ def test_deep_and_exponential_schemas_are_refused() -> None:
 def test_a_change_is_compatible_as_in_java(
     reader: object, writer: object, is_backward: bool, is_forward: bool
 ) -> None:
-    assert (not schema(reader).read_incompatibilities(schema(writer))) == is_backward
-    assert (not schema(writer).read_incompatibilities(schema(reader))) == is_forward
+    assert (not schema(reader).why_cannot_read(schema(writer))) == is_backward
+    assert (not schema(writer).why_cannot_read(schema(reader))) == is_forward
 
 
 def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
@@ -238,7 +236,7 @@ def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
     order = record(field(["null", array("Item")], "items"), name="Order")
     old = schema(order, item=schema(record(field("long", "price"), name="Item")))
     new = schema(order, item=schema(record(field("int", "price"), field("int"), name="Item")))
-    assert new.read_incompatibilities(old) == [
+    assert new.why_cannot_read(old) == [
         "Order.items[].price: the reader's int cannot read the writer's long",
         "Order.items[].a: the reader's field has no default, and the writer lacks it",
     ]
@@ -246,8 +244,8 @@ def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
 
 def test_shared_definitions_are_compared_once() -> None:
     narrow, wide = schema(doubling("int", 60)), schema(doubling("long", 60))
-    assert wide.read_incompatibilities(narrow) == []
-    assert len(narrow.read_incompatibilities(wide)) == 100
+    assert wide.why_cannot_read(narrow) == []
+    assert len(narrow.why_cannot_read(wide)) == 100
 
 
 def test_a_comparison_that_goes_too_deep_says_so() -> None:
@@ -255,7 +253,7 @@ def test_a_comparison_that_goes_too_deep_says_so() -> None:
     for n in range(120):
         tree = record(field(f"T{n}"), name=f"T{n + 1}")
         links = schema(tree, last=links[0]), schema(tree, last=links[1])
-    assert "too complex" in links[0].read_incompatibilities(links[1])[0]
+    assert "too complex" in links[0].why_cannot_read(links[1])[0]
 
 
 # Values

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.registry.formats import json_comparison
+from kcluster.registry.formats import json_compatibility
 from kcluster.registry.formats.json_schema import JsonSchema
 from kcluster.registry.formats.schema import InvalidSchema, InvalidValue, Schema, SchemaType, parse
 
@@ -112,7 +112,7 @@ def test_a_ref_finds_its_target(source: Any) -> None:
     text = schema({"$id": "urn:text", **TEXT})
     parts = schema({"definitions": {"a": {"$ref": "other.json"}}}, {"other.json": text})
     found = schema(source, {"text.json": text, "parts.json": parts})
-    assert found.read_incompatibilities(schema(record(x=TEXT))) == []
+    assert found.why_cannot_read(schema(record(x=TEXT))) == []
     with pytest.raises(InvalidValue, match="at /x, 1 is not of type 'string'"):
         found.encode({"x": 1})
 
@@ -170,9 +170,9 @@ WIDER = [
 
 @pytest.mark.parametrize(("narrow", "wide", "place"), WIDER)
 def test_only_the_wider_schema_reads_the_other(narrow: Any, wide: Any, place: str) -> None:
-    assert schema(wide).read_incompatibilities(schema(narrow)) == []
-    assert schema(narrow).read_incompatibilities(schema(narrow)) == []
-    reasons = schema(narrow).read_incompatibilities(schema(wide))
+    assert schema(wide).why_cannot_read(schema(narrow)) == []
+    assert schema(narrow).why_cannot_read(schema(narrow)) == []
+    reasons = schema(narrow).why_cannot_read(schema(wide))
     assert any(reason.startswith(place) for reason in reasons), reasons
 
 
@@ -186,7 +186,7 @@ def test_every_incompatibility_has_a_reason() -> None:
         city=TEXT,
         zone={**TEXT, "default": ""},
     )
-    assert schema(reader).read_incompatibilities(schema(writer)) == [
+    assert schema(reader).why_cannot_read(schema(writer)) == [
         "#/properties/city: the reader requires this property and has no default for it",
         "#/properties/note: the writer has this property, and the reader does not allow it",
         "#/properties/id: the reader has the type integer, the writer the type number",
@@ -199,7 +199,7 @@ def test_a_required_property_added_to_a_reference_is_found_as_redpanda_29611_ask
         schema(record(to={"$ref": "address.json"}), {"address.json": schema(address)})
         for address in (record(CLOSED), record(CLOSED, {"required": ["city"]}, city=TEXT))
     )
-    (reason,) = reader.read_incompatibilities(writer)
+    (reason,) = reader.why_cannot_read(writer)
     assert reason.startswith("address.json#/properties/city: the reader requires")
 
 
@@ -208,7 +208,7 @@ def test_a_pair_that_was_assumed_compatible_in_a_circle_is_compared_again() -> N
         definitions = {"a": record(b=to("b"), leaf=leaf), "b": record(a=to("a"))}
         return {"definitions": definitions, **record(x={"anyOf": [to("a"), {}]}, y=to("b"))}
 
-    assert schema(source(WHOLE)).read_incompatibilities(schema(source(NUMBER)))
+    assert schema(source(WHOLE)).why_cannot_read(schema(source(NUMBER)))
 
 
 @pytest.mark.extended
@@ -216,17 +216,17 @@ def test_a_pair_that_was_assumed_compatible_in_a_circle_is_compared_again() -> N
     "link", [lambda n: record(a=n, b=n), lambda n: {"anyOf": [record(a=n), NULL]}]
 )
 def test_long_chains_of_shared_definitions_take_few_steps(link: Any, monkeypatch: Any) -> None:
-    monkeypatch.setattr(json_comparison, "STEPS_MAX", 100 * 1100)
+    monkeypatch.setattr(json_compatibility, "STEPS_MAX", 100 * 1100)
     narrow, wide = (schema(chain(1100, link, end)) for end in (WHOLE, NUMBER))
-    assert wide.read_incompatibilities(narrow) == []
-    assert "given up" not in narrow.read_incompatibilities(wide)[0]
+    assert wide.why_cannot_read(narrow) == []
+    assert "given up" not in narrow.why_cannot_read(wide)[0]
 
 
 def test_a_comparison_with_too_many_steps_is_given_up(monkeypatch: Any) -> None:
-    monkeypatch.setattr(json_comparison, "STEPS_MAX", 1000)
+    monkeypatch.setattr(json_compatibility, "STEPS_MAX", 1000)
     one, other = (schema({"oneOf": [{"const": n + k} for n in range(40)]}) for k in (0, 40))
-    assert one.read_incompatibilities(one) == []
-    assert one.read_incompatibilities(other) == [
+    assert one.why_cannot_read(one) == []
+    assert one.why_cannot_read(other) == [
         "#: the comparison of the schemas was given up after 1,000 steps"
     ]
 
@@ -235,7 +235,7 @@ def test_no_pattern_is_matched_by_backtracking_in_a_comparison() -> None:
     writer = schema(record(CLOSED, **{"a" * 100 + "!": TEXT}))
     for pattern, reason in {"^(a+)+$": "does not allow it", "^(?=(a+)+$)": "cannot tell"}.items():
         reader = schema(record(CLOSED, {"patternProperties": {pattern: TEXT}}))
-        assert reason in reader.read_incompatibilities(writer)[0]
+        assert reason in reader.why_cannot_read(writer)[0]
 
 
 def test_a_value_keeps_its_numbers_and_the_order_of_its_keys() -> None:
@@ -289,7 +289,7 @@ def test_a_validation_without_end_is_given_up(source: Any, monkeypatch: Any) -> 
 def test_only_encoding_imports_the_library() -> None:
     program = (
         "import sys; from kcluster.registry.formats.json_schema import JsonSchema\n"
-        "schema = JsonSchema('{}', {}); schema.read_incompatibilities(schema);"
+        "schema = JsonSchema('{}', {}); schema.why_cannot_read(schema);"
         " schema.decode(b'1')\n"
         "assert 'jsonschema' not in sys.modules"
     )
@@ -328,8 +328,8 @@ def test_a_mistake_counts_only_in_a_part_that_is_used(mistake: object) -> None:
     assert found.encode({"a": "x"}) == b'{"a":"x"}'
     with pytest.raises(InvalidValue, match="at /a"):
         found.encode({"a": 1})
-    assert not found.read_incompatibilities(schema(record(a=TEXT, b=TEXT)))
-    assert found.read_incompatibilities(schema(record(a=WHOLE, b=TEXT)))
+    assert not found.why_cannot_read(schema(record(a=TEXT, b=TEXT)))
+    assert found.why_cannot_read(schema(record(a=WHOLE, b=TEXT)))
     schema({"$ref": "p.json#/definitions/good"}, {"p.json": found})
     with pytest.raises(InvalidSchema):
         schema(record(parts, a={"items": to("bad")}))

@@ -119,7 +119,7 @@ def in_base64(descriptor: str) -> str:
 
 
 def descriptor_of(schema: Schema) -> FileDescriptorProto:
-    return FileDescriptorProto.FromString(base64.b64decode(schema.serialized()))
+    return FileDescriptorProto.FromString(base64.b64decode(schema.serialized_format_text()))
 
 
 @pytest.mark.extended
@@ -127,7 +127,7 @@ def descriptor_of(schema: Schema) -> FileDescriptorProto:
 def test_text_and_base64_give_the_same_canonical_text(text: str) -> None:
     """karapace 742"""
     assert proto(text).text == text
-    assert proto(proto(text).serialized()).text == text
+    assert proto(proto(text).serialized_format_text()).text == text
 
 
 def test_layout_comments_and_the_spelling_of_names_do_not_count() -> None:
@@ -173,7 +173,7 @@ def test_imports_come_from_references_and_stay_in_the_serialized_form() -> None:
     text = PROTO3 + 'import "shop.proto"; message A { shop.Order order = 1; }'
     schema = proto(text, shop=proto(SHOP))
     assert ProtobufSchema.reference_names(text) == ["shop.proto"]
-    assert ProtobufSchema.reference_names(schema.serialized()) == ["shop.proto"]
+    assert ProtobufSchema.reference_names(schema.serialized_format_text()) == ["shop.proto"]
     assert descriptor_of(schema).message_type[0].field[0].type_name == ".shop.Order"
     assert schema.encode({"order": {"price": {"units": 1}}}) == b"\0\n\4*\2\x10\1"
 
@@ -185,7 +185,7 @@ def test_the_files_of_features_need_no_reference() -> None:
     text = f'edition = "2023"; {"".join(imports)} {option} message A {{ int32 a = 1; }}'
     assert ProtobufSchema.reference_names(text) == []
     assert proto(text).encode({"a": 1}) == b"\0\x08\1"
-    assert proto(proto(text).serialized()).text == proto(text).text
+    assert proto(proto(text).serialized_format_text()).text == proto(text).text
 
 
 @pytest.mark.extended
@@ -200,7 +200,7 @@ def test_the_name_of_an_enum_value_is_local_to_its_enum() -> None:
         enum Ours { NONE = 0; A = 1; }"""  # fmt: skip
     schema = proto(text, other=other)
     assert "kcluster" not in schema.text + schema.normalized() + str(descriptor_of(schema))
-    assert proto(schema.serialized(), other=other).text == schema.text
+    assert proto(schema.serialized_format_text(), other=other).text == schema.text
     value = {"color": "NONE", "size": "NONE", "sizes": {"a": "BIG"}, "ours": "A", "BIG": 0}
     assert schema.encode(value) == b"\0\x10\1\x1a\5\n\1a\x10\2\x20\1"
     assert schema.decode(schema.encode(value)) == value
@@ -304,22 +304,20 @@ def test_a_change_is_judged_as_confluents_registry_does(number: int) -> None:
         proto("".join(f"message M{n} {{ {row[side]} }}" for n, row in enumerate(CHANGES)))
         for side in (0, 1)
     )
-    found = [
-        each for each in reader.read_incompatibilities(writer) if each.startswith(f"M{number}.")
-    ]
+    found = [each for each in reader.why_cannot_read(writer) if each.startswith(f"M{number}.")]
     code = CHANGES[number][2]
     assert [each.split()[-1] for each in found] == [f"({code})"] * bool(code)
 
 
 def test_another_package_is_incompatible() -> None:
-    assert "(PACKAGE_CHANGED)" in proto(SHOP).read_incompatibilities(proto(EDITION))[0]
+    assert "(PACKAGE_CHANGED)" in proto(SHOP).why_cannot_read(proto(EDITION))[0]
 
 
 def test_a_required_field_that_a_reference_adds_is_found() -> None:
     """redpanda 29611"""
     text = PROTO3 + '\nimport "a.proto";\n\nmessage B {\n  A a = 1;\n}\n'
     writer, reader = proto(text, a=proto("message A {}")), proto(text, a=proto(EDITION))
-    assert reader.read_incompatibilities(writer) == [
+    assert reader.why_cannot_read(writer) == [
         "A.a (field 1): the reader requires this field, which the writer lacks "
         "(REQUIRED_FIELD_ADDED)"
     ]
@@ -329,7 +327,7 @@ def test_a_required_field_that_a_reference_adds_is_found() -> None:
 def test_a_long_circle_of_shared_types_is_compared_without_recursion() -> None:
     uses = "message M{0} {{ M{1} a = 1; M{1} b = 2; }}"
     schema = proto(PROTO3 + "".join(uses.format(n, (n + 1) % 1100) for n in range(1100)))
-    assert schema.read_incompatibilities(schema) == []
+    assert schema.why_cannot_read(schema) == []
 
 
 def test_a_value_survives_encoding_and_decoding() -> None:
@@ -346,7 +344,7 @@ def test_a_value_survives_encoding_and_decoding() -> None:
 
 
 def test_the_message_type_comes_from_its_name_or_from_earlier_data() -> None:
-    schema = proto(proto(SHOP).serialized())
+    schema = proto(proto(SHOP).serialized_format_text())
     data = schema.encode({"count": 1}, message="shop.Item.Part")
     assert data == b"\4\2\0\x08\1"
     assert schema.encode({"count": 2}, original=data) == b"\4\2\0\x08\2"
@@ -418,7 +416,7 @@ def test_the_outline_tells_versions_apart_but_not_the_forms_of_one() -> None:
         assert outline(text) == outline(proto(text).normalized()) != outline(text + ONE)
     assert outline(SEAL + TAGS) == outline(f"{ENTRIES} {ENTRY} {SEAL} // int32 old = 2;")
     assert outline("int32 a = 0x1 [(b).c = 1, (d) = 2, default = 1e999];") == "a"
-    assert outline(proto(SHOP).serialized()) == ""
+    assert outline(proto(SHOP).serialized_format_text()) == ""
 
 
 def test_the_outermost_messages_are_the_named_types() -> None:
@@ -451,9 +449,9 @@ enum Size {
 
 
 def test_what_only_confluents_parser_accepts_is_stored_as_it_is() -> None:
-    assert proto(LENIENT).text == proto(proto(LENIENT).serialized()).text == LENIENT
-    assert b"kcluster" not in base64.b64decode(proto(LENIENT).serialized())
-    assert proto(LENIENT).read_incompatibilities(proto(LENIENT)) == []
+    assert proto(LENIENT).text == proto(proto(LENIENT).serialized_format_text()).text == LENIENT
+    assert b"kcluster" not in base64.b64decode(proto(LENIENT).serialized_format_text())
+    assert proto(LENIENT).why_cannot_read(proto(LENIENT)) == []
     with pytest.raises(InvalidSchema, match="at least one value"):
         proto(LENIENT + "enum Empty {}")
 

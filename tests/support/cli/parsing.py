@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from kcluster.cli.framework import loader, parameters
+from kcluster.cli.framework import command_loader, parameters
 from kcluster.cli.framework.traits import traits_of
 
 
@@ -18,7 +18,7 @@ def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]
         yield from commands(below, (*path, name))
 
 
-ROOT: Any = loader.load_commands()
+ROOT: Any = command_loader.load_commands()
 
 ALL = sorted(commands(ROOT))
 

@@ -32,7 +32,7 @@ class FakeTransport:
         """Have the broker respond to a frame. Returns the API, and the size of the response."""
         header, position = parse_request_header(memoryview(frame)[4:])
         api, version = APIS[header.api_key], header.api_version
-        request = decode(api.request, frame[4:], version, position)
+        request = decode(api.request_class, frame[4:], version, position)
         if (response := self.respond(broker, api.name, version, request)) is None:
             return api.name, 0
         body = encode_parts(response, version)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.wire.records.batches import Record
 from tests.support.client_core.fake_cluster import FakeCluster
 
@@ -20,7 +20,9 @@ def filled(partitions: int = 1, batches: int = 10, seed: int = 0) -> FakeCluster
 
 
 def consumer(**settings: int) -> ConsumerCore:
-    return ConsumerCore(Exchange([1, 2, 3], Timeouts(topic_ms=500)), ConsumerSettings(**settings))
+    return ConsumerCore(
+        BrokerExchange([1, 2, 3], Timeouts(topic_ms=500)), ConsumerSettings(**settings)
+    )
 
 
 def read(cluster: FakeCluster, core: ConsumerCore, steps: int = 2000) -> list[int]:
@@ -28,7 +30,7 @@ def read(cluster: FakeCluster, core: ConsumerCore, steps: int = 2000) -> list[in
     out: list[int] = []
     for _ in range(steps):
         cluster.step(core)
-        out += [consumed.record.offset for consumed in core.take()]
+        out += [consumed.record.offset for consumed in core.take_records()]
         if not core.has_records and (core.problems or core.is_at_end()):
             return out
     raise AssertionError("the consumer never came to the end")

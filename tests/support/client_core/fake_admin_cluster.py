@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from kcluster.client_core.admin import AdminCore, Operation, PendingOperation
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import create_topics, find_coordinator
 from tests.support.client_core.fake_cluster import BROKERS, FakeCluster
@@ -45,7 +45,7 @@ class FakeAdminCluster(FakeCluster):
 
 
 def run(cluster: FakeCluster, operation: Operation[Any], timeout_ms: int = 5_000) -> Any:
-    core = AdminCore(Exchange(list(BROKERS), Timeouts(request_ms=500)))
+    core = AdminCore(BrokerExchange(list(BROKERS), Timeouts(request_ms=500)))
     running: PendingOperation[Any] = core.start(operation, cluster.now_ms, timeout_ms)
     for _ in range(10_000):
         if running.is_done:

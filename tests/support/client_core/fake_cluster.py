@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.exchange import Exchange, OutgoingRequest, broker_of_connection
+from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import fetch, init_producer_id, list_offsets, metadata, produce
@@ -127,7 +127,7 @@ class FakeCluster:
                 log.leader = self.chance.choice([id for id in BROKERS if id not in self.down])
                 log.leader_epoch += 1
 
-    def carry(self, exchange: Exchange) -> None:
+    def carry(self, exchange: BrokerExchange) -> None:
         """Deliver all requests that wait to be sent, and their responses."""
         outgoing, exchange.outgoing = exchange.outgoing, []
         for each in outgoing:
@@ -142,7 +142,7 @@ class FakeCluster:
         self.now_ms = max(self.now_ms + 1, deadline if deadline is not None else 0)
         core.tick(self.now_ms)
 
-    def _serve(self, exchange: Exchange, each: OutgoingRequest) -> None:
+    def _serve(self, exchange: BrokerExchange, each: OutgoingRequest) -> None:
         self.asked.append(each)
         if broker_of_connection(each.broker_id) in self.paused:
             return

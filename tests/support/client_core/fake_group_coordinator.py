@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.exchange import Exchange, OutgoingRequest, broker_of_connection
+from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import find_coordinator as fc
@@ -36,7 +36,7 @@ COORDINATED = (
 
 @dataclass
 class Waiting:
-    exchange: Exchange
+    exchange: BrokerExchange
     asked: OutgoingRequest
     since_ms: int
 
@@ -96,7 +96,7 @@ class FakeGroupCoordinator(FakeCluster):
             unknown = ErrorCode.UNKNOWN_MEMBER_ID
             self._answer(member.joining, jg.JoinGroupResponse(error_code=unknown))
 
-    def _serve(self, exchange: Exchange, each: OutgoingRequest) -> None:
+    def _serve(self, exchange: BrokerExchange, each: OutgoingRequest) -> None:
         if not isinstance(each.request, (*COORDINATED, fc.FindCoordinatorRequest)):
             super()._serve(exchange, each)
             return

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from kcluster.client_core.assignors import RANGE
 from kcluster.client_core.classic_membership import MembershipSettings
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, OffsetSpec
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.group_consumer import GroupConsumerCore
 from kcluster.wire.records.batches import Record
 from tests.support.client_core.fake_group_coordinator import FakeGroupCoordinator
@@ -32,7 +32,7 @@ def member(
     assignor: str = RANGE, start: OffsetSpec = START, topics: str = "orders", **settings: object
 ) -> GroupConsumerCore:
     return GroupConsumerCore(
-        Exchange([1, 2, 3], Timeouts(request_ms=2000, topic_ms=500)),
+        BrokerExchange([1, 2, 3], Timeouts(request_ms=2000, topic_ms=500)),
         "counts",
         topics.split(),
         start,
@@ -54,8 +54,8 @@ def step_until(
             return
         cluster.step_all(cores)
         for core in cores:
-            core.record_poll(cluster.now_ms)
-            taken = core.take()
+            core.reset_poll_timer(cluster.now_ms)
+            taken = core.take_records()
             core.mark_processed(taken)
             if got is not None:
                 got += taken

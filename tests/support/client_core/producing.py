@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import random
 
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.producer import Delivery, ProducerCore, ProducerSettings
 from tests.support.client_core.fake_cluster import FakeCluster
 
 
 def producer(cluster: FakeCluster, seed: int = 1, **settings: object) -> ProducerCore:
-    exchange = Exchange([1, 2, 3], Timeouts(topic_ms=500))
+    exchange = BrokerExchange([1, 2, 3], Timeouts(topic_ms=500))
     return ProducerCore(exchange, ProducerSettings(**settings), random.Random(seed))
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.exchange import Exchange, Timeouts
+from kcluster.client_core.exchange import BrokerExchange, Timeouts
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
@@ -21,14 +21,16 @@ class Producer:
         settings = {"transactional_id": "billing", **settings}
         self.cluster = cluster
         self.core = ProducerCore(
-            Exchange([1, 2, 3], Timeouts(topic_ms=500)), ProducerSettings(**settings), Random(1)
+            BrokerExchange([1, 2, 3], Timeouts(topic_ms=500)),
+            ProducerSettings(**settings),
+            Random(1),
         )
         assert self.core.transactions is not None
         self.transactions: ProducerTransactions = self.core.transactions
 
     def begin(self) -> None:
         self.core.tick(self.cluster.now_ms)
-        while not self.transactions.is_ready:
+        while not self.transactions.can_begin:
             if self.transactions.problem is not None:
                 raise self.transactions.problem
             self.cluster.step(self.core)
@@ -47,7 +49,7 @@ class Producer:
         """Commit this offset of orders-0 for the group `counts`."""
         self.transactions.send_offsets(ConsumerGroupMetadata("counts"), {ORDERS: offset})
         self.core.flush(self.cluster.now_ms)
-        while not self.transactions.has_sent_offsets:
+        while not self.transactions.is_send_offsets_done:
             self.cluster.step(self.core)
 
     def commit(self) -> None:

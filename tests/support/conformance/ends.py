@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Protocol
 
-from kcluster.core.turn import DiskOperation, MessageReceived, Send, Timer
+from kcluster.core.turn import DiskOperation, MessageReceived, OutgoingMessage, Timer
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.network import EncodedMessage, SimNetwork
 from kcluster.sim.scheduler import MS, Scheduler
@@ -26,7 +26,7 @@ class Ends(Protocol):
     received: dict[int, list[Any]]
     """The received events of each process."""
 
-    def send(self, source: int, sends: Sequence[Send]) -> None: ...
+    def send(self, source: int, sends: Sequence[OutgoingMessage]) -> None: ...
 
     def send_envelope(self, envelope: Envelope) -> None:
         """Send an envelope as the process and incarnation that it names, even an outdated one."""
@@ -71,7 +71,7 @@ class RealEnds:
         # Wait until both are connected. Otherwise, the connection of the real process 2 would
         # replace one that `send_envelope` opens in its name.
         for id in (2, SUPERVISOR):
-            self.send(id, [Send(1, Ack([]))])
+            self.send(id, [OutgoingMessage(1, Ack([]))])
         self.run_until(lambda: len(self.received[1]) == 2)
         self.received[1].clear()
 
@@ -79,7 +79,7 @@ class RealEnds:
         endpoint = self._buses[id].endpoint
         return ProcessState(id, incarnation, endpoint, 0, "running")
 
-    def send(self, source: int, sends: Sequence[Send]) -> None:
+    def send(self, source: int, sends: Sequence[OutgoingMessage]) -> None:
         self._worlds[source].send(sends)
         self._worlds[source].release_buffers()
 
@@ -96,12 +96,12 @@ class RealEnds:
         liar.update_peers(
             [ProcessState(envelope.target, envelope.target_epoch, target.endpoint, 0, "running")]
         )
-        liar.send([Send(envelope.target, envelope.message)])
+        liar.send([OutgoingMessage(envelope.target, envelope.message)])
 
     def announce(self, incarnation_of_2: int) -> None:
         told = Announce([self._state(1, 11), self._state(2, incarnation_of_2)])
         before = len(self.received[1])
-        self._buses[SUPERVISOR].send([Send(1, told)])
+        self._buses[SUPERVISOR].send([OutgoingMessage(1, told)])
         self.run_until(lambda: len(self.received[1]) > before)
 
     def perform(self, id: int, operation: DiskOperation) -> int:
@@ -156,12 +156,12 @@ class SimEnds:
             self._worlds[id].known = {1: 11, 2: 22}
 
     def _deliver(self, id: int, frames: EncodedMessage) -> bool:
-        event: MessageReceived | None = self._worlds[id].receive(frames)
+        event: MessageReceived | None = self._worlds[id].decode_unless_stale(frames)
         if event is not None:
             self.received[id].append(event)
         return True
 
-    def send(self, source: int, sends: Sequence[Send]) -> None:
+    def send(self, source: int, sends: Sequence[OutgoingMessage]) -> None:
         self._worlds[source].send(sends)
 
     def send_envelope(self, envelope: Envelope) -> None:
@@ -177,7 +177,7 @@ class SimEnds:
             ]
         )
         before = len(self.received[1])
-        self._worlds[SUPERVISOR].send([Send(1, message)])
+        self._worlds[SUPERVISOR].send([OutgoingMessage(1, message)])
         self.run_until(lambda: len(self.received[1]) > before)
 
     def perform(self, id: int, operation: DiskOperation) -> int:

@@ -8,9 +8,9 @@ from typing import Any, cast
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import partition_apis as q
-from kcluster.client_core.admin import AdminCore, Future, Operation, OperationStopped
+from kcluster.client_core.admin import AdminCore, Future, Operation, OperationError
 from kcluster.client_core.concurrent import Semaphore, run_concurrently
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import BrokerExchange
 from kcluster.client_core.partition_requests import EARLIEST, LATEST
 from kcluster.client_core.request_batcher import PRODUCE_BYTES, PartitionRequestBatcher
 from kcluster.errors import ErrorCode
@@ -28,7 +28,7 @@ from kcluster.wire.records.batches import (
     BatchBuilder,
     Record,
     build_batch,
-    check_crc,
+    has_valid_crc,
     patch_header,
     read_header,
     read_records,
@@ -132,7 +132,7 @@ class Log:
 
     def _produce(self, batch: bytearray) -> PartitionProduceResponse:
         header = read_header(batch)
-        assert check_crc(batch, 0, len(batch)) and header.attributes == header.compression
+        assert has_valid_crc(batch, 0, len(batch)) and header.attributes == header.compression
         assert [each.offset for each in read_records(batch)] == list(range(header.record_count))
         if len(batch) > self.bytes_max:
             return PartitionProduceResponse(error_code=ErrorCode.MESSAGE_TOO_LARGE)
@@ -152,7 +152,7 @@ Request = tuple[Log, q.PartitionApi, Any, Future[Any]]
 
 class _Cluster:
     now_ms = 0
-    pause = PartitionRequestBatcher.pause
+    retry_pause = PartitionRequestBatcher.retry_pause
     gives_up = True
     produce_bytes_max = PRODUCE_BYTES
 
@@ -167,9 +167,9 @@ class _Cluster:
     def topic_identity(self, _topic: str) -> bytes:
         return b"%d" % id(self._logs[0])
 
-    def ensure_same_topic(self, _topic: str) -> Operation[None]:
+    def check_topic_not_deleted(self, _topic: str) -> Operation[None]:
         if self._logs[0].is_created_again:
-            raise OperationStopped(f"the topic was deleted in {self.name}, and created again")
+            raise OperationError(f"the topic was deleted in {self.name}, and created again")
         yield from ()
 
 
@@ -180,7 +180,7 @@ class Process:
         self, sources: list[Log], targets: list[Log], task: TopicCopyTask | None = None
     ) -> None:
         self.asked: list[Request] = []
-        self._core = AdminCore(Exchange([1]))
+        self._core = AdminCore(BrokerExchange([1]))
         source = cast(PartitionRequestBatcher, _Cluster("the source", sources, self.asked))
         target = cast(PartitionRequestBatcher, _Cluster("the target", targets, self.asked))
         self._source, turns = source, Semaphore(TURNS)
@@ -235,4 +235,4 @@ class Process:
 
     def difference(self) -> str:
         found = self.result(self._start(PartitionComparison(self.copies[0]).run()))
-        return found.text if isinstance(found, OperationStopped) else ""
+        return found.text if isinstance(found, OperationError) else ""

@@ -102,7 +102,7 @@ class Client:
     def _response(self, key: int, version: int) -> Any:
         frame = self._read(*struct.unpack(">i", self._read(4)))
         _, position = parse_response_header(frame, key, version)
-        return decode(APIS[key].response, frame, version, position)
+        return decode(APIS[key].response_class, frame, version, position)
 
     def _sign_in(self, frame: bytes) -> None:
         self._socket.sendall(struct.pack(">i", len(frame)) + frame)
@@ -128,7 +128,7 @@ def requests(ids: dict[str, bytes]) -> Iterator[tuple[str, Message, int]]:
     """(API, request, version). Where they are allowed, they do no harm. `ids`: of TOPICS."""
     for name, version, fields in _requests(ids):
         [api] = [api for api in APIS.values() if api.name == name]
-        request: Any = msgspec.convert(fields, api.request)
+        request: Any = msgspec.convert(fields, api.request_class)
         if hasattr(request, "timeout_ms"):
             request.timeout_ms = 10_000
         if isinstance(request, ProduceRequest):

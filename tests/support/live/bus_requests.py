@@ -59,7 +59,7 @@ class KafkaConnection:
         answered, position = parse_response_header(body, api.key, version)
         if answered != correlation:
             raise RemoteProtocolError(f"{api.name}: answer {answered} to request {correlation}")
-        return decode(api.response, memoryview(body)[position:], version)
+        return decode(api.response_class, memoryview(body)[position:], version)
 
 
 def any_broker(

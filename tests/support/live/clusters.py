@@ -72,7 +72,7 @@ class LiveCluster:
 
     def _read_until_up(self) -> str:
         decoder = msgspec.json.Decoder(c.Line)
-        for text in self._launch.lines():
+        for text in self._launch.read_lines():
             line = decoder.decode(text)
             assert isinstance(line, c.Progress), line
             if line.event == "up":
@@ -173,7 +173,7 @@ class LiveCluster:
         self.control.close()
         self._launch.write(b"stop")
         self._launch.write(b"kill")
-        for _ in self._launch.lines():
+        for _ in self._launch.read_lines():
             pass
         self._launch.wait(HEALTHY_S)
         self._launch.close()

@@ -193,7 +193,7 @@ def answer_code(target: Target, request: Message, version: int, patience_s: floa
             return "closed"
         api = APIS[request.KEY]
         _, position = parse_response_header(frame, api.key, version)
-        return _first_code(decode(api.response, frame, version, position)) or "answered"
+        return _first_code(decode(api.response_class, frame, version, position)) or "answered"
 
 
 def _first_code(value: object) -> str:

@@ -14,9 +14,9 @@ class Learner(CourseSession):
     def __init__(self, cluster: str) -> None:
         super().__init__(cluster, LessonCourse(read_lessons(SHIPPED / ENGLISH), CourseProgress()))
 
-    def begin(self, name: str) -> None:
+    def begin_lesson(self, name: str) -> None:
         """Open a lesson, and guess."""
-        super().begin(name)
+        super().begin_lesson(name)
         self.course.submit_guess(self.lesson.lesson.guess.right, time.monotonic_ns())
 
     def run(self, *commands: str) -> None:
@@ -27,7 +27,7 @@ class Learner(CourseSession):
         assert self.poll() is None
 
     def press_x(self) -> None:
-        commands, step = self.course.commands(), self.lesson.step
+        commands, step = self.course.current_step_commands(), self.lesson.current_step
         assert step is not None
         assert len(commands) == len(step.commands), "a command lacks a figure"
         assert self.course.start_commands(self.commands.run, time.monotonic_ns()) == ""

@@ -27,7 +27,7 @@ class RawClient:
     def read(self, key: int, version: int) -> Any:
         frame = self.file.read(int.from_bytes(self.file.read(4), "big"))
         _, position = parse_response_header(frame, key, version)
-        return decode(APIS[key].response, frame, version, position)
+        return decode(APIS[key].response_class, frame, version, position)
 
     def ask(self, request: Message, version: int) -> Any:
         self.send(request, version)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.observe.timeline import Timeline
+from kcluster.observe.failover_timeline import Timeline
 from kcluster.wire.bus.control import ProcessEvent
 from tests.support.observe.fake_journal import FakeJournal
 

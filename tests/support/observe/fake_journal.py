@@ -6,7 +6,7 @@ import time
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.processes.supervisor.event_texts import EventRecorder, Fields
+from kcluster.processes.supervisor.event_recorder import EventRecorder, Fields
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 NOON_MS = 12 * 3_600_000
@@ -92,7 +92,7 @@ class FakeJournal:
         self, at: float, type: str, event: str, text: str, id: int, fields: Fields | None = None
     ) -> None:
         wall_ms, ns = _times(at)
-        self.chronicle.add_action(
+        self.chronicle.add_supervisor_event(
             type, event, text, broker=id, incarnation=self.incarnations.get(id, 1),
             at_ms=wall_ms, monotonic_ns=ns, fields=fields,
         )  # fmt: skip

@@ -62,7 +62,7 @@ class ToyCore:
             else:
                 turn.trace(event.message)
 
-    def settle(self, turn: Turn) -> None:
+    def after_writes(self, turn: Turn) -> None:
         pass
 
     def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:

@@ -40,7 +40,7 @@ class ToyCluster:
     def read(self, *, until: str = "up") -> c.Line:
         """Returns the progress line of this event, or the line that says why it does not come."""
         decoder = msgspec.json.Decoder(c.Line)
-        for text in self.launch.lines():
+        for text in self.launch.read_lines():
             line = decoder.decode(text)
             self.lines.append(line)
             if not isinstance(line, c.Progress) or line.event == until:

@@ -10,7 +10,7 @@ from typing import get_args
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core import traces
 from kcluster.processes.datadir.journal import FILE_BYTES, LASTING_FILE_BYTES
-from kcluster.processes.supervisor.event_texts import describe_trace
+from kcluster.processes.supervisor.event_recorder import describe_trace
 from kcluster.wire.bus.events import LASTING_TYPES, TYPES, ClusterEvent
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, table
@@ -70,7 +70,12 @@ def text() -> str:
         items += map(_trace, kinds.get(name, ()))
         parts += [f"### {name}", "\n".join(items)]
     parts += ["## Values of fields", "Some fields have one of a fixed set of texts."]
-    for cls in (traces.Cause, traces.MemberChange, traces.ReturnCause, traces.WarningKind):
+    for cls in (
+        traces.ControllerCause,
+        traces.MemberChangeKind,
+        traces.ShareReleaseCause,
+        traces.WarningKind,
+    ):
         rows = [
             (f"`{getattr(cls, name)}`", inline(member.doc) or _in_words(name))
             for name, member in source.members(cls).items()

@@ -29,12 +29,12 @@ ASYNC = (asynchronous.AsyncFaults, asynchronous.AsyncInjectedFault)
 """Classes for asyncio that are not exported, but that `AsyncCluster` returns."""
 
 INTERNAL = {
-    "forked",
+    "after_fork_in_child",
     "own_producer",
     "own_admin",
-    "destination",
-    "sessions_left_s",
-    "timed_out",
+    "connection_arguments",
+    "broker_sessions_left_s",
+    "timeout_error",
     "begun",
 }
 """Members that have no underscore only because other modules of kcluster use them."""

@@ -44,10 +44,10 @@ class Direct(RegistryClient):
                 self.store, self.proxy(f"{method} {path}"), msgspec.json.encode(body)
             )
         except RegistryError as error:
-            refusal = (NotInRegistry if error.status == 404 else RegistryRefused)(
+            refusal = (NotInRegistry if error.http_status == 404 else RegistryRefused)(
                 "refused", error.message
             )
-            refusal.status, refusal.code = error.status, error.code
+            refusal.status, refusal.code = error.http_status, error.code
             raise refusal from None
         return msgspec.json.decode(msgspec.json.encode(answer), type=kind)
 

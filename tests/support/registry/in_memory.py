@@ -11,7 +11,7 @@ import msgspec
 from kcluster.registry.errors import RegistryError
 from kcluster.registry.records import RawRecord
 from kcluster.registry.request import RestRequest
-from kcluster.registry.routes import TopicAccess, find_route
+from kcluster.registry.routes import SchemasTopicAccess, find_route
 from kcluster.registry.store import Decide, SchemaStore
 from kcluster.registry.subjects import Subjects
 
@@ -35,9 +35,9 @@ class InMemory(SchemaStore):
         kept = [self.log[offset] for offset in sorted(last.values())]
         return InMemory(entry for entry in kept if entry.value is not None)
 
-    def respond(self, needs: TopicAccess, decide: Decide) -> object:
+    def execute_request(self, needs: SchemasTopicAccess, decide: Decide) -> object:
         decision = decide(self.subjects)
-        assert needs is TopicAccess.WRITE or not decision.entries
+        assert needs is SchemasTopicAccess.WRITE or not decision.entries
         self.append(decision.entries)
         return decision.response
 
@@ -58,7 +58,9 @@ def answer_to(store: SchemaStore, line: str, body: object = None, *, is_new: boo
     data = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
     request = RestRequest.parse(target, data, takes_new_fields=is_new)
     route = find_route(method, request)
-    response = store.respond(route.needs, lambda subjects: route.decide(subjects, request))
+    response = store.execute_request(
+        route.needs, lambda subjects: route.run_handler(subjects, request)
+    )
     return response if isinstance(response, bytes) else json.loads(msgspec.json.encode(response))
 
 

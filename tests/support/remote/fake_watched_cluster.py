@@ -12,7 +12,7 @@ from unittest import mock
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.runners.driver import ConnectionLost, Driver, ResponseReceived
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.observe.remote.watch import ExternalWatch
@@ -125,7 +125,7 @@ class FakeWatchedCluster(FakeTransport):
                 return kafka.now_ms
 
         with mock.patch("kcluster.observe.remote.watch.Driver", Timed):
-            return ExternalWatch(Target(self), "made-up")
+            return ExternalWatch(ConnectionTarget(self), "made-up")
 
     def run(self, watch: ExternalWatch, seconds: float) -> ClusterUpdate:
         """Look for this long. Returns the last snapshot, and all events."""

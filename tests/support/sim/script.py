@@ -217,7 +217,7 @@ class Script:
 
     def do_in(self, words: list[str]) -> None:
         at_us = self.cluster.scheduler.now_us + int(words[0].removesuffix("ms")) * MS
-        self.cluster.scheduler.at(at_us, lambda: self._command(" ".join(words), words[1:]))
+        self.cluster.scheduler.call_at(at_us, lambda: self._command(" ".join(words), words[1:]))
 
     # --- clients --------------------------------------------------------------------------
 
@@ -249,7 +249,7 @@ class Script:
         )
         self._finish(client, self._tell_error(creation), "the topic is created")
         if "retention.ms" in configs:
-            self._watch.deletions.allow_retention_ms(plain[0], int(configs["retention.ms"]))
+            self._watch.deletions.record_retention_ms(plain[0], int(configs["retention.ms"]))
 
     def do_delete(self, words: list[str]) -> None:
         client = self._new_client()
@@ -284,7 +284,7 @@ class Script:
             pause_ms=(0, 0),
             values=values,
         )
-        client.run_task(producer.task())
+        client.run_task(producer.produce_loop())
         self._sending.append(client)
 
     def do_produce(self, words: list[str]) -> None:
@@ -312,7 +312,7 @@ class Script:
             position=int(options.get("from", "0")),
             max_bytes=int(options.get("max", "1048576")),
         )
-        client.run_task(consumer.task())
+        client.run_task(consumer.consume_loop())
         self.cluster.run(1000)
         client.is_stopped = True
         got = [record for poll in self.history.polls for record in poll.records

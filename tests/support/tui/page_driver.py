@@ -75,14 +75,14 @@ class Screen:
 
         async def run() -> str:
             app = Top(self.view)
-            app.update(self.update())
+            app.apply_cluster_update(self.update())
             async with app.run_test(size=size) as pilot:
                 for step in steps:
                     if isinstance(step, str):
                         await pilot.press(step)
                     elif callable(step):
                         step()
-                        app.call_in_event_loop(lambda: app.update(self.update()))
+                        app.call_in_event_loop(lambda: app.apply_cluster_update(self.update()))
                         await pilot.pause()
                     else:
                         await self._until_seen(app, pilot, step)

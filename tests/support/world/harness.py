@@ -9,7 +9,7 @@ from typing import Any
 
 from kcluster.core.turn import DiskOperation, Event, Request, Turn
 from kcluster.world.epoll_loop import ServerLoop
-from kcluster.world.tcp.acceptor import Bind
+from kcluster.world.tcp.acceptor import ListenAddress
 from kcluster.world.tcp.kafka_server import KafkaServer
 from kcluster.world.turn_driver import TurnDriver
 from kcluster.world.world import RealWorld
@@ -36,7 +36,7 @@ class Recorder:
             self.events.append(event)
         self.on_event(event, turn)
 
-    def settle(self, turn: Turn) -> None:
+    def after_writes(self, turn: Turn) -> None:
         if len(self.events) > self._before:
             self.turns.append(len(self.events) - self._before)
             self._before = len(self.events)
@@ -63,7 +63,9 @@ class Harness:
         self.bug: BaseException | None = None
         self.clients: list[socket.socket] = []
 
-    def serve(self, binds: Sequence[Bind] = (Bind("127.0.0.1", 0),), **limits: Any) -> KafkaServer:
+    def serve(
+        self, binds: Sequence[ListenAddress] = (ListenAddress("127.0.0.1", 0),), **limits: Any
+    ) -> KafkaServer:
         server = KafkaServer(binds, self.loop, self.world.disk, **limits)
         self.world.server = server
         self.driver.start()

@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from kcluster.world.tcp.acceptor import Bind
-from kcluster.world.tcp.handshakes import BrokerTlsConfig
+from kcluster.world.tcp.acceptor import ListenAddress
 from kcluster.world.tcp.kafka_server import KafkaServer
+from kcluster.world.tcp.tls_handshakes import BrokerTlsConfig
 from tests.support.world.harness import Harness
 
 
@@ -68,7 +68,9 @@ class TlsHarness(Harness):
         self.context = ssl.create_default_context(cafile=certificates / "ca.pem")
         self.client_auth = "none"
 
-    def serve(self, binds: Sequence[Bind] = (Bind("127.0.0.1", 0),), **limits: Any) -> KafkaServer:
+    def serve(
+        self, binds: Sequence[ListenAddress] = (ListenAddress("127.0.0.1", 0),), **limits: Any
+    ) -> KafkaServer:
         server = super().serve(binds, **limits)
         server.enable_tls(
             BrokerTlsConfig(self.certificates, self.client_auth), lambda certificate: "me"

@@ -26,7 +26,7 @@ def test_a_broker_that_does_not_respond_is_logged_and_then_an_error(
         Admin(f"127.0.0.1:{server.getsockname()[1]}", timeout_ms=300) as admin,
         pytest.raises(TimedOut, match="no broker responded in time"),
     ):
-        topic.brokers(admin)
+        topic.broker_addresses(admin)
     assert [record.getMessage() for record in caplog.records] == [
         "still waiting: the broker at the bootstrap address has not responded to Metadata"
     ]

@@ -13,7 +13,7 @@ from kcluster.wire.messages.produce import (
     ProduceResponse,
     TopicProduceResponse,
 )
-from kcluster.wire.records.batches import check_crc, read_records
+from kcluster.wire.records.batches import has_valid_crc, read_records
 
 
 @pytest.mark.parametrize("size", [2_000, 16_384, 65_536, 1_000_000])
@@ -21,7 +21,7 @@ def test_batches_are_valid_and_have_as_many_records_as_fit(size: int) -> None:
     batches, records = produce.build_batches(ProduceSettings(batch_bytes=size, record_bytes=1000))
     for batch in batches:
         assert size - 1100 < len(batch) <= size
-        assert check_crc(batch, 0, len(batch))
+        assert has_valid_crc(batch, 0, len(batch))
         assert [len(record.value or b"") for record in read_records(batch)] == [1000] * records
 
 
@@ -52,7 +52,7 @@ def test_the_error_code_of_a_response_is_at_the_expected_position() -> None:
         ]
     )
     frame = b"\0\0\0\0" + encode(answer, produce.VERSION)
-    at = produce.error_position("a-topic")
+    at = produce.error_code_position("a-topic")
     assert len(frame) == produce.response_size("a-topic")
     assert int.from_bytes(frame[at : at + 2], "big") == 77
 

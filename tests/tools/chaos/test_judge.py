@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.tools.chaos.checkers.records import is_anomaly_forbidden
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
-from kcluster.tools.chaos.load.record_generator import OTHER, pack_token
+from kcluster.tools.chaos.load.record_generator import OTHER, pack_record_id
 from kcluster.tools.chaos.load.send_outcomes import FAIL, UNKNOWN
 from tests.support.chaos.logs import WORKLOAD, in_order, judged, sent, values, write
 
@@ -186,7 +186,7 @@ def received(sequences: list[int]) -> ConsumedRecords:
     """A reader has received these records of stream 0, from offset 0 on."""
     seen = ConsumedRecords(0)
     for offset, sequence in enumerate(sequences):
-        seen.record_received("reader", offset, pack_token(0, sequence))
+        seen.record_received("reader", offset, pack_record_id(0, sequence))
     return seen
 
 
@@ -218,7 +218,7 @@ def test_a_record_that_was_read_and_then_truncated_is_lost_although_its_offset_e
     seen = received([*range(8)])
     seen.reset_position("reader")
     for offset in range(7, COUNT - 1):
-        seen.record_received("reader", offset, pack_token(0, offset + 1))
+        seen.record_received("reader", offset, pack_record_id(0, offset + 1))
     verdict, _ = judged(sent(COUNT, told_from=0), {1: log}, acks=1, log_start=20, seen=seen)
     assert verdict.lost == 1
 
@@ -262,7 +262,7 @@ def read(*runs: range, reader: str = "reader-0") -> ConsumedRecords:
     seen = ConsumedRecords(0)
     for run in runs:
         for offset in run:
-            seen.record_received(reader, offset, pack_token(0, offset))
+            seen.record_received(reader, offset, pack_record_id(0, offset))
     return seen
 
 
@@ -284,7 +284,7 @@ def test_after_a_new_assignment_a_reader_may_receive_old_offsets(tmp_path: Path)
     seen = read(range(20))
     seen.reset_position("reader-0")
     for offset in range(10, COUNT):
-        seen.record_received("reader-0", offset, pack_token(0, offset))
+        seen.record_received("reader-0", offset, pack_record_id(0, offset))
     assert polled(tmp_path, seen) == {}
     assert seen.repeated == 10
 
@@ -302,8 +302,8 @@ def test_records_after_the_last_poll_are_unseen_only_if_readers_reached_the_end(
 
 def test_a_received_value_that_is_not_in_the_log_is_inconsistent(tmp_path: Path) -> None:
     seen = read(range(COUNT))
-    seen.tokens[5] = pack_token(0, 99)
-    seen.record_received("reader-0", COUNT, pack_token(0, COUNT))
+    seen.tokens[5] = pack_record_id(0, 99)
+    seen.record_received("reader-0", COUNT, pack_record_id(0, COUNT))
     assert polled(tmp_path, seen) == {"inconsistent-offsets": 2}
 
 
@@ -312,7 +312,7 @@ def test_a_replica_that_is_not_in_sync_may_lack_received_records(tmp_path: Path)
     verdict, _ = judged(sent(COUNT), {1: log}, out_of_sync=[1], seen=read(range(COUNT)))
     assert not verdict.anomalies
     seen = read(range(COUNT))
-    seen.tokens[5] = pack_token(0, 99)
+    seen.tokens[5] = pack_record_id(0, 99)
     verdict, _ = judged(sent(COUNT), {1: log}, out_of_sync=[1], seen=seen)
     assert verdict.anomalies.counts == {"inconsistent-offsets": 1}
 
@@ -339,6 +339,6 @@ def test_two_readers_must_receive_the_same_value_at_an_offset(tmp_path: Path) ->
 def test_received_records_above_the_limit_are_ignored(tmp_path: Path) -> None:
     seen = ConsumedRecords(0, 20)
     for offset in range(COUNT):
-        seen.record_received("reader-0", offset, pack_token(0, offset))
+        seen.record_received("reader-0", offset, pack_record_id(0, offset))
     assert (len(seen.tokens), seen.is_cut) == (20, True)
     assert polled(tmp_path, seen) == {}

@@ -14,9 +14,9 @@ from kcluster.tools.chaos.checkers.share_groups import (
     check_deliveries,
     should_always_release,
 )
-from kcluster.tools.chaos.load.deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.record_generator import EMPTY, OTHER
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
+from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker
 from kcluster.tools.chaos.reports import html_page, junit, wording
 from kcluster.tools.chaos.reports.report import LoadReport, ShareCounts, make_report
 from tests.support.chaos.reports import small

@@ -10,7 +10,7 @@ from kcluster.tools.chaos.checkers import transactions as transaction_judge
 from kcluster.tools.chaos.checkers.records import LOST, CheckResult
 from kcluster.tools.chaos.checkers.transactions import ABORTED, CommittedReads, TransactionHistory
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
-from kcluster.tools.chaos.load.record_generator import RecordGenerator, pack_token
+from kcluster.tools.chaos.load.record_generator import RecordGenerator, pack_record_id
 from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch_header
 from kcluster.wire.records.markers import Marker, build_marker
@@ -44,7 +44,7 @@ class Case:
         seen = [ConsumedRecords(0), ConsumedRecords(0)]
         for stream, (each, records) in enumerate(zip(seen, self.records, strict=True)):
             for sequence in records:
-                each.record_received("reader-0", sequence, pack_token(stream, sequence))
+                each.record_received("reader-0", sequence, pack_record_id(stream, sequence))
         reading = CommittedReads("reader-0", seen, self.is_drained)
         transaction_judge.check_transactions(
             verdict, WORKLOAD, [self.history], [reading], self.log_starts, self.flags

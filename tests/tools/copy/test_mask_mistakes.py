@@ -26,7 +26,9 @@ ORDER = {
 
 def doubts(masks: TopicMasker, *sample: object, topic: str = "t") -> list[MaskWarning]:
     for value in sample:
-        masks.try_record(topic, Record(json.dumps(value).encode(), headers=[("user", b"ann")]))
+        masks.dry_run_on_record(
+            topic, Record(json.dumps(value).encode(), headers=[("user", b"ann")])
+        )
     return masks.check_rules([topic])
 
 
@@ -68,7 +70,7 @@ def test_an_optional_field_that_no_record_has_is_only_a_doubt(read: Read, rule: 
 
 def test_rules_that_fit_leave_no_doubt_and_no_note(read: Read) -> None:
     masks = read('["*"]\nvalue.customer.email = "email"\n[t]\nheader.user = "name"')
-    masks.try_record("other", Record(b'{"count": 1}'))
+    masks.dry_run_on_record("other", Record(b'{"count": 1}'))
     event = {"op": "c", "after": ORDER}
     assert doubts(masks, event, {"id": 2}) == masks.check_rules(["other"]) == []
     assert list(masks.result_notes(["t", "other"])) == [("other", "copied unmasked")]
@@ -84,8 +86,10 @@ def test_a_similar_field_in_the_records_that_lack_the_field_is_a_doubt(read: Rea
 def test_fields_with_the_name_or_the_value_of_a_masked_one_are_named(read: Read) -> None:
     masks = read('[t]\nvalue.by.email = "email"\nvalue.shop.email = "keep"')
     value = {"by": {"email": ANN}, "to": {"email": "b"}, "login": ANN, "shop": {"email": ANN}}
-    masks.try_record("t", Record(json.dumps(value).encode(), ANN.encode()))
-    assert masks.lookalike_warning("t").endswith("no rule: key, value.login, value.to.email")
+    masks.dry_run_on_record("t", Record(json.dumps(value).encode(), ANN.encode()))
+    assert masks.unmasked_duplicates_warning("t").endswith(
+        "no rule: key, value.login, value.to.email"
+    )
     assert masks.check_rules(["t"]) == []
 
 
@@ -123,15 +127,15 @@ def test_a_table_that_names_nothing_is_a_mistake_if_a_similar_topic_has_no_table
     read: Read, table: str
 ) -> None:
     rules, topics = f'["*"]\nkey = "text"\n["{table}"]\nvalue.id = "digits"\n', ["logs", "orders"]
-    [doubt] = read(rules).check_unused_tables(topics, topics)
+    [doubt] = read(rules).unused_rule_table_warnings(topics, topics)
     assert doubt.is_mistake and "the similar topic orders" in doubt.text
-    [doubt] = read(f'{rules}[orders]\nvalue = "keep"').check_unused_tables(topics, topics)
+    [doubt] = read(f'{rules}[orders]\nvalue = "keep"').unused_rule_table_warnings(topics, topics)
     assert not doubt.is_mistake
 
 
 def test_a_table_of_another_run_and_a_topic_without_rules_are_only_doubts(read: Read) -> None:
     masks = read('[order]\nkey = "text"\n[logs]\nvalue = "keep"')
-    [table] = masks.check_unused_tables(["logs", "order", "orders"], ["logs", "orders"])
+    [table] = masks.unused_rule_table_warnings(["logs", "order", "orders"], ["logs", "orders"])
     [topic] = masks.check_rules(["logs", "orders"])
     assert (table.text, table.is_mistake) == ("[order] matches no topic of this copy", False)
     assert (topic.topic, topic.is_mistake) == ("orders", False)

@@ -265,7 +265,7 @@ def test_the_saved_pairs_stay_small() -> None:
         CopyFingerprint("a" * 16, "b" * 16, "c" * 16), [1 << 62], [1 << 62], 1 << 41, 1 << 62
     )
     for _ in range(500):
-        pairs.advance(pairs.source + 3, pairs.target + 2)
+        pairs.advance(pairs.next_source_offset + 3, pairs.next_target_offset + 2)
     assert len(pairs.sources) == PAIRS_MAX and len(pairs.to_json()) < 1500
     assert (
         OffsetCheckpoints.parse(pairs.to_json()) == pairs

@@ -96,7 +96,7 @@ def copied(source: Any, target: Any) -> str:
     plan = topics.plan_topic(TOPIC, None if target.own is None else TOPIC)
     assert not plan.refusal
     topics.prepare_topic(plan)
-    return topics.finalize_topic(plan)[1]
+    return topics.apply_final_configs(plan)[1]
 
 
 def ever_deletes(target: Cluster) -> bool:
@@ -176,7 +176,7 @@ def test_the_old_limit_for_timestamps_is_lifted_during_the_copy(newer: dict[str,
     topics = TargetTopics(Cluster({}), target, CopyRequest())
     topics.prepare_topic(plan := topics.plan_topic(TOPIC, None))
     assert (target.own[DIFFERENCE], plan.notes) == (settings.UNLIMITED, [])
-    assert (topics.finalize_topic(plan), target.own) == (([], ""), {})
+    assert (topics.apply_final_configs(plan), target.own) == (([], ""), {})
 
 
 def test_a_topic_in_the_old_message_format_does_not_end_the_plan() -> None:

@@ -28,7 +28,7 @@ def news_until_idle(commands: CommandRunner) -> list[CommandOutput | CommandExit
 def test_commands_run_in_their_order_until_one_fails() -> None:
     commands = CommandRunner("no-such-cluster")
     missing = "kill -9 consume learn-first"
-    commands.prepare(["version"])
+    commands.start_setup(["version"])
     first = news_until_idle(commands)
     assert first[-1] == CommandExited("version", 0)
     assert isinstance(first[0], CommandOutput) and not first[0].is_note

@@ -247,7 +247,7 @@ def test_the_course_goes_on_after_skipping_and_going_back(tmp_path: Path) -> Non
     assert lesson is not None
     made.go_forward(2 * MS)
     assert made.update(snapshot([1]), (), 3 * MS) == StepCompleted(2, "1")
-    assert lesson.place == lesson.last_position
+    assert lesson.place == lesson.ending_position
     assert not lesson.is_complete
     made.go_back(4 * MS)
     made.go_back(4 * MS)
@@ -275,7 +275,7 @@ def test_nothing_is_noticed_before_the_guess_and_without_a_lesson(tmp_path: Path
     assert made.update(down, (), 3 * MS) is None
     made.leave_lesson()
     assert made.update(down, (), 3 * MS) is None
-    assert made.commands() == []
+    assert made.current_step_commands() == []
     assert made.current_task() == ""
 
 
@@ -303,8 +303,10 @@ def test_texts_leave_out_lines_and_commands_without_their_figures(tmp_path: Path
         'until = [{ event = "Elected" }]'
     )
     made = course(tmp_path, step)
-    assert made.commands() == ["pause-broker 2", "kill-broker 2 3"]
+    assert made.current_step_commands() == ["pause-broker 2", "kill-broker 2 3"]
     made.update(snapshot(isr=[1]), (), 2 * MS)
-    assert made.commands() == []
-    shown = made.fill_in("First.\nBroker {Elected.leader} leads.\n{isr learn-first-0} is the ISR.")
+    assert made.current_step_commands() == []
+    shown = made.resolve_placeholders(
+        "First.\nBroker {Elected.leader} leads.\n{isr learn-first-0} is the ISR."
+    )
     assert shown == "First.\n1 is the ISR."

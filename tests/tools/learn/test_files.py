@@ -12,7 +12,7 @@ from kcluster.errors import UsageError
 from kcluster.tools.learn.commands import HOLD, KILL
 from kcluster.tools.learn.conditions import KINDS
 from kcluster.tools.learn.files import SHIPPED, builtin_lessons_dir, read_lesson, read_lessons
-from kcluster.tools.learn.lesson import CheckedLesson, Lesson, LessonStep
+from kcluster.tools.learn.lesson import Lesson, LessonStep, ValidatedLesson
 from kcluster.tools.learn.placeholders import OF_COMMAND, OF_GROUP, OF_PARTITION
 from tests.support.cli.parsing import parse
 from tests.support.pages import DOCS, blocks
@@ -130,7 +130,7 @@ def test_translations_have_the_same_lessons() -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_the_commands_of_a_lesson_are_valid(read: CheckedLesson) -> None:
+def test_the_commands_of_a_lesson_are_valid(read: ValidatedLesson) -> None:
     for command in (
         *read.lesson.prepare,
         *(each for s in read.lesson.steps for each in s.commands),
@@ -142,7 +142,7 @@ def test_the_commands_of_a_lesson_are_valid(read: CheckedLesson) -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_a_lesson_names_all_topics_that_it_creates(read: CheckedLesson) -> None:
+def test_a_lesson_names_all_topics_that_it_creates(read: ValidatedLesson) -> None:
     commands = (*read.lesson.prepare, *(each for s in read.lesson.steps for each in s.commands))
     made = {
         word
@@ -153,7 +153,7 @@ def test_a_lesson_names_all_topics_that_it_creates(read: CheckedLesson) -> None:
 
 
 @pytest.mark.parametrize("read", LESSONS, ids=lambda read: read.name)
-def test_a_lesson_is_short(read: CheckedLesson) -> None:
+def test_a_lesson_is_short(read: ValidatedLesson) -> None:
     """It has to fit on a terminal of 80x24."""
     lesson = read.lesson
     assert len(lesson.title) <= 30

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kcluster.tools.trials import causes, verdict
+from kcluster.tools.trials.catalog import ROWS
 from kcluster.tools.trials.results import FindingKind, ResultDifference
-from kcluster.tools.trials.trials import ROWS
 from kcluster.wire.bus.monitoring import ClientConnection
 
 GO_READER = "app@host (github.com/segmentio/kafka-go)"

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials import causes, engine
-from kcluster.tools.trials.dependencies import REGISTRY, DependencyAccess, DependencyRelays
+from kcluster.tools.trials.dependencies import REGISTRY, DependencyFaultMethod, DependencyRelays
 from kcluster.tools.trials.trial_context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
@@ -29,16 +29,20 @@ def variables(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (
             "$DB",
-            DependencyAccess.TCP,
+            DependencyFaultMethod.TCP,
             "hold-one refuse refusetimeout lost-answer deploy deploySIGTERM",
         ),
         (
             "$API",
-            DependencyAccess.HTTP,
+            DependencyFaultMethod.HTTP,
             "hold-one refuse refuse503 refusetimeout lost-answer deploy deploySIGTERM",
         ),
-        (REGISTRY, DependencyAccess.HTTP, "hold-one refuse refuse503 refusetimeout lost-answer"),
-        ("--break", DependencyAccess.COMMANDS, "hold-one refuse deploySIGTERM"),
+        (
+            REGISTRY,
+            DependencyFaultMethod.HTTP,
+            "hold-one refuse refuse503 refusetimeout lost-answer",
+        ),
+        ("--break", DependencyFaultMethod.COMMANDS, "hold-one refuse deploySIGTERM"),
     ],
 )
 def test_each_dependency_has_its_trials(app: Scripted, name, route, trials) -> None:
@@ -50,7 +54,7 @@ def test_each_dependency_has_its_trials(app: Scripted, name, route, trials) -> N
 
 @pytest.mark.parametrize(("name", "code"), [("$DB", 10), (REGISTRY, 0)])
 def test_a_dependency_has_to_fail_if_the_user_has_named_it(app: Scripted, name, code) -> None:
-    app.dependencies = {name: DependencyAccess.TCP}
+    app.dependencies = {name: DependencyFaultMethod.TCP}
     app.raises(f"refuse ({name})", MISSED)
     found, printed, _ = app.command()
     assert (found, f"refuse ({name}) could not be tried" in printed) == (code, True)
@@ -58,7 +62,7 @@ def test_a_dependency_has_to_fail_if_the_user_has_named_it(app: Scripted, name, 
 
 @pytest.mark.parametrize(("count", "code"), [(COUNT, 10), (COUNT - 1, 0)])
 def test_a_failure_that_has_held_up_no_result_proves_nothing(app: Scripted, count, code) -> None:
-    app.dependencies = {"$DB": DependencyAccess.TCP}
+    app.dependencies = {"$DB": DependencyFaultMethod.TCP}
     app.leaves("refuse ($DB)", results(), results_under_fault={"out": results(range(count))})
     assert app.command()[0] == code
 
@@ -74,14 +78,14 @@ def test_a_failure_that_has_held_up_no_result_proves_nothing(app: Scripted, coun
     ],
 )
 def test_a_loss_has_the_cause_of_its_trial_and_not_that_of_the_producer(app, title, cause) -> None:
-    app.dependencies, app.acks = {"$API": DependencyAccess.HTTP}, 0
+    app.dependencies, app.acks = {"$API": DependencyFaultMethod.HTTP}, 0
     app.leaves(title, results(range(1, COUNT)))
     code, printed, _ = app.command()
     assert (code, cause.text in printed, "; made $API fail" in printed) == (11, True, True)
 
 
 def test_a_fallback_value_is_shown_beside_the_right_one_and_is_not_called_a_replay(app) -> None:
-    app.dependencies, app.references = {"$DB": DependencyAccess.TCP}, [results(price=5)] * 3
+    app.dependencies, app.references = {"$DB": DependencyFaultMethod.TCP}, [results(price=5)] * 3
     app.leaves("refuse ($DB)", results(reversed(range(COUNT)), price=None))
     printed = app.command()[1]
     assert "k0: value.price=None in place of value.price=5" in printed
@@ -114,7 +118,7 @@ def test_a_run_has_the_lowest_free_number_in_its_address_and_its_commands() -> N
             setup.reserve_run_number() as number,
             DependencyRelays(setup.dependencies, number, "") as own,
         ):
-            assert own.variables == {"OWN": "redis://localhost/2"}
+            assert own.real_address_variables == {"OWN": "redis://localhost/2"}
             assert setup.plan.for_run(number).reset == "createdb shop_2 ${run}"
 
 

@@ -15,11 +15,11 @@ import pytest
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
 from kcluster.tools.trials import engine
+from kcluster.tools.trials.catalog import NAMES
 from kcluster.tools.trials.reference_runs import ReferenceRun
 from kcluster.tools.trials.results import FindingKind, ResultDifference, ResultRecord
 from kcluster.tools.trials.run import ProgramExited
 from kcluster.tools.trials.trial_context import FaultNotTriggered
-from kcluster.tools.trials.trials import NAMES
 from tests.support.trials import COUNT, Scripted, results, setup_of
 from tests.support.waiting import wait_until
 
@@ -44,7 +44,7 @@ FINDINGS: dict[FindingKind, tuple[str, list[int], dict[str, Any]]] = {
     ),
 }
 """For each kind: a trial that finds it, the results that it leaves, and other fields of
-`TrialResult`."""
+`RawTrialResult`."""
 
 
 def finds(app: Scripted, kind: FindingKind) -> str:

@@ -59,7 +59,7 @@ def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) ->
         wait_until(lambda: relay.hit_count == 1)
         second = send("2")
         wait_until(lambda: relay.hit_count == 2)
-        assert relay.recover(still_held=1)
+        assert relay.end_failure(still_held=1)
         assert (status(second), status(send("3"))) == (200, 200)
         relay.reset_connections(only_held=True)
     with pytest.raises(ConnectionError):

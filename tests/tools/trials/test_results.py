@@ -17,7 +17,7 @@ from kcluster.tools.trials.results import (
     FindingKind,
     ResultRecord,
     compare_results,
-    has_new_values,
+    has_unexpected_values,
     infer_expected_output,
     with_row_trends,
 )
@@ -82,7 +82,7 @@ def test_a_field_that_varies_is_left_out_and_hides_no_loss_or_duplicate(field: s
     output = learned(first, second)
     assert (output.varying, output.by_last_value) == ([field], False)
     assert found(output, third) == {}
-    assert not has_new_values(output, third)
+    assert not has_unexpected_values(output, third)
     assert found(output, third[2:]) == {FindingKind.LOST: 2}
     assert found(output, [first[0], *third]) == {FindingKind.DUPLICATES: 1}
 
@@ -132,7 +132,7 @@ def test_an_odd_value_is_a_result_like_any_other(value: str | None) -> None:
 
 def test_a_third_reference_shows_that_a_slow_clock_varies() -> None:
     output = learned(orders(minute=1), orders(minute=1))
-    assert has_new_values(output, orders(minute=2))
+    assert has_unexpected_values(output, orders(minute=2))
     output = learned(orders(minute=1), orders(minute=1), orders(minute=3))
     assert found(output, orders(minute=2)) == {}
 
@@ -265,7 +265,7 @@ def test_an_aggregation_is_compared_by_the_last_value_of_each_key(second: tuple[
     output = learned(totals([20, 60, 100], at=1), totals(second, at=2))
     assert (output.by_last_value, output.varying) == (True, ["value.at"])
     assert found(output, totals([5, 90, 5, 100], at=3)) == {}
-    assert not has_new_values(output, totals([5, 100], at=3))
+    assert not has_unexpected_values(output, totals([5, 100], at=3))
     assert found(output, totals([20, 120], at=3)) == {FindingKind.WRONG_TOTALS: KEYS}
     assert found(output, totals([100], at=3)[1:]) == {FindingKind.LOST: 1}
 
@@ -340,13 +340,13 @@ def test_a_row_that_is_ahead_does_not_hide_one_that_is_behind(sign: int) -> None
 def test_a_balance_that_also_shrinks_is_behind_only_if_it_lacks_the_single_record() -> None:
     output = of_rows(rows(5, 5), rows(9, 3), rows(10, 8))
     assert found(output, rows(9, 8)) == {FindingKind.WRONG_TOTALS: 1}
-    output = output.after_single_record(rows(13, 5))  # a transfer between the two
+    output = output.for_single_record_trial(rows(13, 5))  # a transfer between the two
     assert found(output, rows(13, 5)) == {FindingKind.LOST: 2}
     assert found(output, rows(7, 11)) == {FindingKind.WRONG_TOTALS: 2}
 
 
 def test_a_balance_that_has_only_the_single_record_has_forgotten_the_others() -> None:
-    output = of_rows(rows(-7)).after_single_record(rows(-10))
+    output = of_rows(rows(-7)).for_single_record_trial(rows(-10))
     assert found(output, rows(3)) == {FindingKind.LOST: 1}
     assert found(output, rows(-4)) == {FindingKind.WRONG_TOTALS: 1}
 
@@ -364,7 +364,7 @@ def test_a_text_is_behind_if_the_row_had_it_earlier() -> None:
 
 
 def test_a_row_that_the_single_record_should_have_deleted_is_a_loss() -> None:
-    output = of_rows(rows("a")).after_single_record(rows("a", "b"))
+    output = of_rows(rows("a")).for_single_record_trial(rows("a", "b"))
     assert found(output, rows("a", "b")) == {FindingKind.LOST: 1}
 
 

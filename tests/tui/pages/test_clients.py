@@ -26,8 +26,8 @@ def test_each_client_has_one_row_with_its_user(width: int, monkeypatch: pytest.M
         app = Top(examples.view_after_a_kill())
         async with app.run_test(size=(width, 24)) as pilot:
             await pilot.press("u")
-            assert isinstance(app.page, Clients)
-            app.page.apply_fetched({1: [ALICE, OTHER], 3: [ALICE, ALICE]})
+            assert isinstance(app.current_page, Clients)
+            app.current_page.apply_fetched({1: [ALICE, OTHER], 3: [ALICE, ALICE]})
             app.draw()
             await pilot.pause()
             return text_of(app)

@@ -9,7 +9,8 @@ acks=0). `broker` has the parts of the broker that handlers may use (`context.py
 imported when the first request for its API arrives, which keeps the start of a broker short.
 
 Begin with `produce.py` and `fetch.py`. What several APIs need is one level up: `forwarding.py` has
-the controller respond to a request, and `leadership.py` checks that this broker leads a partition.
+the controller respond to a request, and `replica_lookup.py` checks that this broker leads a
+partition.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def handler_of(api_key: int) -> Handler:
     """The function that handles requests of this API, one of `APIS`."""
     handler = _found.get(api_key)
     if handler is None:
-        module = importlib.import_module(f"{__name__}.{APIS[api_key].module}")
+        module = importlib.import_module(f"{__name__}.{APIS[api_key].module_name}")
         handler = _found[api_key] = module.handle
     return handler
 

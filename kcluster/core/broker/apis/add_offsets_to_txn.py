@@ -53,7 +53,7 @@ def handle(
         def add_to_transaction(
             now: Turn, shard: TransactionShard, waiting: TransactionalRequest
         ) -> None:
-            shard.add_partitions(now, id, producer, partitions, waiting.on_result)
+            shard.add_partitions(now, id, producer, partitions, waiting.respond_or_retry)
 
         broker.transactional_requests.serve(
             call, later, id, FENCED_VERSION, add_to_transaction, respond

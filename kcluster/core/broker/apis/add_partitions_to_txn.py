@@ -106,14 +106,14 @@ def _add_or_verify(
         return
     added: Set[TopicPartition] = partitions
 
-    def run_on_shard(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
+    def add_or_verify(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
         nonlocal added
         if transaction.verify_only:
             added = shard.partitions_of(id, producer)
-            waiting.on_result(later, ErrorCode.NONE)
+            waiting.respond_or_retry(later, ErrorCode.NONE)
         else:
             version = 0 if is_from_client else EPOCH_FOR_EACH
-            shard.add_partitions(later, id, producer, partitions, waiting.on_result, version)
+            shard.add_partitions(later, id, producer, partitions, waiting.respond_or_retry, version)
 
     def on_shard_result(later: Turn, error: ErrorCode, _: ProducerIdAndEpoch | None) -> None:
         is_old = call.header.api_version <= BROKER_VERSION
@@ -121,7 +121,13 @@ def _add_or_verify(
         respond(later, lambda tp: error or (ErrorCode.NONE if tp in added else missing))
 
     broker.transactional_requests.serve(
-        call, turn, id, FENCED_VERSION, run_on_shard, on_shard_result, is_from_client=is_from_client
+        call,
+        turn,
+        id,
+        FENCED_VERSION,
+        add_or_verify,
+        on_shard_result,
+        is_from_client=is_from_client,
     )
 
 

@@ -59,7 +59,7 @@ def handle(
         table = shard.share_table()
         try:
             broker.shares.check_enabled()
-            group = offsets.find_idle_group(table, request.group_id, creates=True)
+            group = offsets.require_empty_group(table, request.group_id, creates=True)
             if starts:
                 offsets.reset_offsets(table, group, starts, later, respond)
             else:
@@ -67,4 +67,4 @@ def handle(
         except ApiError as error:
             respond(later, error.code, error.message)
 
-    broker.groups.serve_nonempty_id(turn, request.group_id, alter_offsets, respond)
+    broker.groups.run_on_group_shard(turn, request.group_id, alter_offsets, respond)

@@ -41,7 +41,7 @@ def handle(
     broker: BrokerContext, call: Call, request: ConsumerGroupDescribeRequest, turn: Turn
 ) -> None:
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
-        group = shard.find_consumer(id)
+        group = shard.find_consumer_group(id)
         if group is None:
             shard.refuse_missing_group(
                 later, id, "consumer", lambda at, *why: reply(at, _group_error(id, *why))
@@ -53,10 +53,10 @@ def handle(
             request.include_authorized_operations
         )
 
-        def on_committed(when: Turn, error: ErrorCode) -> None:
+        def reply_once_committed(when: Turn, error: ErrorCode) -> None:
             reply(when, _group_error(id, error) if error else described)
 
-        shard.when_committed(later, group.written_end, on_committed)
+        shard.when_committed(later, group.written_end, reply_once_committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, ConsumerGroupDescribeResponse(groups=described))

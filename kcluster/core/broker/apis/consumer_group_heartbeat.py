@@ -35,7 +35,10 @@ def handle(
         call.respond(later, ConsumerGroupHeartbeatResponse(error_code=error, error_message=message))
 
     def run_heartbeat(later: Turn, shard: GroupShard) -> None:
-        version, may_describe = call.header.api_version, broker.describe_filter(call.connection)
+        version, may_describe = (
+            call.header.api_version,
+            broker.visible_topic_filter(call.connection),
+        )
         client = call.header.client_id or "", call.client_host
         try:
             heartbeat.handle_heartbeat(
@@ -47,6 +50,6 @@ def handle(
     if GROUP_VERSION not in broker.state.features:
         refuse(turn, ErrorCode.UNSUPPORTED_VERSION)
     elif request.group_id:
-        broker.groups.serve(turn, request.group_id, run_heartbeat, refuse)
+        broker.groups.run_on_shard(turn, request.group_id, run_heartbeat, refuse)
     else:
         refuse(turn, ErrorCode.INVALID_REQUEST, "GroupId can't be empty.")

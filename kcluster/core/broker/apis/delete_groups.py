@@ -42,12 +42,12 @@ def _delete_group(turn: Turn, shard: GroupShard, group_id: str, done: OnAppended
     if shard.is_share_group(group_id):
         from kcluster.core.coordinators.groups.share import offsets  # noqa: PLC0415 - rarely needed
 
-        shared = offsets.find_idle_group(shard.share_table(), group_id)
+        shared = offsets.require_empty_group(shard.share_table(), group_id)
         offsets.delete_offsets(
             shard.share_table(), shared, shared.states.topics, turn, done, ends_group=True
         )
         return
-    group = shard.find_any(group_id)
+    group = shard.find_group(group_id)
     if group is None:
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
     if not group.is_empty or (isinstance(group, ClassicGroup) and group.pending):

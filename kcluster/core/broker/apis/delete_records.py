@@ -21,8 +21,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_EPOCH
-from kcluster.core.broker import leadership
-from kcluster.core.broker.delayed_responses import DelayedResults
+from kcluster.core.broker import replica_lookup
+from kcluster.core.broker.delayed_responses import DelayedPartitionResults
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import ApiError, ErrorCode
@@ -46,7 +46,7 @@ UNKNOWN: Final = -1
 """The low watermark in the response for a partition in which nothing was deleted."""
 
 
-class DelayedDeletion(DelayedResults):
+class DelayedDeletion(DelayedPartitionResults):
     """A DeleteRecords request that has advanced the leader's log start offset, and waits until the
     followers have advanced theirs."""
 
@@ -94,9 +94,9 @@ def _delete_records(
     if topic in INTERNAL_TOPICS:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION)
     state = broker.state
-    replica, leader = leadership.require_leader(state, topic, wanted.partition_index, NO_EPOCH)
+    replica, leader = replica_lookup.require_leader(state, topic, wanted.partition_index, NO_EPOCH)
     overrides = state.image.config_overrides(TOPIC_RESOURCE, topic)
-    policy = state.settings.topic_text("cleanup.policy", overrides)
+    policy = state.settings.topic_value("cleanup.policy", overrides)
     if "delete" not in policy and "compact" in policy:
         raise ApiError(ErrorCode.POLICY_VIOLATION)
     offset = replica.log.high_watermark if wanted.offset == HIGH_WATERMARK else wanted.offset

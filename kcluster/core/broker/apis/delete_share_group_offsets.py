@@ -37,7 +37,7 @@ def handle(
         table = shard.share_table()
         try:
             broker.shares.check_enabled()
-            group = offsets.find_idle_group(table, request.group_id)
+            group = offsets.require_empty_group(table, request.group_id)
             stored_topics = group.states.topics
             response.responses = [
                 _topic_result(broker, topic.topic_name, stored_topics) for topic in request.topics
@@ -47,7 +47,7 @@ def handle(
         except ApiError as error:
             respond(later, error.code, error.message)
 
-    broker.groups.serve_nonempty_id(turn, request.group_id, delete_offsets, respond)
+    broker.groups.run_on_group_shard(turn, request.group_id, delete_offsets, respond)
 
 
 def _topic_result(

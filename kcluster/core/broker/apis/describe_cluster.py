@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.addresses import address_for, advertised_controller
+from kcluster.core.broker.addresses import address_for, broker_for_admin_requests
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.describe_cluster import (
     DescribeClusterBroker,
@@ -39,7 +39,7 @@ def handle(
         return _error_response(request, ErrorCode.UNSUPPORTED_ENDPOINT_TYPE, problem)
     return DescribeClusterResponse(
         cluster_id=image.cluster_id,
-        controller_id=advertised_controller(broker.state),
+        controller_id=broker_for_admin_requests(broker.state),
         brokers=[
             _describe_broker(call, member)
             for _, member in sorted(image.brokers.items())

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from kcluster.config import BROKER_SETTINGS, Definition, Kind
+from kcluster.config import BROKER_SETTINGS, ConfigKey, ConfigType
 from kcluster.config.brokers import synonyms_of
 from kcluster.config.dynamic_updates import definition_to_describe
 from kcluster.config.groups import CLIENT_METRICS_SETTINGS
@@ -61,7 +61,7 @@ Synonym = tuple[str, str, int]
 class SettingEntry(NamedTuple):
     """A setting and its current value."""
 
-    definition: Definition
+    definition: ConfigKey
     synonyms: list[Synonym]
     """All levels at which a value is set. The one that takes effect is first."""
     value: str | None
@@ -145,7 +145,7 @@ def _topic_entries(broker: BrokerContext, topic: str) -> Iterator[SettingEntry]:
     overrides = broker.state.image.config_overrides(TOPIC_RESOURCE, topic)
     for name, definition in broker.state.settings.definitions.topics.items():
         synonyms = broker_synonyms(broker, definition.synonym) if definition.synonym else []
-        value: str | None = broker.state.settings.topic_text(name, overrides)
+        value: str | None = broker.state.settings.topic_value(name, overrides)
         if name in overrides:
             value = _normalize_value(definition, overrides[name])
             synonyms.insert(0, (name, value, TOPIC_OVERRIDE))
@@ -161,7 +161,7 @@ def _group_entries(broker: BrokerContext, group: str) -> Iterator[SettingEntry]:
         synonyms = [(name, default, DEFAULT)]
         if definition.synonym:
             synonyms = broker_synonyms(broker, definition.synonym)
-            default = broker.state.settings.text(definition.synonym)
+            default = broker.state.settings.get_str(definition.synonym)
         value = overrides.get(name, default)
         if name in overrides:
             synonyms.insert(0, (name, value, GROUP_OVERRIDE))
@@ -206,7 +206,7 @@ def _cluster_wide_configs(broker: BrokerContext) -> Mapping[str, str]:
     overrides = broker.state.image.config_overrides(BROKER_RESOURCE, "")
     if not is_since(settings.like_kafka, STORES_MIN_ISR):
         return overrides
-    return {MIN_ISR: settings.static.get(MIN_ISR) or settings.text(MIN_ISR), **overrides}
+    return {MIN_ISR: settings.static.get(MIN_ISR) or settings.get_str(MIN_ISR), **overrides}
 
 
 def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
@@ -232,7 +232,7 @@ def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
     return synonyms
 
 
-def _normalize_value(definition: Definition, text: str) -> str:
+def _normalize_value(definition: ConfigKey, text: str) -> str:
     """Return the value in Kafka's notation. A value that is no longer valid, because an older
     version of kcluster accepted it, is returned unchanged."""
     try:
@@ -245,7 +245,7 @@ def _describe_setting(
     request: DescribeConfigsRequest, entry: SettingEntry
 ) -> DescribeConfigsResourceResult:
     definition, synonyms, value, is_read_only = entry
-    is_sensitive = definition.kind in (Kind.UNKNOWN, Kind.PASSWORD)
+    is_sensitive = definition.kind in (ConfigType.UNKNOWN, ConfigType.PASSWORD)
     return DescribeConfigsResourceResult(
         name=definition.name,
         value=None if is_sensitive else value,
@@ -261,7 +261,7 @@ def _describe_setting(
     )
 
 
-def _documentation(definition: Definition) -> str:
+def _documentation(definition: ConfigKey) -> str:
     """Return the documentation of a setting, with a note if it has no effect in kcluster or cannot
     be changed."""
     subject = definition.doc or f"{definition.name} is a setting of Apache Kafka."

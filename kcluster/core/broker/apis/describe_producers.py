@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.describe_producers import (
@@ -53,7 +53,7 @@ def _active_producers(broker: BrokerContext, tp: TopicPartition) -> list[Produce
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
     replica = broker.state.replicas.get(tp)
     if replica is None:
-        raise ApiError(leadership.missing_replica_error(broker.state, tp.topic, tp.partition))
+        raise ApiError(replica_lookup.missing_replica_error(broker.state, tp.topic, tp.partition))
     if replica.offline:
         raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, replica.offline)
     producers = replica.log.producers

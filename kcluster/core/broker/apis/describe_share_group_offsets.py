@@ -94,7 +94,7 @@ def _describe_group(
     stored = [tp for tp in rows if tp in keys]
     complete: dict[TopicPartition, int] = {}
 
-    def on_states(later: Turn, results: list[ShareCommandResult]) -> None:
+    def on_share_states(later: Turn, results: list[ShareCommandResult]) -> None:
         if any(result.error not in _FINAL_RESULTS for result in results):
             respond(later, _group_error(id, ErrorCode.COORDINATOR_NOT_AVAILABLE))
             return
@@ -111,7 +111,7 @@ def _describe_group(
             rows[tp].lag = max(end - rows[tp].start_offset - complete[tp], 0)
         respond(later, GroupResult(group_id=id, topics=list(topics.values())))
 
-    broker.shares.send_commands(turn, [Describe(keys[tp]) for tp in stored], on_states)
+    broker.shares.send_state_commands(turn, [Describe(keys[tp]) for tp in stored], on_share_states)
 
 
 def _request_high_watermarks(
@@ -128,7 +128,7 @@ def _request_high_watermarks(
         by_leader.setdefault(leader, {}).setdefault(name, []).append(wanted)
     by_leader.pop(NO_LEADER, None)
 
-    def on_responses(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
+    def collect_high_watermarks(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
         ends = {
             TopicPartition(topic.name, partition.partition_index): partition.offset
             for response in filter(None, responses)
@@ -138,7 +138,7 @@ def _request_high_watermarks(
         }
         done(later, ends)
 
-    combined = CombinedResponse(turn, len(by_leader), on_responses)
+    combined = CombinedResponse(turn, len(by_leader), collect_high_watermarks)
     for number, (leader, topics) in enumerate(by_leader.items()):
         listed = [
             ListOffsetsTopic(name=name, partitions=queries) for name, queries in topics.items()

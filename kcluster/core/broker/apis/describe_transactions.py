@@ -45,7 +45,7 @@ def _describe_transaction(broker: BrokerContext, id: str, turn: Turn) -> Transac
         started_ms -= turn.clock.ahead_ms  # clients compute the duration with the real time
     return TransactionState(
         transactional_id=id,
-        transaction_state=transaction.state.title,
+        transaction_state=transaction.state.kafka_name,
         transaction_timeout_ms=transaction.timeout_ms,
         transaction_start_time_ms=started_ms,
         producer_id=transaction.producer.id,

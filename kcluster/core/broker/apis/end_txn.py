@@ -41,7 +41,7 @@ def handle(
         producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
         raises_epoch = call.header.api_version >= RAISING_VERSION
         end = shard.end_transaction_v2 if raises_epoch else shard.end_transaction
-        end(later, id, producer, waiting.on_result, commits=request.committed)
+        end(later, id, producer, waiting.respond_or_retry, commits=request.committed)
 
     def respond(later: Turn, error: ErrorCode, successor: ProducerIdAndEpoch | None) -> None:
         response = EndTxnResponse(error_code=error)

@@ -40,7 +40,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.addresses import leader_endpoints
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
@@ -99,7 +99,7 @@ class DelayedFetch(Waiter):
     def __post_init__(self) -> None:
         request, settings = self.request, self.broker.state.settings
         self.max_bytes = self.call.limit_fetch_bytes(request.max_bytes, settings)
-        if request.rack_id and settings.text("replica.selector.class") == RACK_AWARE_SELECTOR:
+        if request.rack_id and settings.get_str("replica.selector.class") == RACK_AWARE_SELECTOR:
             self.rack = request.rack_id
         if self.session is not None:
             self._attach_to_session(self.session)
@@ -121,7 +121,7 @@ class DelayedFetch(Waiter):
         view = self.request.isolation_level, self.rack
         if view != session.view or self.call.faulty_response is not None:
             session.view = view
-            session.wake_all()
+            session.mark_all_changed()
         session.fetch = self
 
     def leaders_if_caught_up(self) -> list[LeaderState]:
@@ -150,9 +150,9 @@ class DelayedFetch(Waiter):
         return leaders
 
     def wake(self) -> None:
-        self.broker.pending_work.wake(self.retry)
+        self.broker.pending_work.run_at_turn_end(self.try_complete)
 
-    def retry(self, turn: Turn) -> None:
+    def try_complete(self, turn: Turn) -> None:
         if self.is_done:
             return
         reading = FetchAttempt(self, turn, is_last=self.is_late)
@@ -238,9 +238,9 @@ class FetchAttempt:
         self.roles: list[LeaderState | FollowerState] = []
         self._included: list[tuple[CachedPartition, PartitionData]] = []
         uses_session = fetch.request.uses_session
-        self._may_read = self._broker.read_filter(fetch.call, turn) if uses_session else None
-        """Checks whether the client may read a topic. It is None when `Authorization.authorize` has
-        already checked the topics."""
+        self._may_read = self._broker.topic_read_acl(fetch.call, turn) if uses_session else None
+        """Checks whether the client may read a topic. It is None when `RequestAuthorizer.authorize`
+        has already checked the topics."""
         topics: list[FetchableTopicResponse] = []
         moved: set[int] = set()
         for name, topic in fetch.targets:
@@ -286,7 +286,7 @@ class FetchAttempt:
             part = self._fetch_partition(cached.name, cached.topic_id, cached.wanted, moved)
             name = cached.name or ""
             replica = self._broker.state.replicas.get(TopicPartition(name, part.partition_index))
-            if cached.record_read(part, replica):
+            if cached.update_and_must_respond(part, replica):
                 self._included.append((cached, part))
                 if not topics or (topics[-1].topic, topics[-1].topic_id) != (name, cached.topic_id):
                     topics.append(FetchableTopicResponse(topic=name, topic_id=cached.topic_id))
@@ -308,7 +308,7 @@ class FetchAttempt:
             if self._may_read is not None and not self._may_read(name):
                 raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
             if self._fetch.session is not None:
-                self._check_session_partition(name, topic_id, wanted.partition)
+                self._check_fault_and_topic_id(name, topic_id, wanted.partition)
             self._read_replica(name, wanted, part)
         except ApiError as error:
             self.has_news = True
@@ -317,14 +317,14 @@ class FetchAttempt:
             if error.code == ErrorCode.KAFKA_STORAGE_ERROR and is_old:
                 part.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
             part.aborted_transactions = [] if error.code in _NOT_HERE else None
-            if error.code in leadership.MOVED and name is not None:
+            if error.code in replica_lookup.MOVED and name is not None:
                 leader, epoch = self._broker.peers.current_leader(name, wanted.partition)
                 if leader >= 0:
                     part.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
                     moved.add(leader)
         return part
 
-    def _check_session_partition(self, name: str, topic_id: bytes, partition: int) -> None:
+    def _check_fault_and_topic_id(self, name: str, topic_id: bytes, partition: int) -> None:
         """Raise ApiError if a partition of a fetch session has an injected error, or if its topic
         id is outdated. Injected errors are raised here because the session has to know which
         partitions have failed."""
@@ -336,12 +336,12 @@ class FetchAttempt:
             raise ApiError(ErrorCode.INCONSISTENT_TOPIC_ID)
 
     def _read_replica(self, name: str, wanted: FetchPartition, part: PartitionData) -> None:
-        replica = leadership.require_replica(
+        replica = replica_lookup.require_replica(
             self._broker.state, name, wanted.partition, wanted.current_leader_epoch
         )
         leader = replica.leader
         if leader is None:
-            self._read_as_follower(name, replica, wanted, part)
+            self._read_from_follower(name, replica, wanted, part)
             return
         log = replica.log
         offset = wanted.fetch_offset
@@ -362,7 +362,7 @@ class FetchAttempt:
         self.roles.append(leader)
         self._read_records(name, replica, wanted, part)
 
-    def _read_as_follower(
+    def _read_from_follower(
         self, name: str, replica: Replica, wanted: FetchPartition, part: PartitionData
     ) -> None:
         """Read a partition that this broker follows (KIP-392). It reads only below the high

@@ -17,7 +17,7 @@ from kcluster.basics.model import NO_LEADER
 from kcluster.core.broker.addresses import address_for
 from kcluster.core.broker.coordinator_topic import CREATED_MS
 from kcluster.core.broker.delayed_responses import SendResponse
-from kcluster.core.broker.other_brokers import ELECTION_MS
+from kcluster.core.broker.liveness import ELECTION_MS
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.find_coordinator import (
     Coordinator,
@@ -134,8 +134,8 @@ def _respond_after_probe(
     def has_live_coordinators() -> bool:
         return _have_coordinators(broker, topic, keys, others.unresponsive_brokers(probe))
 
-    def finish_probe(later: Turn) -> None:
+    def end_probe_and_respond(later: Turn) -> None:
         others.end_probe(probe)
         respond(later)
 
-    broker.delayed_responses.add(turn, ELECTION_MS, has_live_coordinators, finish_probe)
+    broker.delayed_responses.add(turn, ELECTION_MS, has_live_coordinators, end_probe_and_respond)

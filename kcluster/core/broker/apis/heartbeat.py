@@ -27,7 +27,7 @@ def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: T
         call.respond(later, HeartbeatResponse(error_code=error))
 
     def run_heartbeat(later: Turn, shard: GroupShard) -> None:
-        group = shard.find_consumer(request.group_id)
+        group = shard.find_consumer_group(request.group_id)
         member = request.member_id, request.group_instance_id, request.generation_id
         if group is not None:
             classic_members.handle_heartbeat(shard, group, *member, later)
@@ -35,4 +35,4 @@ def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: T
             rebalance.handle_heartbeat(shard, request.group_id, *member, later)
         call.respond(later, HeartbeatResponse())
 
-    broker.groups.serve_nonempty_id(turn, request.group_id, run_heartbeat, refuse)
+    broker.groups.run_on_group_shard(turn, request.group_id, run_heartbeat, refuse)

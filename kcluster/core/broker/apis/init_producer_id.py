@@ -51,7 +51,7 @@ def handle(
         later: Turn, shard: TransactionShard, waiting: TransactionalRequest
     ) -> None:
         timeout_ms = request.transaction_timeout_ms
-        shard.init_producer_id(later, id, expected, timeout_ms, waiting.on_result)
+        shard.init_producer_id(later, id, expected, timeout_ms, waiting.respond_or_retry)
 
     broker.transactional_requests.serve(
         call, turn, id, FENCED_VERSION, initialize_producer, respond

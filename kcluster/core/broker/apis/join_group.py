@@ -37,7 +37,7 @@ def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: T
 
     def join(later: Turn, shard: GroupShard) -> None:
         client = call.header.client_id or "", call.client_host
-        may_describe = broker.describe_filter(call.connection)
+        may_describe = broker.visible_topic_filter(call.connection)
         joining.handle_join(shard, request, version, *client, later, respond, may_describe)
 
-    broker.groups.serve_nonempty_id(turn, request.group_id, join, refuse)
+    broker.groups.run_on_group_shard(turn, request.group_id, join, refuse)

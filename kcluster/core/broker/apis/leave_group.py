@@ -43,7 +43,7 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
         call.respond(later, response)
 
     def leave(later: Turn, shard: GroupShard) -> None:
-        group = shard.find_consumer(request.group_id)
+        group = shard.find_consumer_group(request.group_id)
         if group is None:
             results = [_remove_member(shard, request.group_id, member, later) for member in members]
             respond(later, results)
@@ -57,7 +57,7 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
 
         classic_members.handle_leave(shard, group, members, later, on_members_removed)
 
-    broker.groups.serve_nonempty_id(turn, request.group_id, leave, refuse)
+    broker.groups.run_on_group_shard(turn, request.group_id, leave, refuse)
 
 
 def _remove_member(

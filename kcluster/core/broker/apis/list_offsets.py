@@ -16,7 +16,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import READ_COMMITTED
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.list_offsets import (
     ListOffsetsPartition,
@@ -103,7 +103,7 @@ def _look_up_offset(
 ) -> tuple[int, int, int]:
     """Return the (offset, timestamp, leader epoch) that the request asks for in one partition. The
     timestamp is -1 for the first and the last offset."""
-    replica, leader = leadership.require_leader(
+    replica, leader = replica_lookup.require_leader(
         broker.state, name, wanted.partition_index, wanted.current_leader_epoch
     )
     try:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 
-STATES: Final = {state.title for state in State} | {"PrepareEpochFence"}
+STATES: Final = {state.kafka_name for state in State} | {"PrepareEpochFence"}
 """The names of Kafka's `TransactionState`. No transaction is ever in the last one."""
 
 
@@ -44,10 +44,10 @@ def handle(
                 TransactionState(
                     transactional_id=id,
                     producer_id=transaction.producer.id,
-                    transaction_state=transaction.state.title,
+                    transaction_state=transaction.state.kafka_name,
                 )
                 for id, transaction in listed.items()
-                if (not states or transaction.state.title in states)
+                if (not states or transaction.state.kafka_name in states)
                 and (not producers or transaction.producer.id in producers)
                 and (request.duration_filter < 0 or transaction.started_ms < began_before_ms)
             ],

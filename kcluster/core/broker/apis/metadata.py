@@ -13,7 +13,7 @@ says "not yet":
   not wait, and the topics are unknown in this response (Kafka's AutoTopicCreationManager).
 - The request names topics that other brokers lead. Its client may have just lost its connection to
   a leader, and a new leader will be elected within milliseconds. So the broker checks whether those
-  leaders are running (see `other_brokers.py`), and responds when each of them has replied or has a
+  leaders are running (see `liveness.py`), and responds when each of them has replied or has a
   successor, or after `ELECTION_MS`.
 """
 
@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.addresses import advertised_controller, build_endpoints
-from kcluster.core.broker.other_brokers import ELECTION_MS
+from kcluster.core.broker.addresses import broker_for_admin_requests, build_endpoints
+from kcluster.core.broker.liveness import ELECTION_MS
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
 from kcluster.errors import ErrorCode
@@ -58,7 +58,7 @@ def handle(
         return _error_response(request, ErrorCode.INVALID_REQUEST)
     missing = _topics_to_create(broker, version, request)
     if missing and broker.state.settings.like_kafka:
-        topics, client_id = _creatable_topics(missing), call.header.client_id
+        topics, client_id = _creation_entries(missing), call.header.client_id
         create_topics(broker.forwards, turn, topics, CREATION_MS, lambda *_: None, client_id)
     elif missing:
         _auto_create_topics(broker, call, request, missing, turn)
@@ -107,7 +107,7 @@ def build_response(
     return MetadataResponse(
         brokers=build_endpoints(call.connection.origin, listed, MetadataResponseBroker),
         cluster_id=image.cluster_id or None,
-        controller_id=advertised_controller(broker.state),
+        controller_id=broker_for_admin_requests(broker.state),
         topics=topics,
         cluster_authorized_operations=permitted_operations.cluster_operations(
             request.include_cluster_authorized_operations
@@ -272,7 +272,7 @@ def _topics_to_create(broker: BrokerContext, version: int, request: MetadataRequ
     ]
 
 
-def _creatable_topics(names: list[str]) -> list[CreatableTopic]:
+def _creation_entries(names: list[str]) -> list[CreatableTopic]:
     return [CreatableTopic(name=name, num_partitions=-1, replication_factor=-1) for name in names]
 
 
@@ -295,7 +295,7 @@ def _auto_create_topics(
             lambda held: call.respond(held, build_response(broker, call, request, held, errors)),
         )
 
-    topics, client_id = _creatable_topics(names), call.header.client_id
+    topics, client_id = _creation_entries(names), call.header.client_id
     create_topics(broker.forwards, turn, topics, CREATION_MS, on_topics_created, client_id)
 
 

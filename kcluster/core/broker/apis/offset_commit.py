@@ -40,7 +40,7 @@ def _utf16_length(text: str) -> int:
     return len(text) + sum(character > "\uffff" for character in text)
 
 
-def check_offsets(
+def collect_valid_offsets(
     state: BrokerState, request: Any, response: Any, turn: Turn, *, by_id: bool, expire_ms: int = -1
 ) -> dict[TopicAndPartition, OffsetAndMetadata]:
     """Return the valid offsets of an OffsetCommit or TxnOffsetCommit request. The other partitions
@@ -73,7 +73,9 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
     version, retention_ms = call.header.api_version, request.retention_time_ms
     by_id = version >= TOPIC_ID_VERSION
     expire_ms = turn.wall_ms + retention_ms if retention_ms >= 0 else -1
-    entries = check_offsets(broker.state, request, response, turn, by_id=by_id, expire_ms=expire_ms)
+    entries = collect_valid_offsets(
+        broker.state, request, response, turn, by_id=by_id, expire_ms=expire_ms
+    )
 
     missing = ErrorCode.ILLEGAL_GENERATION
     if version >= NOT_FOUND_VERSION:
@@ -91,4 +93,4 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
             shard, request.group_id, *member, entries, later, respond, missing, version
         )
 
-    broker.groups.serve(turn, request.group_id, commit, respond)
+    broker.groups.run_on_shard(turn, request.group_id, commit, respond)

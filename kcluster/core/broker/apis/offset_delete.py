@@ -55,4 +55,4 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
         wanted = [partition for partition in wanted if partition not in outcomes]
         commits.delete_offsets(shard, request.group_id, wanted, later, respond)
 
-    broker.groups.serve_nonempty_id(turn, request.group_id, delete_offsets, respond)
+    broker.groups.run_on_group_shard(turn, request.group_id, delete_offsets, respond)

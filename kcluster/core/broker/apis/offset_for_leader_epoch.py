@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.errors import ApiError
 from kcluster.wire.messages.offset_for_leader_epoch import (
     EpochEndOffset,
@@ -38,7 +38,7 @@ def _epoch_end_offset(
 ) -> EpochEndOffset:
     part = EpochEndOffset(partition=wanted.partition)
     try:
-        replica, _ = leadership.require_leader(
+        replica, _ = replica_lookup.require_leader(
             broker.state, name, wanted.partition, wanted.current_leader_epoch
         )
         log = replica.log

@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.addresses import leader_endpoints
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.purgatory import Waiter
@@ -122,7 +122,7 @@ def handle(
     is_transactional = request.transactional_id is not None
     if is_transactional and unverified is None:
         append = functools.partial(handle, broker, call, request)
-        broker.transactional_produce.serve(call, request, append, turn)
+        broker.transactional_produce.verify_and_append(call, request, append, turn)
         return None
     refusal = ErrorCode.NONE if acks in (0, 1, ALL) else ErrorCode.INVALID_REQUIRED_ACKS
     topics: list[TopicProduceResponse] = []
@@ -150,7 +150,7 @@ def handle(
                 continue
             replica = replicas.get((name, data.index))  # type: ignore[call-overload]
             if replica is None:
-                code = leadership.missing_replica_error(broker.state, name, data.index)
+                code = replica_lookup.missing_replica_error(broker.state, name, data.index)
                 set_error(part, missing if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else code)
                 first_batches.on_batch_refused(topic, data, part.error_code, turn.now_ms)
                 continue
@@ -173,7 +173,7 @@ def handle(
                 first_batches.on_batch_refused(topic, data, error.code, turn.now_ms)
     if delayed is None:
         if any(part.error_code for topic in topics for part in topic.partition_responses):
-            call.close(turn)
+            call.close_connection(turn)
         else:
             call.end_without_response(turn)
         return None
@@ -255,7 +255,7 @@ def _add_current_leaders(broker: BrokerContext, call: Call, response: ProduceRes
     leaders: set[int] = set()
     for topic in response.responses:
         for part in topic.partition_responses:
-            if part.error_code in leadership.MOVED:
+            if part.error_code in replica_lookup.MOVED:
                 name = topic.name or broker.state.image.topic_names.get(topic.topic_id, "")
                 leader, epoch = broker.peers.current_leader(name, part.index)
                 if leader >= 0:

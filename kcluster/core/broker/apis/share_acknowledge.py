@@ -56,8 +56,11 @@ def handle(
         call.respond(later, response)
 
     if session.fetch is not None:
-        session.fetch.stop_waiting(call.connection)
-    batches, may_read = acknowledging.batches_by_partition(request), broker.read_filter(call, turn)
+        session.fetch.force_complete(call.connection)
+    batches, may_read = (
+        acknowledging.batches_by_partition(request),
+        broker.topic_read_acl(call, turn),
+    )
     acknowledging.acknowledge(
         shares, session, batches, may_read, turn, respond, renews=request.is_renew_ack
     )

@@ -58,7 +58,7 @@ def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: 
     def respond(later: Turn, outcome: ShareFetchResult) -> None:
         call.respond(later, _build_response(broker, call, session, outcome, is_full=epoch == OPENS))
 
-    may_read = broker.read_filter(call, turn)
+    may_read = broker.topic_read_acl(call, turn)
     size = call.limit_fetch_bytes(request.max_bytes, broker.state.settings)
     is_strict = request.share_acquire_mode == RECORD_LIMIT
     wanted = FetchLimits(request.max_records if size > 0 else 0, size, is_strict, True)

@@ -47,10 +47,10 @@ def handle(
             request.include_authorized_operations
         )
 
-        def on_committed(when: Turn, error: ErrorCode) -> None:
+        def reply_once_committed(when: Turn, error: ErrorCode) -> None:
             reply(when, _group_error(id, error) if error else described)
 
-        shard.when_committed(later, group.written_end, on_committed)
+        shard.when_committed(later, group.written_end, reply_once_committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, ShareGroupDescribeResponse(groups=described))

@@ -43,7 +43,7 @@ def handle(
     broker: BrokerContext, call: Call, request: StreamsGroupDescribeRequest, turn: Turn
 ) -> None:
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
-        group = shard.find_any(id)
+        group = shard.find_group(id)
         if not isinstance(group, StreamsGroup):
             shard.refuse_missing_group(
                 later, id, "streams", lambda at, *why: reply(at, _group_error(id, *why))
@@ -63,10 +63,10 @@ def handle(
             assignor_name=STICKY,
         )
 
-        def on_committed(when: Turn, error: ErrorCode) -> None:
+        def reply_once_committed(when: Turn, error: ErrorCode) -> None:
             reply(when, _group_error(id, error) if error else described)
 
-        shard.when_committed(later, group.written_end, on_committed)
+        shard.when_committed(later, group.written_end, reply_once_committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, StreamsGroupDescribeResponse(groups=described))
@@ -107,7 +107,7 @@ def _describe_topology(group: StreamsGroup, image: ClusterImage) -> Topology:
 
 
 def _describe_member(group: StreamsGroup, member: ConsumerMember) -> Member:
-    def list_offsets(offsets: dict[str, dict[Task, int]]) -> list[TaskOffset]:
+    def member_task_offsets(offsets: dict[str, dict[Task, int]]) -> list[TaskOffset]:
         return [TaskOffset(*task, at) for task, at in sorted(offsets.get(member.id, {}).items())]
 
     terms = member.streams
@@ -122,8 +122,8 @@ def _describe_member(group: StreamsGroup, member: ConsumerMember) -> Member:
         process_id=terms.process_id,
         user_endpoint=terms.endpoint and Endpoint(*terms.endpoint),
         client_tags=[KeyValue(*tag) for tag in terms.tags],
-        task_offsets=list_offsets(group.task_offsets),
-        task_end_offsets=list_offsets(group.task_end_offsets),
+        task_offsets=member_task_offsets(group.task_offsets),
+        task_end_offsets=member_task_offsets(group.task_end_offsets),
         assignment=Assignment(*encode_tasks(member.assigned)),
         target_assignment=Assignment(*encode_tasks(group.facts.target.get(member.id, ()))),
     )

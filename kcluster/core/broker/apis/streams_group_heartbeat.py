@@ -18,7 +18,7 @@ from kcluster.core import traces
 from kcluster.core.broker.authorization.required_permissions import (
     CREATES_TOPICS,
     SEES_TOPICS,
-    Need,
+    AclCheck,
 )
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.groups.streams import heartbeat, topology
@@ -53,24 +53,24 @@ SOON_MS: Final = 500
 def handle(
     broker: BrokerContext, call: Call, request: StreamsGroupHeartbeatRequest, turn: Turn
 ) -> None:
-    def warn(later: Turn, text: str) -> None:
+    def log_group_warning(later: Turn, text: str) -> None:
         """Record a warning that says why the Streams application fails, because no API reports that
         reason to tools."""
-        if broker.groups.streams_warnings.allows(later.now_ms):
+        if broker.groups.streams_warnings.try_acquire(later.now_ms):
             warning = traces.shorten_text(f"streams group {request.group_id} {text}")
             later.trace(traces.Warned(warning))
 
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         if message and request.topology is not None:
-            warn(later, f"has refused a member: {message}")
+            log_group_warning(later, f"has refused a member: {message}")
         call.respond(later, StreamsGroupHeartbeatResponse(error_code=error, error_message=message))
 
     def run_heartbeat(later: Turn, shard: GroupShard) -> None:
-        def respond(when: Turn, response: StreamsGroupHeartbeatResponse) -> None:
-            group = shard.find_any(request.group_id)
+        def create_topics_and_respond(when: Turn, response: StreamsGroupHeartbeatResponse) -> None:
+            group = shard.find_group(request.group_id)
             for status in response.status or ():
                 if status.status_code == StatusCode.INCORRECTLY_PARTITIONED_TOPICS:
-                    warn(when, f"is not ready: {status.status_detail}")
+                    log_group_warning(when, f"is not ready: {status.status_detail}")
                 is_missing = status.status_code == StatusCode.MISSING_INTERNAL_TOPICS
                 if is_missing and isinstance(group, StreamsGroup):
                     if problem := _create_topics(broker, call, group, when):
@@ -82,7 +82,13 @@ def handle(
         version, client_id = call.header.api_version, call.header.client_id or ""
         try:
             heartbeat.handle_heartbeat(
-                shard, request, version, client_id, call.client_host, later, respond
+                shard,
+                request,
+                version,
+                client_id,
+                call.client_host,
+                later,
+                create_topics_and_respond,
             )
         except ApiError as error:
             refuse(later, error.code, error.message)
@@ -98,7 +104,7 @@ def handle(
     except ApiError as error:
         refuse(turn, error.code, error.message or None)
     else:
-        broker.groups.serve(turn, request.group_id, run_heartbeat, refuse)
+        broker.groups.run_on_shard(turn, request.group_id, run_heartbeat, refuse)
 
 
 def _check_topics(
@@ -123,7 +129,7 @@ def _check_topics(
 
 
 def _denied_topics(
-    broker: BrokerContext, call: Call, need: Need, names: list[str], turn: Turn
+    broker: BrokerContext, call: Call, need: AclCheck, names: list[str], turn: Turn
 ) -> list[str]:
     may = broker.authorization and broker.authorization.topic_filter(call, turn, need)
     return [name for name in names if may and not may(name)]
@@ -133,7 +139,9 @@ def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn:
     """Ask the controller to create the missing internal topics. Return the reason why that has
     failed so far, or an empty string."""
 
-    def on_created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+    def record_creation_failure(
+        later: Turn, error: ErrorCode, results: list[CreatableTopicResult]
+    ) -> None:
         failures = [
             f"{topic.name} ({topic.error_message or ErrorCode(topic.error_code).name})"
             for topic in results
@@ -150,6 +158,11 @@ def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn:
     if missing and turn.now_ms >= group.creates_again_ms:
         group.creates_again_ms = turn.now_ms + CREATION_MS
         create_topics(
-            broker.forwards, turn, missing, CREATION_MS, on_created, call.header.client_id
+            broker.forwards,
+            turn,
+            missing,
+            CREATION_MS,
+            record_creation_failure,
+            call.header.client_id,
         )
     return group.creation_failure

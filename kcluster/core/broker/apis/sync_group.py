@@ -30,7 +30,7 @@ def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: T
         call.respond(later, SyncGroupResponse(error_code=error))
 
     def sync(later: Turn, shard: GroupShard) -> None:
-        group = shard.find_consumer(request.group_id)
+        group = shard.find_consumer_group(request.group_id)
         if group is not None:
             classic_members.handle_sync(shard, group, request, later, call.respond)
         else:
@@ -41,4 +41,4 @@ def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: T
     elif needs_protocol and not (request.protocol_type and request.protocol_name):
         refuse(turn, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     else:
-        broker.groups.serve(turn, request.group_id, sync, refuse)
+        broker.groups.run_on_shard(turn, request.group_id, sync, refuse)

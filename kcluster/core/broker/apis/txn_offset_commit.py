@@ -21,7 +21,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
-from kcluster.core.broker.apis.offset_commit import check_offsets
+from kcluster.core.broker.apis.offset_commit import collect_valid_offsets
 from kcluster.core.broker.transaction_verification import UNCERTAIN
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
@@ -62,7 +62,7 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
         parts = [TxnOffsetCommitResponsePartition(partition_index=index) for index in indexes]
         response.topics.append(TxnOffsetCommitResponseTopic(topic.name, topic.topic_id, parts))
     by_id = version >= TOPIC_ID_VERSION
-    entries = check_offsets(broker.state, request, response, turn, by_id=by_id)
+    entries = collect_valid_offsets(broker.state, request, response, turn, by_id=by_id)
 
     def respond(later: Turn, error: ErrorCode) -> None:
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < LOADING_VERSION:
@@ -76,10 +76,10 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
         if errors:
             respond(later, _verification_error(errors[place], version))
         elif broker.state.may_serve:
-            broker.groups.serve(later, group_id, commit, respond)
+            broker.groups.run_on_shard(later, group_id, commit, respond)
         else:
             # Another broker may coordinate the group by now (INV-19). The client tries again.
-            call.close(later)
+            call.close_connection(later)
 
     def commit(later: Turn, shard: GroupShard) -> None:
         member = request.member_id, request.group_instance_id, request.generation_id
@@ -91,12 +91,12 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
     place = TopicPartition(OFFSETS_TOPIC, broker.groups.partition_of(group_id) or 0)
     if not group_id:
         respond(turn, ErrorCode.INVALID_GROUP_ID)
-    elif not entries or not broker.verification.is_needed(place, producer, adds=adds):
-        broker.groups.serve(turn, group_id, commit, respond)
+    elif not entries or not broker.transaction_verifier.is_needed(place, producer, adds=adds):
+        broker.groups.run_on_shard(turn, group_id, commit, respond)
     else:
         id = request.transactional_id
         try:
-            broker.verification.verify(turn, id, producer, [place], on_verified, adds=adds)
+            broker.transaction_verifier.verify(turn, id, producer, [place], on_verified, adds=adds)
         except ApiError as error:
             respond(turn, error.code)
 

@@ -17,10 +17,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_EPOCH, OFFSETS_TOPIC
-from kcluster.core.broker import leadership
-from kcluster.core.broker.delayed_responses import DelayedResults
+from kcluster.core.broker import replica_lookup
+from kcluster.core.broker.delayed_responses import DelayedPartitionResults
 from kcluster.core.coordinators.shard import ShardPhase
-from kcluster.core.log import ages
+from kcluster.core.log import write_times
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.write_txn_markers import (
     WritableTxnMarker,
@@ -44,7 +44,7 @@ TIMEOUT_MS: Final = 30_000
 
 def handle(broker: BrokerContext, call: Call, request: WriteTxnMarkersRequest, turn: Turn) -> None:
     response = WriteTxnMarkersResponse(markers=[])
-    delayed = DelayedResults(broker.deadlines, call, response, {})
+    delayed = DelayedPartitionResults(broker.deadlines, call, response, {})
     for marker in request.markers:
         result = WritableTxnMarkerResult(producer_id=marker.producer_id, topics=[])
         response.markers.append(result)
@@ -66,7 +66,7 @@ def _append_marker(
     broker: BrokerContext, topic: str, partition: int, marker: WritableTxnMarker, turn: Turn
 ) -> tuple[LeaderState, int]:
     """Append a marker. Returns the partition's leader, and the offset after the marker."""
-    replica, leader = leadership.require_leader(broker.state, topic, partition, NO_EPOCH)
+    replica, leader = replica_lookup.require_leader(broker.state, topic, partition, NO_EPOCH)
     if not leader.accepts_acks_all:
         raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)
     groups = broker.groups.shards[partition] if topic == OFFSETS_TOPIC else None
@@ -77,7 +77,7 @@ def _append_marker(
         Marker(marker.transaction_result, marker.coordinator_epoch),
         marker.producer_id,
         marker.producer_epoch,
-        ages.current_timestamp(replica.log, turn),
+        write_times.current_timestamp(replica.log, turn),
     )
     appended = replica.log.append_marker(
         turn, batch, leader.leader_epoch, marker.transaction_version

@@ -33,8 +33,8 @@ from kcluster.core.broker.authorization.client import ClientAuthorization
 from kcluster.core.broker.authorization.required_permissions import (
     NEEDS,
     READS_SHARED,
+    AclCheck,
     ApiPermissions,
-    Need,
 )
 from kcluster.core.broker.permitted_operations import NOT_ASKED
 from kcluster.core.metadata.acls import AclSubject, Authorizer
@@ -48,7 +48,7 @@ from kcluster.wire.error_responses import (
     merge_responses,
     name_of,
     replace_with_error,
-    request_order,
+    request_positions,
     sort_results,
     split_entries,
 )
@@ -70,7 +70,7 @@ if TYPE_CHECKING:
 REPORTED_MAX: Final = 10
 """The maximum number of denied resources that are reported for one request."""
 
-_UNDECLARED: Final = ApiPermissions(Need(Operation.CLUSTER_ACTION, Resource.CLUSTER))
+_UNDECLARED: Final = ApiPermissions(AclCheck(Operation.CLUSTER_ACTION, Resource.CLUSTER))
 """The permission that an API needs if it has no row in `required_permissions.py`."""
 
 _COORDINATOR_TYPES: Final = {0: Resource.GROUP, 1: Resource.TRANSACTIONAL_ID}
@@ -84,12 +84,12 @@ _OPERATIONS: Final = {
 """Fields of responses that say what the client may do, and with what (KIP-430)."""
 
 
-class Authorization:
+class RequestAuthorizer:
     def __init__(self, state: BrokerState) -> None:
         self._state = state
         self._refusals = AccessFailureReporter()
         self._authorizer = Authorizer(
-            state.settings.text("super.users"),
+            state.settings.get_str("super.users"),
             state.settings.bool("allow.everyone.if.no.acl.found"),
         )
 
@@ -113,7 +113,9 @@ class Authorization:
                 name = getattr(request, need.field, "")
                 if not client.has_permission(need, name):
                     client.report_denial(self._refusals, need, name, turn)
-                    result = error_response(api.key, request, need.error, need.message, version)
+                    result = error_response(
+                        api.key, request, need.denial_error, need.denial_message, version
+                    )
                     _send_denial(call, request, result, turn)
                     return None
         rest, refused = request, DeniedParts()
@@ -133,12 +135,14 @@ class Authorization:
                 _send_denial(call, request, refused.merge_responses(), turn)
                 return None
             call.body = memoryview(encode(rest, version))
-        depends_on_acls = _operation_fields(api.response) or api.response is CreateTopicsResponse
+        depends_on_acls = (
+            _authorized_ops_fields(api.response_class) or api.response_class is CreateTopicsResponse
+        )
         if refused.responses or needs.shown or depends_on_acls:
             call.restriction = ResponseFilter(client, needs, refused)
         return rest
 
-    def describe_filter(self, connection: Connection) -> Callable[[str], bool] | None:
+    def visible_topic_filter(self, connection: Connection) -> Callable[[str], bool] | None:
         """Return a function that tells whether the client may describe a topic with a given name,
         or None if it may describe all topics."""
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
@@ -147,7 +151,7 @@ class Authorization:
         return functools.partial(client.allows, Operation.DESCRIBE, Resource.TOPIC)
 
     def topic_filter(
-        self, call: Call, turn: Turn, need: Need = READS_SHARED
+        self, call: Call, turn: Turn, need: AclCheck = READS_SHARED
     ) -> Callable[[str], bool]:
         """Return a function that tells whether the client has the permission `need` for a topic
         with a given name. It checks the ACLs each time it is called, and reports denials."""
@@ -156,13 +160,13 @@ class Authorization:
             return lambda _: True
         client = self._client_authorization(connection)
 
-        def allows(name: str) -> bool:
+        def authorize_topic(name: str) -> bool:
             is_allowed = client.has_permission(need, name)
             if not is_allowed:
                 client.report_denial(self._refusals, need, name, turn)
             return is_allowed
 
-        return allows
+        return authorize_topic
 
     def _client_authorization(self, connection: Connection) -> ClientAuthorization:
         address = AclSubject(connection.user, connection.origin.client)
@@ -177,19 +181,21 @@ class DeniedParts:
     """The error responses for the denied items of a request, which the handler does not get."""
 
     def __init__(self) -> None:
-        self.responses: list[tuple[Need, Any]] = []
+        self.responses: list[tuple[AclCheck, Any]] = []
         """Pairs of the missing permission and the error response that it caused."""
         self.is_everything = False
         self._places: dict[str | bytes, int] = {}
 
     def add(
-        self, request: Message, need: Need, denied: Message, rest: Message, version: int
+        self, request: Message, need: AclCheck, denied: Message, rest: Message, version: int
     ) -> None:
         """Build the error response for one missing permission. `denied` is the request with the
         items for which the permission is missing, and `rest` is the one with the others."""
-        self._places = self._places or request_order(request)
+        self._places = self._places or request_positions(request)
         api_key = request.KEY
-        response: Any = error_response(api_key, denied, need.error, need.message, version)
+        response: Any = error_response(
+            api_key, denied, need.denial_error, need.denial_message, version
+        )
         if need.is_joint:
             not_attempted = error_response(api_key, rest, ErrorCode.OPERATION_NOT_ATTEMPTED)
             merge_responses(response, not_attempted)
@@ -232,7 +238,7 @@ class ResponseFilter(msgspec.Struct, eq=False):
         self._set_authorized_operations(response)
         return self._refused.merge_responses(response)
 
-    def _filter_list(self, need: Need, response: Message) -> Message:
+    def _filter_list(self, need: AclCheck, response: Message) -> Message:
         """Return the response with one of its lists filtered: items that the client may not see are
         removed or get an error."""
         name = need.field.partition(".")[0]
@@ -248,15 +254,17 @@ class ResponseFilter(msgspec.Struct, eq=False):
         if not any(map(lacks, entries_at(response, need.field))):
             return response
         if need.is_refused:
-            replace_with_error(response.KEY, response, need.error, lacks)
+            replace_with_error(response.KEY, response, need.denial_error, lacks)
             return response
         return split_entries(response, need.field, lacks)[1]
 
-    def _item_or_error(self, need: Need, item: Any) -> Any:
+    def _item_or_error(self, need: AclCheck, item: Any) -> Any:
         """Return the item, or an error in its place if the client may not see everything in it."""
         if item.error_code or not self._client.lacks_nested_permission(need, item):
             return item
-        return type(item)(group_id=item.group_id, error_code=need.error, error_message=need.message)
+        return type(item)(
+            group_id=item.group_id, error_code=need.denial_error, error_message=need.denial_message
+        )
 
     def _hide_configs(self, topic: CreatableTopicResult) -> CreatableTopicResult:
         """Remove the settings of a new topic from its CreateTopics result, unless the client may
@@ -278,7 +286,7 @@ class ResponseFilter(msgspec.Struct, eq=False):
     def _set_authorized_operations(self, response: Message) -> None:
         """Replace the authorized operations that a handler has put into the response with those
         that this client is allowed."""
-        for within, name in _operation_fields(type(response)):
+        for within, name in _authorized_ops_fields(type(response)):
             if not within:
                 self._set_operations_field(response, name, CLUSTER_NAME)
             elif any(getattr(thing, name) != NOT_ASKED for thing in getattr(response, within)):
@@ -309,15 +317,15 @@ def _merge_nested_errors(response: Message, result: Message, name: str, inner: s
 def _send_denial(call: Call, request: Message, response: Message, turn: Turn) -> None:
     if isinstance(request, ProduceRequest) and not request.acks:
         # The client expects no response. The end of the connection tells it that there is an error.
-        call.close(turn)
+        call.close_connection(turn)
     else:
         call.respond(turn, response)
 
 
-def _needs_permission(need: Need, request: Message, version: int) -> bool:
+def _needs_permission(need: AclCheck, request: Message, version: int) -> bool:
     """Whether a request in this version needs the permission at all."""
     if need is READS_SHARED or (isinstance(request, FetchRequest) and request.uses_session):
-        return False  # the handler checks it, with `Authorization.topic_filter`
+        return False  # the handler checks it, with `RequestAuthorizer.topic_filter`
     field = _field_of(type(request), need.field)
     if field is not None and (
         version not in field.versions or getattr(request, field.name) is None
@@ -342,7 +350,7 @@ def _field_of(request: type[Message], path: str) -> MessageField | None:
 
 
 @functools.cache
-def _operation_fields(response: type[Message]) -> list[tuple[str, str]]:
+def _authorized_ops_fields(response: type[Message]) -> list[tuple[str, str]]:
     """Return the authorized-operations fields of a response class, as (name of the list whose
     elements have the field, name of the field). The first is empty for a field of the response
     itself."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics.model import ZERO_TOPIC_ID
-from kcluster.core.broker.authorization.required_permissions import Need
+from kcluster.core.broker.authorization.required_permissions import AclCheck
 from kcluster.core.metadata.acls import AclSubject, Authorizer
 from kcluster.core.metadata.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.wire.acl import CLUSTER_NAME, OPERATIONS, Operation, Resource
@@ -32,7 +32,7 @@ class ClientAuthorization:
         acls = self._state.image.acls
         return self._authorizer.allows(acls, self._client, operation, resource, name)
 
-    def has_permission(self, need: Need, name: str) -> bool:
+    def has_permission(self, need: AclCheck, name: str) -> bool:
         """Whether the client has the permission `need` for the resource with this name. The name
         does not matter if the permission is for the cluster, or for any resource of its type."""
         if need.instead is not None and self.allows(need.instead, Resource.CLUSTER, CLUSTER_NAME):
@@ -45,7 +45,7 @@ class ClientAuthorization:
         return self.allows(need.operation, need.resource, name)
 
     def report_denial(
-        self, refusals: AccessFailureReporter, need: Need, name: str, turn: Turn
+        self, refusals: AccessFailureReporter, need: AclCheck, name: str, turn: Turn
     ) -> None:
         """Report that the client lacks a permission, and which ACL is the reason."""
         if need.only_unknown or need.only_missing:
@@ -61,7 +61,7 @@ class ClientAuthorization:
         cause = "no ACL allows it" if acl is None else f"denied by the ACL {acl}"
         refusals.report_denial(self._client.user, operation.name, resource.name, name, cause, turn)
 
-    def lacks_permission(self, need: Need, request: Message | None, item: Any) -> bool:
+    def lacks_permission(self, need: AclCheck, request: Message | None, item: Any) -> bool:
         """Whether the client lacks a permission that it needs for one item in a list of the
         request. `request` is None for a list in a response."""
         kind = getattr(item, "resource_type", None)
@@ -79,7 +79,7 @@ class ClientAuthorization:
             return False
         return not self.has_permission(need, name)
 
-    def lacks_nested_permission(self, need: Need, item: Struct) -> bool:
+    def lacks_nested_permission(self, need: AclCheck, item: Struct) -> bool:
         """Whether the item names, at any depth, a topic for which the client lacks the
         permission."""
         return any(not self.has_permission(need, name) for name in _topics_within(item))

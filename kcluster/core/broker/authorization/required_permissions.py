@@ -47,7 +47,7 @@ _MESSAGES: Final = {
 """The messages in Kafka's `Errors`. Java clients show them to their users."""
 
 
-class Need(msgspec.Struct, frozen=True):
+class AclCheck(msgspec.Struct, frozen=True):
     """One permission that a request requires. It applies only to versions of the request that have
     its field and, if the request gives resource types, only to items of its resource type."""
 
@@ -76,7 +76,7 @@ class Need(msgspec.Struct, frozen=True):
     """The permission is only needed if this field is null."""
 
     @property
-    def error(self) -> ErrorCode:
+    def denial_error(self) -> ErrorCode:
         """The error for an item, or for a whole request, that lacks the permission."""
         if self.only_unknown:
             return ErrorCode.UNKNOWN_TOPIC_ID
@@ -85,16 +85,16 @@ class Need(msgspec.Struct, frozen=True):
         return _ERRORS[self.resource if self.field else Resource.CLUSTER]
 
     @property
-    def message(self) -> str:
+    def denial_message(self) -> str:
         """The error message, for responses that have a field for one."""
-        return _MESSAGES[self.error]
+        return _MESSAGES[self.denial_error]
 
 
 class ApiPermissions:
     __slots__ = ("asked", "is_always_handled", "shown")
 
     def __init__(
-        self, *asked: Need, shown: tuple[Need, ...] = (), is_always_handled: bool = False
+        self, *asked: AclCheck, shown: tuple[AclCheck, ...] = (), is_always_handled: bool = False
     ) -> None:
         self.asked = asked
         """The permissions that the request needs, in the order in which they are checked. The first
@@ -106,158 +106,164 @@ class ApiPermissions:
         handler is called even if all items are denied."""
 
 
-_SEES_CLUSTER: Final = ApiPermissions(Need(DESCRIBE, CLUSTER))
-_ALTERS_CLUSTER: Final = ApiPermissions(Need(ALTER, CLUSTER))
-_GROUP_MEMBER: Final = ApiPermissions(Need(READ, GROUP, "group_id"))
+_SEES_CLUSTER: Final = ApiPermissions(AclCheck(DESCRIBE, CLUSTER))
+_ALTERS_CLUSTER: Final = ApiPermissions(AclCheck(ALTER, CLUSTER))
+_GROUP_MEMBER: Final = ApiPermissions(AclCheck(READ, GROUP, "group_id"))
 _SUBSCRIBES: Final = ApiPermissions(
-    Need(READ, GROUP, "group_id"), Need(DESCRIBE, TOPIC, "subscribed_topic_names", is_joint=True)
+    AclCheck(READ, GROUP, "group_id"),
+    AclCheck(DESCRIBE, TOPIC, "subscribed_topic_names", is_joint=True),
 )
 _DESCRIBES_MEMBERS: Final = ApiPermissions(
-    Need(DESCRIBE, GROUP, "group_ids"), shown=(Need(DESCRIBE, TOPIC, "groups", is_joint=True),)
+    AclCheck(DESCRIBE, GROUP, "group_ids"),
+    shown=(AclCheck(DESCRIBE, TOPIC, "groups", is_joint=True),),
 )
 _ALTERS_CONFIGS: Final = ApiPermissions(
-    Need(ALTER_CONFIGS, TOPIC, "resources"),
-    Need(ALTER_CONFIGS, GROUP, "resources"),
-    Need(ALTER_CONFIGS, CLUSTER, "resources"),
+    AclCheck(ALTER_CONFIGS, TOPIC, "resources"),
+    AclCheck(ALTER_CONFIGS, GROUP, "resources"),
+    AclCheck(ALTER_CONFIGS, CLUSTER, "resources"),
 )
 _NOTHING: Final = ApiPermissions()
 
-READS_SHARED: Final = Need(READ, TOPIC, "topics")
+READS_SHARED: Final = AclCheck(READ, TOPIC, "topics")
 """Handlers check this permission themselves. A share session or a fetch session keeps partitions
 that its requests no longer name, so the permission is checked each time before records are read,
 acquired or acknowledged."""
 
-SEES_TOPICS: Final = Need(DESCRIBE, TOPIC, "topics")
-CREATES_TOPICS: Final = Need(CREATE, TOPIC, "topics", instead=CREATE)
+SEES_TOPICS: Final = AclCheck(DESCRIBE, TOPIC, "topics")
+CREATES_TOPICS: Final = AclCheck(CREATE, TOPIC, "topics", instead=CREATE)
 """StreamsGroupHeartbeat checks these two itself: for the topics of a topology, and for the internal
 topics that the group lacks."""
 
 NEEDS: Final[dict[str, ApiPermissions]] = {
     "Produce": ApiPermissions(
-        Need(WRITE, TRANSACTIONAL_ID, "transactional_id"),
-        Need(WRITE, TOPIC, "topic_data"),
+        AclCheck(WRITE, TRANSACTIONAL_ID, "transactional_id"),
+        AclCheck(WRITE, TOPIC, "topic_data"),
     ),
     "Fetch": ApiPermissions(
-        Need(READ, TOPIC, "topics"),
+        AclCheck(READ, TOPIC, "topics"),
         # The permission may have been taken away while the request waited for records.
-        shown=(Need(READ, TOPIC, "responses", is_refused=True),),
+        shown=(AclCheck(READ, TOPIC, "responses", is_refused=True),),
     ),
-    "ListOffsets": ApiPermissions(Need(DESCRIBE, TOPIC, "topics")),
+    "ListOffsets": ApiPermissions(AclCheck(DESCRIBE, TOPIC, "topics")),
     "Metadata": ApiPermissions(
-        Need(DESCRIBE, TOPIC, "topics"),
-        Need(CREATE, TOPIC, "topics", instead=CREATE, only_new=True),
-        shown=(Need(DESCRIBE, TOPIC, "topics"),),
+        AclCheck(DESCRIBE, TOPIC, "topics"),
+        AclCheck(CREATE, TOPIC, "topics", instead=CREATE, only_new=True),
+        shown=(AclCheck(DESCRIBE, TOPIC, "topics"),),
         is_always_handled=True,
     ),
-    "OffsetCommit": ApiPermissions(Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
+    "OffsetCommit": ApiPermissions(
+        AclCheck(READ, GROUP, "group_id"), AclCheck(READ, TOPIC, "topics")
+    ),
     "OffsetFetch": ApiPermissions(
-        Need(DESCRIBE, GROUP, "group_id"),
-        Need(DESCRIBE, GROUP, "groups"),
-        Need(DESCRIBE, TOPIC, "topics"),
-        Need(DESCRIBE, TOPIC, "groups.topics"),
-        shown=(Need(DESCRIBE, TOPIC, "topics"), Need(DESCRIBE, TOPIC, "groups.topics")),
+        AclCheck(DESCRIBE, GROUP, "group_id"),
+        AclCheck(DESCRIBE, GROUP, "groups"),
+        AclCheck(DESCRIBE, TOPIC, "topics"),
+        AclCheck(DESCRIBE, TOPIC, "groups.topics"),
+        shown=(AclCheck(DESCRIBE, TOPIC, "topics"), AclCheck(DESCRIBE, TOPIC, "groups.topics")),
     ),
     "FindCoordinator": ApiPermissions(
-        Need(DESCRIBE, GROUP, "key"),
-        Need(DESCRIBE, GROUP, "coordinator_keys"),
-        Need(DESCRIBE, TRANSACTIONAL_ID, "key"),
-        Need(DESCRIBE, TRANSACTIONAL_ID, "coordinator_keys"),
+        AclCheck(DESCRIBE, GROUP, "key"),
+        AclCheck(DESCRIBE, GROUP, "coordinator_keys"),
+        AclCheck(DESCRIBE, TRANSACTIONAL_ID, "key"),
+        AclCheck(DESCRIBE, TRANSACTIONAL_ID, "coordinator_keys"),
     ),
     "JoinGroup": _GROUP_MEMBER,
     "Heartbeat": _GROUP_MEMBER,
     "LeaveGroup": _GROUP_MEMBER,
     "SyncGroup": _GROUP_MEMBER,
-    "DescribeGroups": ApiPermissions(Need(DESCRIBE, GROUP, "groups")),
-    "ListGroups": ApiPermissions(shown=(Need(DESCRIBE, GROUP, "groups", instead=DESCRIBE),)),
+    "DescribeGroups": ApiPermissions(AclCheck(DESCRIBE, GROUP, "groups")),
+    "ListGroups": ApiPermissions(shown=(AclCheck(DESCRIBE, GROUP, "groups", instead=DESCRIBE),)),
     "SaslHandshake": _NOTHING,
     "ApiVersions": _NOTHING,
     "CreateTopics": ApiPermissions(CREATES_TOPICS),
     "DeleteTopics": ApiPermissions(
-        Need(DELETE, TOPIC, "topics", only_unknown=True),
-        Need(DELETE, TOPIC, "topics", instead=DELETE, only_missing=True),
-        Need(DELETE, TOPIC, "topic_names", instead=DELETE, only_missing=True),
-        Need(DELETE, TOPIC, "topics", instead=DELETE),
-        Need(DELETE, TOPIC, "topic_names", instead=DELETE),
+        AclCheck(DELETE, TOPIC, "topics", only_unknown=True),
+        AclCheck(DELETE, TOPIC, "topics", instead=DELETE, only_missing=True),
+        AclCheck(DELETE, TOPIC, "topic_names", instead=DELETE, only_missing=True),
+        AclCheck(DELETE, TOPIC, "topics", instead=DELETE),
+        AclCheck(DELETE, TOPIC, "topic_names", instead=DELETE),
     ),
-    "DeleteRecords": ApiPermissions(Need(DELETE, TOPIC, "topics")),
+    "DeleteRecords": ApiPermissions(AclCheck(DELETE, TOPIC, "topics")),
     "InitProducerId": ApiPermissions(
-        Need(WRITE, TRANSACTIONAL_ID, "transactional_id"),
-        Need(WRITE, TOPIC, instead=Operation.IDEMPOTENT_WRITE, without="transactional_id"),
+        AclCheck(WRITE, TRANSACTIONAL_ID, "transactional_id"),
+        AclCheck(WRITE, TOPIC, instead=Operation.IDEMPOTENT_WRITE, without="transactional_id"),
     ),
-    "OffsetForLeaderEpoch": ApiPermissions(Need(DESCRIBE, TOPIC, "topics", instead=CLUSTER_ACTION)),
+    "OffsetForLeaderEpoch": ApiPermissions(
+        AclCheck(DESCRIBE, TOPIC, "topics", instead=CLUSTER_ACTION)
+    ),
     "AddPartitionsToTxn": ApiPermissions(
-        Need(WRITE, TRANSACTIONAL_ID, "v3_and_below_transactional_id"),
-        Need(WRITE, TOPIC, "v3_and_below_topics", is_joint=True),
-        Need(CLUSTER_ACTION, CLUSTER, "transactions"),
+        AclCheck(WRITE, TRANSACTIONAL_ID, "v3_and_below_transactional_id"),
+        AclCheck(WRITE, TOPIC, "v3_and_below_topics", is_joint=True),
+        AclCheck(CLUSTER_ACTION, CLUSTER, "transactions"),
     ),
     "AddOffsetsToTxn": ApiPermissions(
-        Need(WRITE, TRANSACTIONAL_ID, "transactional_id"), Need(READ, GROUP, "group_id")
+        AclCheck(WRITE, TRANSACTIONAL_ID, "transactional_id"), AclCheck(READ, GROUP, "group_id")
     ),
-    "EndTxn": ApiPermissions(Need(WRITE, TRANSACTIONAL_ID, "transactional_id")),
-    "WriteTxnMarkers": ApiPermissions(Need(CLUSTER_ACTION, CLUSTER, instead=ALTER)),
+    "EndTxn": ApiPermissions(AclCheck(WRITE, TRANSACTIONAL_ID, "transactional_id")),
+    "WriteTxnMarkers": ApiPermissions(AclCheck(CLUSTER_ACTION, CLUSTER, instead=ALTER)),
     "TxnOffsetCommit": ApiPermissions(
-        Need(WRITE, TRANSACTIONAL_ID, "transactional_id"),
-        Need(READ, GROUP, "group_id"),
-        Need(READ, TOPIC, "topics"),
+        AclCheck(WRITE, TRANSACTIONAL_ID, "transactional_id"),
+        AclCheck(READ, GROUP, "group_id"),
+        AclCheck(READ, TOPIC, "topics"),
     ),
     "DescribeAcls": _SEES_CLUSTER,
     "CreateAcls": _ALTERS_CLUSTER,
     "DeleteAcls": _ALTERS_CLUSTER,
     "DescribeConfigs": ApiPermissions(
-        Need(DESCRIBE_CONFIGS, TOPIC, "resources"),
-        Need(DESCRIBE_CONFIGS, GROUP, "resources"),
-        Need(DESCRIBE_CONFIGS, CLUSTER, "resources"),
+        AclCheck(DESCRIBE_CONFIGS, TOPIC, "resources"),
+        AclCheck(DESCRIBE_CONFIGS, GROUP, "resources"),
+        AclCheck(DESCRIBE_CONFIGS, CLUSTER, "resources"),
     ),
     "AlterConfigs": _ALTERS_CONFIGS,
     "AlterReplicaLogDirs": _ALTERS_CLUSTER,
     "DescribeLogDirs": _SEES_CLUSTER,
     "SaslAuthenticate": _NOTHING,
-    "CreatePartitions": ApiPermissions(Need(ALTER, TOPIC, "topics")),
+    "CreatePartitions": ApiPermissions(AclCheck(ALTER, TOPIC, "topics")),
     "DescribeDelegationToken": _NOTHING,
-    "DeleteGroups": ApiPermissions(Need(DELETE, GROUP, "groups_names")),
+    "DeleteGroups": ApiPermissions(AclCheck(DELETE, GROUP, "groups_names")),
     "ElectLeaders": _ALTERS_CLUSTER,
     "IncrementalAlterConfigs": _ALTERS_CONFIGS,
     "AlterPartitionReassignments": _ALTERS_CLUSTER,
     "ListPartitionReassignments": _SEES_CLUSTER,
     "OffsetDelete": ApiPermissions(
-        Need(DELETE, GROUP, "group_id"), Need(READ, TOPIC, "topics"), is_always_handled=True
+        AclCheck(DELETE, GROUP, "group_id"), AclCheck(READ, TOPIC, "topics"), is_always_handled=True
     ),
-    "DescribeClientQuotas": ApiPermissions(Need(DESCRIBE_CONFIGS, CLUSTER)),
-    "AlterClientQuotas": ApiPermissions(Need(ALTER_CONFIGS, CLUSTER)),
+    "DescribeClientQuotas": ApiPermissions(AclCheck(DESCRIBE_CONFIGS, CLUSTER)),
+    "AlterClientQuotas": ApiPermissions(AclCheck(ALTER_CONFIGS, CLUSTER)),
     "DescribeUserScramCredentials": _SEES_CLUSTER,
     "AlterUserScramCredentials": _ALTERS_CLUSTER,
     "DescribeQuorum": _SEES_CLUSTER,
     "UpdateFeatures": _ALTERS_CLUSTER,
     "DescribeCluster": _NOTHING,
-    "DescribeProducers": ApiPermissions(Need(READ, TOPIC, "topics")),
+    "DescribeProducers": ApiPermissions(AclCheck(READ, TOPIC, "topics")),
     "UnregisterBroker": _ALTERS_CLUSTER,
     "DescribeTransactions": ApiPermissions(
-        Need(DESCRIBE, TRANSACTIONAL_ID, "transactional_ids"),
-        shown=(Need(DESCRIBE, TOPIC, "transaction_states.topics"),),
+        AclCheck(DESCRIBE, TRANSACTIONAL_ID, "transactional_ids"),
+        shown=(AclCheck(DESCRIBE, TOPIC, "transaction_states.topics"),),
     ),
     "ListTransactions": ApiPermissions(
-        shown=(Need(DESCRIBE, TRANSACTIONAL_ID, "transaction_states"),)
+        shown=(AclCheck(DESCRIBE, TRANSACTIONAL_ID, "transaction_states"),)
     ),
     "ConsumerGroupHeartbeat": _SUBSCRIBES,
     "ConsumerGroupDescribe": _DESCRIBES_MEMBERS,
-    "ListConfigResources": ApiPermissions(Need(DESCRIBE_CONFIGS, CLUSTER)),
-    "DescribeTopicPartitions": ApiPermissions(Need(DESCRIBE, TOPIC, "topics")),
+    "ListConfigResources": ApiPermissions(AclCheck(DESCRIBE_CONFIGS, CLUSTER)),
+    "DescribeTopicPartitions": ApiPermissions(AclCheck(DESCRIBE, TOPIC, "topics")),
     "ShareGroupHeartbeat": _SUBSCRIBES,
     "ShareGroupDescribe": _DESCRIBES_MEMBERS,
-    "ShareFetch": ApiPermissions(Need(READ, GROUP, "group_id"), READS_SHARED),
-    "ShareAcknowledge": ApiPermissions(Need(READ, GROUP, "group_id"), READS_SHARED),
+    "ShareFetch": ApiPermissions(AclCheck(READ, GROUP, "group_id"), READS_SHARED),
+    "ShareAcknowledge": ApiPermissions(AclCheck(READ, GROUP, "group_id"), READS_SHARED),
     "StreamsGroupHeartbeat": _GROUP_MEMBER,
     "StreamsGroupDescribe": _DESCRIBES_MEMBERS,
     "DescribeShareGroupOffsets": ApiPermissions(
-        Need(DESCRIBE, GROUP, "groups"),
-        Need(DESCRIBE, TOPIC, "groups.topics"),
-        shown=(Need(DESCRIBE, TOPIC, "groups.topics"),),
+        AclCheck(DESCRIBE, GROUP, "groups"),
+        AclCheck(DESCRIBE, TOPIC, "groups.topics"),
+        shown=(AclCheck(DESCRIBE, TOPIC, "groups.topics"),),
     ),
     "AlterShareGroupOffsets": ApiPermissions(
-        Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")
+        AclCheck(READ, GROUP, "group_id"), AclCheck(READ, TOPIC, "topics")
     ),
     "DeleteShareGroupOffsets": ApiPermissions(
-        Need(DELETE, GROUP, "group_id"), Need(READ, TOPIC, "topics")
+        AclCheck(DELETE, GROUP, "group_id"), AclCheck(READ, TOPIC, "topics")
     ),
     "StreamsGroupTopologyDescriptionUpdate": _GROUP_MEMBER,
 }

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.basics.model import NO_EPOCH
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.fast_path.fetch_template import (
     EXAMPLE_OFFSET,
     OFFSET,
@@ -63,7 +63,7 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
             break
     else:
         return False
-    replica = leadership.replica_of(broker.state, template.partition, template.topic_id)
+    replica = replica_lookup.replica_of(broker.state, template.partition, template.topic_id)
     if replica is None or replica.leader is None or replica.offline:
         return False
     if template.leader_epoch not in (NO_EPOCH, replica.leader_epoch):
@@ -136,7 +136,7 @@ def remember_template(
     [topic] = request.topics
     [wanted] = topic.partitions
     name = topic.topic or broker.state.image.topic_names.get(topic.topic_id)
-    may_read = broker.read_filter(call, turn)
+    may_read = broker.topic_read_acl(call, turn)
     if wanted.last_fetched_epoch != NO_EPOCH or not name or not may_read(name):
         return
     offset = wanted.fetch_offset

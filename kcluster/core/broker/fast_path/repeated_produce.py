@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.apis import produce
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
@@ -50,7 +50,7 @@ _NO_TAGS: Final = b"\0\0\0"
 tagged fields."""
 
 
-class FastProduce(Waiter):
+class DelayedFastProduce(Waiter):
     """A Produce request on the fast path whose batch is appended, and which waits until the batch
     is committed. It takes the place of a `Call` in its connection."""
 
@@ -102,7 +102,7 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
             break
     else:
         return False
-    replica = leadership.replica_of(broker.state, template.partition, template.topic_id)
+    replica = replica_lookup.replica_of(broker.state, template.partition, template.topic_id)
     if replica is None or replica.leader is None:
         return False
     leader, deadlines = replica.leader, broker.deadlines
@@ -114,7 +114,7 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     except ApiError:
         return False
     [correlation_id] = SIZE.unpack_from(frame, KIND.stop)
-    call = FastProduce(broker, connection, template, correlation_id, appended)
+    call = DelayedFastProduce(broker, connection, template, correlation_id, appended)
     connection.calls.append(call)
     connection.has_one_record = False
     required = appended.last_offset + 1

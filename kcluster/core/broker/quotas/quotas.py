@@ -39,7 +39,7 @@ from kcluster.core.metadata.quotas import (
     quota_precedence,
 )
 from kcluster.wire.apis import FETCH, PRODUCE, SHARE_FETCH
-from kcluster.wire.codec.message import Message, encode_parts, size_of
+from kcluster.wire.codec.message import Message, encode_parts, records_size
 from kcluster.wire.messages.fetch import FetchResponse
 from kcluster.wire.security import ANONYMOUS
 
@@ -106,13 +106,15 @@ class QuotaMeter(msgspec.Struct, eq=False):
         if key == PRODUCE:
             bytes_ms = self._produce_throttle_ms(call, now_ms)
         elif key in (FETCH, SHARE_FETCH) and self.fetch is not None:
-            size = 4 + sum(map(size_of, encode_parts(response, call.header.api_version)))
-            bytes_ms = self.fetch.record(size, now_ms)
+            size = 4 + sum(map(records_size, encode_parts(response, call.header.api_version)))
+            bytes_ms = self.fetch.record_and_throttle_ms(size, now_ms)
         throttle_ms = max(bytes_ms, self._request_throttle_ms(call, now_ms))
         if not throttle_ms:
             return response
         call.mute_ms = throttle_ms
-        is_batch_too_large = bytes_ms and self.fetch is not None and self.fetch.is_only_value(size)
+        is_batch_too_large = (
+            bytes_ms and self.fetch is not None and self.fetch.is_only_value_in_window(size)
+        )
         if key == FETCH and not is_batch_too_large:
             if self.fetch is not None:
                 self.fetch.add(-size, now_ms)
@@ -129,7 +131,11 @@ class QuotaMeter(msgspec.Struct, eq=False):
         call.mute_ms = self._produce_throttle_ms(call, now_ms)
 
     def _produce_throttle_ms(self, call: MeteredCall, now_ms: int) -> int:
-        return self.produce.record(call.size, now_ms) if self.produce is not None else 0
+        return (
+            self.produce.record_and_throttle_ms(call.size, now_ms)
+            if self.produce is not None
+            else 0
+        )
 
     def _request_throttle_ms(self, call: MeteredCall, now_ms: int) -> int:
         rate = self.request
@@ -139,7 +145,7 @@ class QuotaMeter(msgspec.Struct, eq=False):
         if call.begun_ns:
             begun_ns, call.begun_ns = call.begun_ns, self.stopwatch()
             spent_ns += call.begun_ns - begun_ns
-        return min(rate.record(spent_ns * PERCENT_PER_NS, now_ms), rate.sample_ms)
+        return min(rate.record_and_throttle_ms(spent_ns * PERCENT_PER_NS, now_ms), rate.sample_ms)
 
 
 class ClientQuotas:
@@ -169,7 +175,7 @@ class ClientQuotas:
         if client in self._clients:
             return self._clients[client]
         produce, fetch, request = (
-            self._find_rate(key, *client)
+            self._get_or_create_rate(key, *client)
             for key in (PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, REQUEST_PERCENTAGE)
         )
         metered = None
@@ -180,7 +186,7 @@ class ClientQuotas:
         self._clients[client] = metered
         return metered
 
-    def _find_rate(self, key: str, user: str, client_id: str) -> Rate | None:
+    def _get_or_create_rate(self, key: str, user: str, client_id: str) -> Rate | None:
         for entity, of_user, of_client in quota_precedence(user, client_id):
             limit = self._quotas.get(entity, {}).get(key)
             if limit is None:

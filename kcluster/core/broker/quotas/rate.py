@@ -44,12 +44,12 @@ class Rate(msgspec.Struct, eq=False):
     _current: int = -1
 
     @property
-    def burst(self) -> float:
+    def max_burst(self) -> float:
         """The highest amount that can be added at once without exceeding the limit, when nothing
         was added before."""
         return self.limit * (self._samples_max - 1) * self.sample_ms / 1000
 
-    def record(self, value: float, now_ms: int) -> int:
+    def record_and_throttle_ms(self, value: float, now_ms: int) -> int:
         """Add `value`. Returns the throttle time in ms: how long nothing more may be added until
         the rate is within the limit again."""
         self.add(value, now_ms)
@@ -60,7 +60,7 @@ class Rate(msgspec.Struct, eq=False):
         wait_ms = (rate - self.limit) / self.limit * span_ms
         return min(math.floor(wait_ms + 0.5), LONGEST_MS)
 
-    def is_only_value(self, value: float) -> bool:
+    def is_only_value_in_window(self, value: float) -> bool:
         """Whether the `value` that was just recorded is the only one in all samples."""
         return sum(sample.value for sample in self._samples) <= value
 

@@ -20,7 +20,7 @@ A record takes this path:
 1. A member joins with a heartbeat. The share coordinator creates a state for each new partition
    before it is assigned.
 2. The member opens a share session with each leader, and fetches.
-3. `SharePartition.request_confirmation` lets the share coordinator confirm the leader's state,
+3. `SharePartition.request_state_check` lets the share coordinator confirm the leader's state,
    because a replaced leader could otherwise deliver accepted records again. The first time, it
    reads the state, which fences earlier leaders.
 4. `selection.select_records` chooses free records, which are locked for the member.

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from kcluster.errors import RemoteProtocolError
-from kcluster.wire.records.batches import HEADER_BYTES, BatchBuilder, Record, read_sized_parts
+from kcluster.wire.records.batches import HEADER_BYTES, BatchBuilder, Record, read_sized_chunks
 
 if TYPE_CHECKING:
     from kcluster.core.broker.shares.in_flight import ArchivingRange
@@ -52,7 +52,7 @@ class SourceRecordReader:
             self.read_bytes += len(batch)
             self._records = {}
             try:
-                for records, size in read_sized_parts(batch, 0, self._max_bytes):
+                for records, size in read_sized_chunks(batch, 0, self._max_bytes):
                     self._records.update((record.offset, record) for record in records)
                     self.read_bytes += max(size - len(batch), 0)
             except RemoteProtocolError:

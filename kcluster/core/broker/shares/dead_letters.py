@@ -37,9 +37,9 @@ from kcluster.wire.messages.create_topics import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.forwarding import RequestForwarder
-    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.inter_broker_client import InterBrokerClient
+    from kcluster.core.broker.peers import PeerProcesses
     from kcluster.core.broker.shares.in_flight import ArchivingRange
     from kcluster.core.broker.shares.partition import PendingDeadLetters, ShareContext
     from kcluster.core.broker.state import BrokerState
@@ -67,20 +67,20 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
     _state: BrokerState
     _context: ShareContext
     _forwards: RequestForwarder
-    _peers: Peers
-    _bus_requests: BusRequests
+    _peers: PeerProcesses
+    _bus_requests: InterBrokerClient
     _waiting: deque[PendingDeadLetters] = msgspec.field(default_factory=deque)
     _under_way_bytes: int = 0
     _success_events: EventRateLimit = msgspec.field(default_factory=EventRateLimit)
     _failure_events: EventRateLimit = msgspec.field(default_factory=EventRateLimit)
 
-    def write(self, letters: PendingDeadLetters) -> None:
+    def enqueue(self, letters: PendingDeadLetters) -> None:
         """Queue dead letters. The attempt to write them begins at the end of this turn, or when
         fewer bytes are in flight."""
         self._waiting.append(letters)
-        self._context.pending_work.wake(self.retry)
+        self._context.pending_work.run_at_turn_end(self.write_queued)
 
-    def retry(self, turn: Turn) -> None:
+    def write_queued(self, turn: Turn) -> None:
         while self._waiting and self._under_way_bytes < UNDER_WAY_BYTES:
             letters = self._waiting.popleft()
             if letters.done is None:
@@ -98,16 +98,16 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
             return "the group has no dead-letter topic any more"
         exists = topic in self._state.image.topics
         is_enabled = self._topic_setting(topic, ENABLED) == "true" if exists else None
-        return why_topic_is_refused(topic, is_enabled, self._state.settings.text)
+        return why_topic_is_refused(topic, is_enabled, self._state.settings.get_str)
 
     def _topic_setting(self, topic: str, name: str) -> str:
         overrides = self._state.image.config_overrides(TOPIC_RESOURCE, topic)
-        return self._state.settings.topic_text(name, overrides)
+        return self._state.settings.topic_value(name, overrides)
 
     def _create_topic(self, turn: Turn, letters: PendingDeadLetters) -> None:
         def on_created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
             if letters.topic in self._state.image.topics:
-                self.write(letters)
+                self.enqueue(letters)
             elif error:
                 self._on_attempt_failed(later, letters, letters.runs, error, None)
             else:
@@ -148,7 +148,7 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
 
         def on_produce_response(later: Turn, response: produce.ProduceResponse | None) -> None:
             self._under_way_bytes -= size
-            self._context.pending_work.wake(self.retry)
+            self._context.pending_work.run_at_turn_end(self.write_queued)
             if response is None:
                 self._on_attempt_failed(later, letters, runs, ErrorCode.REQUEST_TIMED_OUT, None)
                 return
@@ -182,7 +182,7 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
             failure = f"{letters.failures} attempts failed, {failure}"
             self._finish_write(turn, letters, letters.runs, failure)
         else:
-            again = DelayedCall(lambda _: self.write(letters))
+            again = DelayedCall(lambda _: self.enqueue(letters))
             self._context.deadlines.add(turn, PAUSES_MS[letters.failures - 1], again)
 
     def _finish_write(
@@ -202,7 +202,7 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
         rate_limit = self._failure_events if failure else self._success_events
         group, topic, failure = map(traces.shorten_text, (letters.group, letters.topic, failure))
         for run in runs:
-            if rate_limit.allows(turn.now_ms):
+            if rate_limit.try_acquire(turn.now_ms):
                 source = *letters.replica.tp, group, run.first, run.end - 1
                 target = topic, partition, -1 if failure else offset
                 turn.trace(traces.DeadLettersWritten(*source, *target, failure))

@@ -69,18 +69,18 @@ class DelayedShareFetch(Waiter):
         self._acknowledged = results
         self.wake()
 
-    def stop_waiting(self, connection: Connection | None = None) -> None:
+    def force_complete(self, connection: Connection | None = None) -> None:
         if connection in (None, self._call.connection):
             self._is_late = True
             self.wake()
 
     def expire(self, turn: Turn) -> None:
-        self.stop_waiting()
+        self.force_complete()
 
     def wake(self) -> None:
-        self._shares.context.pending_work.wake(self.retry)
+        self._shares.context.pending_work.run_at_turn_end(self.try_complete)
 
-    def retry(self, turn: Turn) -> None:
+    def try_complete(self, turn: Turn) -> None:
         if self._is_done:
             return
         errors: dict[TopicIdPartition, ApiError] = {}
@@ -95,7 +95,7 @@ class DelayedShareFetch(Waiter):
         may_deliver = is_urgent or self._has_enough_records(ready)
         deliveries = self._acquire_records(ready, turn, errors) if may_deliver else {}
         if deliveries or errors or is_urgent:
-            self._finish()
+            self._unregister()
             self._respond(turn, ShareFetchResult(deliveries, errors, self._acknowledged))
 
     def _find_ready_partitions(
@@ -114,7 +114,7 @@ class DelayedShareFetch(Waiter):
             return ready, is_confirming
         missing = self._wanted.records
         for part, cached in session.partitions.items():
-            if cached is not None and cached.is_idle(turn, wants_records=missing > 0):
+            if cached is not None and cached.can_fetch_skip(turn, wants_records=missing > 0):
                 self._wake_on_change(cached)
                 continue
             try:
@@ -128,11 +128,11 @@ class DelayedShareFetch(Waiter):
                 errors[part] = self._shares.context.pending_work.fail_corrupt_log(replica, error)
                 continue
             self._wake_on_change(partition)
-            if partition.is_confirmed(self._arrived):
+            if partition.is_state_checked(self._arrived):
                 if free:
                     ready[part] = partition, free
-            elif free or partition.needs_confirmation(turn):
-                partition.request_confirmation(self._arrived)
+            elif free or partition.needs_state_check(turn):
+                partition.request_state_check(self._arrived)
                 if partition.is_failing:
                     continue
                 is_confirming = True
@@ -186,7 +186,7 @@ class DelayedShareFetch(Waiter):
                 self._arrived = next(self._shares.context.moments)
         return deliveries
 
-    def _finish(self) -> None:
+    def _unregister(self) -> None:
         self._is_done = True
         self._shares.context.deadlines.remove(self)
         if self._session.fetch is self:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from kcluster.core.purgatory import Waiter
-from kcluster.core.traces import ReturnCause
+from kcluster.core.traces import ShareReleaseCause
 from kcluster.wire.records.share_state_records import DeliveryState, StateBatch
 
 if TYPE_CHECKING:
@@ -46,12 +46,12 @@ class RecordLock(Waiter):
     until_ms: int
     give_back: Callable[[RecordLock, str, Turn], None]
     """Ends the lock and releases its records. The string is the cause, one of
-    `traces.ReturnCause`."""
+    `traces.ShareReleaseCause`."""
     records: int = 0
     """How many records it still locks."""
 
     def expire(self, turn: Turn) -> None:
-        self.give_back(self, ReturnCause.LOCK_EXPIRED, turn)
+        self.give_back(self, ShareReleaseCause.LOCK_EXPIRED, turn)
 
 
 class InFlightRange(msgspec.Struct):
@@ -102,7 +102,7 @@ class InFlightRecords:
         self.ranges: list[InFlightRange] = []
         """They cover all offsets from `start` to `end`, in order."""
         for batch in stored:
-            for run in self.ranges_between(batch.first_offset, batch.last_offset + 1):
+            for run in self.split_out_ranges(batch.first_offset, batch.last_offset + 1):
                 run.state, run.count = DeliveryState(batch.delivery_state), batch.delivery_count
 
     @property
@@ -150,14 +150,14 @@ class InFlightRecords:
             return False
         return all(
             run.lock is not None and run.lock.holder is holder
-            for run in self.ranges_between(first, end)
+            for run in self.split_out_ranges(first, end)
         )
 
-    def ranges_between(self, first: int, end: int) -> list[InFlightRange]:
+    def split_out_ranges(self, first: int, end: int) -> list[InFlightRange]:
         """Return the ranges that cover exactly the offsets from `first` to `end` (exclusive),
         splitting ranges where needed. Offsets before the start offset are left out, and those
-        beyond the last range are added as available. Call `merge_ranges` after changing the
-        ranges."""
+        beyond the last range are added as available. Call `advance_start_and_merge` after changing
+        the ranges."""
         if end <= self.start:
             return []
         if end > self.end:
@@ -178,7 +178,7 @@ class InFlightRecords:
             run.end = offset
         return index + 1
 
-    def merge_ranges(self) -> None:
+    def advance_start_and_merge(self) -> None:
         """Advance the start offset past acknowledged and archived records, and merge adjacent
         ranges with the same state. Ranges that are being archived are not merged, because each has
         its own cause and sequence number."""
@@ -199,5 +199,5 @@ class InFlightRecords:
     def truncate(self, end: int) -> None:
         """Forget the records from `end` on, which the log has lost. No record may be acquired."""
         if end < self.end:
-            self.ranges = self.ranges_between(self.start, end)
+            self.ranges = self.split_out_ranges(self.start, end)
             self.start = min(self.start, end)

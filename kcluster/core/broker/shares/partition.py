@@ -45,11 +45,11 @@ from kcluster.core.broker.shares.in_flight import (
     RecordLock,
 )
 from kcluster.core.broker.shares.selection import FetchLimits, select_records
-from kcluster.core.coordinators.shard import CommitTimeout, OnAppended
+from kcluster.core.coordinators.shard import OnAppended, PendingCommit
 from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
 from kcluster.core.event_rate_limit import EventRateLimit
-from kcluster.core.log import ages
-from kcluster.core.traces import ReturnCause
+from kcluster.core.log import write_times
+from kcluster.core.traces import ShareReleaseCause
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import Command, Read, ShareCommandResult, ShareKey, Write
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
@@ -156,7 +156,7 @@ class SharePartition:
         succeeded."""
         self._awaited = 0
         """A command has to be sent to the share coordinator after this sequence number."""
-        self._commits: list[tuple[int, CommitTimeout]] = []
+        self._commits: list[tuple[int, PendingCommit]] = []
         """The acknowledgements that wait until their change is stored, each with the sequence
         number of that change."""
         self._letters: PendingDeadLetters | None = None
@@ -198,7 +198,7 @@ class SharePartition:
             self._letters.done = None
         self._snapshot = self.flight = self._letters = None
         self._changed = self._confirmed = 0
-        self._respond_to_commits(turn, next(self._context.moments), error)
+        self._complete_pending_acks(turn, next(self._context.moments), error)
         self._wake_fetches()
 
     def _wake_fetches(self) -> None:
@@ -239,36 +239,38 @@ class SharePartition:
                 return
             start = self._readable_end()
             if settings.begins_ago_ms is not None:
-                timestamp = ages.timestamp_at(log, turn, turn.wall_ms - settings.begins_ago_ms)
+                timestamp = write_times.to_record_timestamp(
+                    log, turn, turn.wall_ms - settings.begins_ago_ms
+                )
                 match = log.offset_for_timestamp(max(timestamp, 0))
                 start = min(start, match[0]) if match is not None else start
         self.flight = InFlightRecords(start)
         self._doubted = self._mark_changed()
 
-    def needs_confirmation(self, turn: Turn) -> bool:
+    def needs_state_check(self, turn: Turn) -> bool:
         """Whether the share coordinator has to confirm the state even if there is nothing to
         deliver."""
         return self._confirmed <= self._doubted or turn.now_ms - self._confirmed_ms > DOUBT_MS
 
-    def is_idle(self, turn: Turn, *, wants_records: bool) -> bool:
+    def can_fetch_skip(self, turn: Turn, *, wants_records: bool) -> bool:
         """Return whether a fetch can skip this share-partition: its state needs no confirmation,
         and it has no records to deliver or the fetch wants no more. This is a quick test for large
         sessions."""
         flight = self.flight
-        if flight is None or self.needs_confirmation(turn):
+        if flight is None or self.needs_state_check(turn):
             return False
         return not wants_records or flight.start >= self.replica.log.high_watermark
 
-    def is_confirmed(self, since: int) -> bool:
+    def is_state_checked(self, since: int) -> bool:
         """Return whether the share coordinator has confirmed, after the sequence number `since`,
         that this leader's state is current."""
         return self._confirmed > max(since, self._doubted)
 
-    def request_confirmation(self, since: int) -> None:
+    def request_state_check(self, since: int) -> None:
         """Have the share coordinator confirm, after the sequence number `since`, that this leader's
         state is current. The waiting fetches are woken when it responds."""
         self._awaited = max(self._awaited, since, self._doubted)
-        self._context.pending_work.wake(self.retry)
+        self._context.pending_work.run_at_turn_end(self.read_or_write_state)
 
     def acquire(
         self, holder: LockHolder, free: Sequence[AvailableRange], limits: FetchLimits, turn: Turn
@@ -287,7 +289,7 @@ class SharePartition:
         if selected.acquired:
             lock = self._new_lock(holder, turn)
             for first, end in selected.acquired:
-                for run in flight.ranges_between(first, end):
+                for run in flight.split_out_ranges(first, end):
                     run.state, run.count, run.lock = ACQUIRED, run.count + 1, lock
                     acquired.append(AcquiredRecords(run.first, run.end - 1, run.count))
             lock.records = selected.records
@@ -298,7 +300,7 @@ class SharePartition:
         """Archive records that no member holds."""
         assert self.flight is not None
         for first, end in offsets:
-            for run in self.flight.ranges_between(first, end):
+            for run in self.flight.split_out_ranges(first, end):
                 run.state = ARCHIVED
         if offsets:
             self._mark_changed()
@@ -317,7 +319,7 @@ class SharePartition:
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, "The member does not hold the records.")
         renewed: RecordLock | None = None
         for first, end, kind in runs:
-            for held in flight.ranges_between(first, end):
+            for held in flight.split_out_ranges(first, end):
                 if kind == AcknowledgeType.RENEW:
                     self._unlock(held, ACQUIRED)
                     held.lock = renewed = renewed or self._new_lock(holder, turn)
@@ -328,13 +330,15 @@ class SharePartition:
                     self._unlock(held, ARCHIVED)
                 else:
                     is_rejected = kind == AcknowledgeType.REJECT
-                    cause = ReturnCause.REJECTED if is_rejected else ReturnCause.RELEASED
+                    cause = (
+                        ShareReleaseCause.REJECTED if is_rejected else ShareReleaseCause.RELEASED
+                    )
                     self._release_or_archive(held, cause, turn)
         if all(run.kind == AcknowledgeType.RENEW for run in runs):
-            flight.merge_ranges()
+            flight.advance_start_and_merge()
             done(turn, ErrorCode.NONE)
             return
-        commit = CommitTimeout(done)
+        commit = PendingCommit(done)
         self._context.deadlines.add(turn, self._context.write_timeout_ms, commit)
         self._commits.append((self._mark_changed(), commit))
 
@@ -367,12 +371,12 @@ class SharePartition:
         reached the delivery limit."""
         assert held.lock is not None
         holder, limit = held.lock.holder, self.settings.delivery_limit
-        is_archived = cause == ReturnCause.REJECTED or held.count >= limit
+        is_archived = cause == ShareReleaseCause.REJECTED or held.count >= limit
         self._unlock(held, ARCHIVED if is_archived else AVAILABLE)
         if is_archived and self._context.has_dead_letters(self.key.group):
             held.state, held.since = ARCHIVING, next(self._context.moments)
-            held.is_rejected = cause == ReturnCause.REJECTED
-        if self._context.traced[is_archived].allows(turn.now_ms):
+            held.is_rejected = cause == ShareReleaseCause.REJECTED
+        if self._context.traced[is_archived].try_acquire(turn.now_ms):
             member = traces.shorten_text(member_name(holder.member_id, holder.client_id, None))
             turn.trace(
                 traces.RecordsReturned(
@@ -412,13 +416,13 @@ class SharePartition:
         """Record that the ranges have changed and have to be stored. Return the sequence number
         (`moments`) of this change."""
         assert self.flight is not None
-        self.flight.merge_ranges()
+        self.flight.advance_start_and_merge()
         self._changed = next(self._context.moments)
-        self.request_confirmation(self._changed)
+        self.request_state_check(self._changed)
         self._wake_fetches()  # more records may be free (SHR-10)
         return self._changed
 
-    def retry(self, turn: Turn) -> None:
+    def read_or_write_state(self, turn: Turn) -> None:
         """Send a Read or Write command to the share coordinator, if the state has to be loaded,
         stored or confirmed. A Write includes all changes so far. Only one command is in flight at a
         time."""
@@ -426,12 +430,12 @@ class SharePartition:
             return
         self._is_asking = True
         moment = next(self._context.moments)
-        command = self._next_command()
+        command = self._build_state_command()
         self._context.states.send_command(
             turn, command, lambda later, result: self._on_command_result(later, moment, result)
         )
 
-    def _next_command(self) -> Command:
+    def _build_state_command(self) -> Command:
         epoch = self.leader.leader_epoch
         if self._snapshot is None or self.flight is None:
             return Read(self.key, epoch)
@@ -461,7 +465,7 @@ class SharePartition:
             if result.snapshot is not None:
                 self._load_snapshot(result.snapshot)
             self._confirmed, self._confirmed_ms = moment, turn.now_ms
-            self._respond_to_commits(turn, moment, ErrorCode.NONE)
+            self._complete_pending_acks(turn, moment, ErrorCode.NONE)
             self._write_dead_letters()
         elif error == ErrorCode.FENCED_LEADER_EPOCH:
             self.close(turn)
@@ -473,12 +477,12 @@ class SharePartition:
             self._commits = [entry for entry in self._commits if entry[1].done is not None]
         # A failed read is only repeated for fetches that still wait, and ask for it.
         if self._changed > self._confirmed or (not error and self._awaited > moment):
-            self._context.pending_work.wake(self.retry)
+            self._context.pending_work.run_at_turn_end(self.read_or_write_state)
         else:
             self._close_if_unused()
         self._wake_fetches()
 
-    def _respond_to_commits(self, turn: Turn, before: int, error: ErrorCode) -> None:
+    def _complete_pending_acks(self, turn: Turn, before: int, error: ErrorCode) -> None:
         ended = [commit for moment, commit in self._commits if moment < before]
         del self._commits[: len(ended)]
         for commit in ended:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicId
-from kcluster.core.broker import addresses, leadership
+from kcluster.core.broker import addresses, replica_lookup
 from kcluster.wire.messages.share_acknowledge import LeaderIdAndEpoch, NodeEndpoint
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.peers import PeerProcesses
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class PartitionResponses(Generic[T]):
-    def __init__(self, state: BrokerState, peers: Peers) -> None:
+    def __init__(self, state: BrokerState, peers: PeerProcesses) -> None:
         self._state = state
         self._peers = peers
         self.topics: dict[TopicId, list[T]] = {}
@@ -32,7 +32,7 @@ class PartitionResponses(Generic[T]):
         state = self._state
         topic_id, index = part
         self.topics.setdefault(topic_id, []).append(response)
-        if not leadership.MOVED.isdisjoint(errors):
+        if not replica_lookup.MOVED.isdisjoint(errors):
             name = state.image.topic_names.get(topic_id, "")
             leader, epoch = self._peers.current_leader(name, index)
             if leader not in (NO_LEADER, state.broker_id):

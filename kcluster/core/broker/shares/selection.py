@@ -59,7 +59,9 @@ def select_records(
     never been in flight. Raises CorruptLogError."""
     selected = SelectedRecords()
     for first, end, deliveries, whole in available:
-        most = limit_redeliveries(deliveries, max(whole, end - first), settings.delivery_limit)
+        most = max_records_to_redeliver(
+            deliveries, max(whole, end - first), settings.delivery_limit
+        )
         if most and selected.records:
             break
         limit = min(limits.records, most or limits.records)
@@ -88,7 +90,7 @@ def select_records(
     return selected
 
 
-def limit_redeliveries(deliveries: int, count: int, limit: int) -> int:
+def max_records_to_redeliver(deliveries: int, count: int, limit: int) -> int:
     """Return how many of `count` records one fetch may get when they have already been delivered
     `deliveries` times, or 0 for no limit. A limited fetch gets no other records of their partition.
 

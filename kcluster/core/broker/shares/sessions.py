@@ -27,7 +27,7 @@ _LAST_EPOCH: Final = 2**31 - 1
 
 
 class WaitingFetch(Protocol):
-    def stop_waiting(self, connection: Connection | None = None) -> None:
+    def force_complete(self, connection: Connection | None = None) -> None:
         """Make the fetch respond without waiting for new records any longer. If `connection` is
         given, do so only if the fetch arrived on it."""
 
@@ -59,5 +59,5 @@ class MemberShareSession(LockHolder):
         """Make `fetch` the current fetch of the session. The previous one, if it still waits, gets
         a response without records."""
         if self.fetch is not None:
-            self.fetch.stop_waiting()
+            self.fetch.force_complete()
         self.fetch = fetch

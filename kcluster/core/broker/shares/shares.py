@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_EPOCH, TopicId
-from kcluster.core.broker import leadership
+from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.shares import status
 from kcluster.core.broker.shares.in_flight import InFlightRecords
 from kcluster.core.broker.shares.partition import ShareContext, SharePartition
@@ -19,15 +19,15 @@ from kcluster.core.coordinators.groups.share.settings import ShareSettings, sett
 from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
 from kcluster.core.purgatory import Deadlines, DelayedCall
-from kcluster.core.traces import ReturnCause
+from kcluster.core.traces import ShareReleaseCause
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import Command, ShareCommandResult, ShareKey
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.forwarding import RequestForwarder
-    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.inter_broker_client import InterBrokerClient
+    from kcluster.core.broker.peers import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.shares.dead_letters import DeadLetterWriter
     from kcluster.core.broker.state import BrokerState
@@ -56,8 +56,8 @@ class SharePartitions:
         deadlines: Deadlines,
         locks: Deadlines,
         forwards: RequestForwarder,
-        peers: Peers,
-        bus_requests: BusRequests,
+        peers: PeerProcesses,
+        bus_requests: InterBrokerClient,
     ) -> None:
         self.state = state
         self.states = ShareStateTopic(state, pending_work, forwards, peers, deadlines, bus_requests)
@@ -66,7 +66,7 @@ class SharePartitions:
         self.context = ShareContext(
             pending_work, self.states, deadlines, locks, timeout_ms, self.settings_of,
             self._drop_partition,
-            self._has_dead_letters, lambda letters: self._dead_letters.write(letters),  # noqa: PLW0108 - imports late
+            self._uses_dead_letter_topic, lambda letters: self._dead_letter_writer.enqueue(letters),  # noqa: PLW0108 - imports late
         )  # fmt: skip
         self.sessions: dict[tuple[str, str], MemberShareSession] = {}
         """By group id and member id."""
@@ -83,7 +83,7 @@ class SharePartitions:
     def image(self) -> ClusterImage:
         return self.state.image
 
-    def send_commands(
+    def send_state_commands(
         self,
         turn: Turn,
         commands: Sequence[Command],
@@ -110,12 +110,12 @@ class SharePartitions:
 
     # --- dead letters ---------------------------------------------------------------------
 
-    def _has_dead_letters(self, group_id: str) -> bool:
+    def _uses_dead_letter_topic(self, group_id: str) -> bool:
         topic = self.settings_of(group_id).dead_letter_topic
         return bool(topic) and self.state.features.get(SHARE_VERSION, 0) >= DEAD_LETTERS_LEVEL
 
     @functools.cached_property
-    def _dead_letters(self) -> DeadLetterWriter:
+    def _dead_letter_writer(self) -> DeadLetterWriter:
         from kcluster.core.broker.shares.dead_letters import DeadLetterWriter  # noqa: PLC0415 - few groups have any
 
         return DeadLetterWriter(self.state, self.context, *self._ways)
@@ -197,7 +197,7 @@ class SharePartitions:
             self.context.locks.remove(session.idleness)
         session.replace_fetch(None)
         for lock in list(session.locks):
-            lock.give_back(lock, ReturnCause.SESSION_ENDED, turn)
+            lock.give_back(lock, ShareReleaseCause.SESSION_ENDED, turn)
         self.remove_partitions(session, list(session.partitions))
 
     def on_disconnect(self, number: int, turn: Turn) -> None:
@@ -223,7 +223,7 @@ class SharePartitions:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
         if not may_read(name):
             raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-        replica, _ = leadership.require_leader(self.state, name, index, NO_EPOCH)
+        replica, _ = replica_lookup.require_leader(self.state, name, index, NO_EPOCH)
         if replica.topic_id != topic_id:
             # It belongs to a deleted topic with the same name.
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -265,18 +265,18 @@ class SharePartitions:
         """The share-partitions of one group, or of all, that this broker leads or has stored."""
         names = self.image.topic_names
 
-        def is_wanted(key: ShareKey) -> bool:
+        def matches_group_filter(key: ShareKey) -> bool:
             return group_id in (None, key.group) and key.topic_id in names
 
         flights = [
             (partition.key, partition.flight, True)
             for partition in self.all_partitions()
-            if partition.flight is not None and is_wanted(partition.key)
+            if partition.flight is not None and matches_group_filter(partition.key)
         ]
         flights += [
             (key, InFlightRecords(stored.start_offset, stored.state_batches), False)
             for shard in self.states.shards.values()
             for key, stored in shard.states.items()
-            if is_wanted(key)
+            if matches_group_filter(key)
         ]
         return status.describe_share_partitions(flights, names, self.settings_of, turn)

@@ -24,9 +24,9 @@ from kcluster.wire.bus import share_commands
 from kcluster.wire.bus.share_commands import Command, Initialize, ShareCommandResult, ShareKey
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.forwarding import RequestForwarder
-    from kcluster.core.broker.peers import Peers
+    from kcluster.core.broker.inter_broker_client import InterBrokerClient
+    from kcluster.core.broker.peers import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.shard import ShardLog
@@ -51,9 +51,9 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         state: BrokerState,
         pending_work: PendingWork,
         forwards: RequestForwarder,
-        peers: Peers,
+        peers: PeerProcesses,
         deadlines: Deadlines,
-        bus_requests: BusRequests,
+        bus_requests: InterBrokerClient,
     ) -> None:
         super().__init__(state, pending_work, forwards, SHARE_STATE_TOPIC)
         self._peers = peers
@@ -78,7 +78,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         return self._define_topic(
             settings.int("share.coordinator.state.topic.num.partitions"),
             settings.int("share.coordinator.state.topic.replication.factor"),
-            min_insync_replicas=settings.text("share.coordinator.state.topic.min.isr"),
+            min_insync_replicas=settings.get_str("share.coordinator.state.topic.min.isr"),
             segment_bytes=str(max(segment_bytes, TOPIC_SETTINGS["segment.bytes"].low or 0)),
             unclean_leader_election_enable="false",
         )
@@ -105,7 +105,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         if place is None and isinstance(command, Initialize):
             self.create(turn)
         self._queued.setdefault(place, []).append((command, done))
-        self._pending_work.wake(self.retry)
+        self._pending_work.run_at_turn_end(self.send_queued_commands)
 
     def send_commands(
         self,
@@ -119,7 +119,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         for index, command in enumerate(commands):
             self.send_command(turn, command, combined.part_callback(index))
 
-    def retry(self, turn: Turn) -> None:
+    def send_queued_commands(self, turn: Turn) -> None:
         """Send the queued commands to the share coordinators, in one request for each partition of
         `__share_group_state`."""
         queued, self._queued = self._queued, {}
@@ -180,7 +180,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
             response = bus.ShareResponse(message.correlation)
             later.send(source, response, [share_commands.encode(results)])
 
-        def execute(later: Turn, loaded: ShareStateShard) -> None:
+        def execute_commands(later: Turn, loaded: ShareStateShard) -> None:
             loaded.execute_commands(later, commands, respond)
 
         def refuse(later: Turn, error: ErrorCode) -> None:
@@ -191,7 +191,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         if shard is None or not self._state.may_serve:
             refuse(turn, ErrorCode.NOT_COORDINATOR)
         else:
-            shard.serve(turn, execute, refuse)
+            shard.serve_when_loaded(turn, execute_commands, refuse)
 
     def forget_deleted_topics(self, turn: Turn) -> None:
         for shard in self.shards.values():

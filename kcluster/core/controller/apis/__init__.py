@@ -29,12 +29,12 @@ def decide_request(context: DecisionContext, api_key: int, api_version: int, bod
     ApiError when the request cannot be decoded or handled; the broker that forwarded it then
     responds with that error."""
     api = APIS.get(api_key)
-    decide = None if api is None else _load_handler(api.module)
+    decide = None if api is None else _load_handler(api.module_name)
     if api is None or decide is None or not api.supports_version(api_version):
         why = f"version {api_version} of API {api_key} is not supported"
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION, why)
     try:
-        request = decode(api.request, body, api_version)
+        request = decode(api.request_class, body, api_version)
     except RemoteProtocolError as error:
         raise ApiError(ErrorCode.INVALID_REQUEST, str(error)) from error
     return encode(decide(context, request, api_version), api_version)

@@ -11,7 +11,7 @@ import math
 from collections import Counter
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.controller.decision import invalid_request, store_error_in
+from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.quotas import (
@@ -38,7 +38,7 @@ def decide(
         # Kafka responds with `client-id` before `user`, whatever the order of the request is.
         parts = sorted(entry.entity, key=lambda part: part.entity_type)
         result = EntryData(entity=parts, error_message=None)
-        with store_error_in(result):
+        with catch_api_error_into(result):
             if times[_entity_key(entry.entity)] > 1:
                 raise invalid_request("The request names an entity twice.")
             _alter_quotas(context, entry, validate_only=request.validate_only)

@@ -6,7 +6,7 @@ from kcluster.config.topics import MIN_ISR
 from kcluster.core.controller.configs import (
     alter_resources,
     check_config,
-    has_stored_min_isr,
+    needs_cluster_min_isr,
     reject_null_values,
 )
 from kcluster.core.controller.topics import DecisionContext
@@ -30,7 +30,7 @@ def _config_changes(context: DecisionContext, entry: AlterConfigsResource) -> di
     resource, name = entry.resource_type, entry.resource_name
     reject_null_values([config.name for config in entry.configs if config.value is None])
     changes: dict[str, str | None] = dict.fromkeys(context.image.config_overrides(resource, name))
-    if resource == BROKER_RESOURCE and not name and has_stored_min_isr(context.settings):
+    if resource == BROKER_RESOURCE and not name and needs_cluster_min_isr(context.settings):
         changes[MIN_ISR] = None
     for config in entry.configs:
         changes[config.name] = check_config(

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.core.controller import reassignment
-from kcluster.core.controller.decision import store_error_in
+from kcluster.core.controller.decision import catch_api_error_into
 from kcluster.core.controller.placement import check_replicas
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata.image import TopicImage
@@ -56,7 +56,7 @@ def _alter_reassignment(
     result = ReassignablePartitionResponse(
         partition_index=wanted.partition_index, error_message=None
     )
-    with store_error_in(result):
+    with catch_api_error_into(result):
         topic, state = _find_partition(context, name, wanted.partition_index)
         if wanted.replicas is None:
             _cancel_reassignment(context, topic, state)
@@ -108,5 +108,7 @@ def _cancel_reassignment(
             "Fewer than min.insync.replicas of the original replicas are in sync. Without the added"
             f" replicas {state.adding}, committed records could be lost.",
         )
-    back = reassignment.ReplicaAssignment(reassignment.assignment_of(state).original, [], [])
+    back = reassignment.ReplicaAssignment(
+        reassignment.assignment_of(state).original_replicas, [], []
+    )
     partitions.reassign(context.decision, topic, state, back)

@@ -11,7 +11,7 @@ from collections import Counter
 from typing import Final
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.controller.decision import store_error_in
+from kcluster.core.controller.decision import catch_api_error_into
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
@@ -40,7 +40,7 @@ def decide(
     results = {}
     for change in changes:
         result = AlterUserScramCredentialsResult(user=change.name, error_message=None)
-        with store_error_in(result):
+        with catch_api_error_into(result):
             if times[change.name] > 1:
                 why = "A user credential cannot be altered twice in the same request"
                 raise ApiError(ErrorCode.DUPLICATE_RESOURCE, why)

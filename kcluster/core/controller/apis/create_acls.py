@@ -8,7 +8,7 @@ one without, and fails later, when it uses that ACL.
 from __future__ import annotations
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.controller.decision import invalid_request, store_error_in
+from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.wire.acl import CLUSTER_NAME, Acl, Resource, acl_from_request
@@ -26,7 +26,7 @@ def decide(
     results = []
     for creation in request.creations:
         result = AclCreationResult(error_message=None)
-        with store_error_in(result):
+        with catch_api_error_into(result):
             _create_acl(context, _validate_acl(creation))
         results.append(result)
     return CreateAclsResponse(results=results)

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kcluster.core.controller.decision import invalid_request, store_error_in
+from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.placement import check_assignment, place_replicas
-from kcluster.core.controller.topics import DecisionContext, add_partitions, check_partition_budget
+from kcluster.core.controller.topics import DecisionContext, add_partitions, check_partition_limit
 from kcluster.core.traces import PartitionsAdded
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.create_partitions import (
@@ -28,7 +28,7 @@ def decide(
     results: dict[str, CreatePartitionsTopicResult] = {}
     for topic in request.topics:
         result = CreatePartitionsTopicResult(name=topic.name)
-        with store_error_in(result):
+        with catch_api_error_into(result):
             if times[topic.name] > 1:
                 raise invalid_request("Duplicate topic name.")
             _expand_topic(context, topic, validate_only=request.validate_only)
@@ -54,7 +54,7 @@ def _expand_topic(
             " not be an increase.",
         )
     added = wanted.count - present
-    check_partition_budget(context.image, added)
+    check_partition_limit(context.image, added)
     factor = len(topic.partitions[0].target)
     if wanted.assignments is None:
         existing = [state.target for state in topic.partitions.values()]

@@ -12,14 +12,18 @@ from collections import Counter
 
 from kcluster.basics.model import ZERO_TOPIC_ID
 from kcluster.config import Settings
-from kcluster.core.controller.configs import check_config, check_config_conflicts, effective_configs
+from kcluster.core.controller.configs import (
+    check_config,
+    check_config_conflicts,
+    effective_topic_configs,
+)
 from kcluster.core.controller.decision import invalid_request
 from kcluster.core.controller.placement import check_assignment, place_replicas
 from kcluster.core.controller.topics import (
     DecisionContext,
     add_topic,
     check_new_topic_name,
-    check_partition_budget,
+    check_partition_limit,
     default_replication_factor,
     new_topic_id,
 )
@@ -38,7 +42,7 @@ def decide(
     context: DecisionContext, request: CreateTopicsRequest, version: int
 ) -> CreateTopicsResponse:
     times = Counter(topic.name for topic in request.topics)
-    config_results = ConfigResults(context.settings)
+    config_results = ConfigResultCache(context.settings)
     results: dict[str, CreatableTopicResult] = {}
     for topic in request.topics:
         try:
@@ -55,7 +59,7 @@ def decide(
     return CreateTopicsResponse(topics=list(results.values()))
 
 
-class ConfigResults:
+class ConfigResultCache:
     """Builds the list of a new topic's settings for a CreateTopics response. Topics with equal
     settings share one list, because a request may create thousands of topics."""
 
@@ -68,7 +72,7 @@ class ConfigResults:
         if key not in self._made:
             self._made[key] = [
                 CreatableTopicConfigs(name=name, value=value, config_source=source)
-                for name, value, source in effective_configs(self._settings, configs)
+                for name, value, source in effective_topic_configs(self._settings, configs)
             ]
         return self._made[key]
 
@@ -76,7 +80,7 @@ class ConfigResults:
 def _create_topic(
     context: DecisionContext,
     topic: CreatableTopic,
-    config_results: ConfigResults,
+    config_results: ConfigResultCache,
     *,
     validate_only: bool,
 ) -> CreatableTopicResult:
@@ -128,7 +132,7 @@ def _assign_replicas(context: DecisionContext, topic: CreatableTopic) -> list[li
     if factor < 1:
         why = "Replication factor must be larger than 0, or -1 to use the default value."
         raise ApiError(ErrorCode.INVALID_REPLICATION_FACTOR, why)
-    check_partition_budget(context.image, partitions)
+    check_partition_limit(context.image, partitions)
     return place_replicas(
         context.image, context.random, partitions, factor, load=context.broker_load
     )
@@ -151,7 +155,7 @@ def _manual_assignments(context: DecisionContext, topic: CreatableTopic) -> list
     if sorted(by_index) != list(range(len(topic.assignments))):
         why = "partitions should be a consecutive 0-based integer sequence"
         raise ApiError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, why)
-    check_partition_budget(context.image, len(by_index))
+    check_partition_limit(context.image, len(by_index))
     assignments = [by_index[index] for index in range(len(by_index))]
     for replicas in assignments:
         check_assignment(context.image, replicas, len(assignments[0]) or -1)

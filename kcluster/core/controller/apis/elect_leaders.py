@@ -14,7 +14,7 @@ Based on Kafka's ReplicationControlManager.
 
 from __future__ import annotations
 
-from kcluster.core.controller.decision import invalid_request, store_error_in
+from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.elect_leaders import (
@@ -50,7 +50,7 @@ def _elect_leader(
     context: DecisionContext, topic: str, partition: int, kind: int
 ) -> PartitionResult:
     part = PartitionResult(partition_id=partition, error_message=None)
-    with store_error_in(part):
+    with catch_api_error_into(part):
         if kind not in _TYPES:
             raise invalid_request(f"Unknown election type {kind}")
         is_unclean = kind == _UNCLEAN

@@ -6,7 +6,7 @@ setting of a resource twice, the whole resource is refused.
 
 from __future__ import annotations
 
-from kcluster.config import Definition, Kind
+from kcluster.config import ConfigKey, ConfigType
 from kcluster.core.controller.configs import (
     alter_resources,
     check_config,
@@ -57,7 +57,7 @@ def _new_value(
     if operation not in _VERBS:
         raise invalid_request(f"There is no config operation {operation}.")
     definition = definition_of(context.settings, resource, config.name)
-    if definition is None or definition.kind is not Kind.LIST:
+    if definition is None or definition.kind is not ConfigType.LIST:
         why = f"Can't {_VERBS[operation]} to key {config.name} because its type is not LIST."
         raise ApiError(ErrorCode.INVALID_CONFIG, why)
     items = _split_items(_current_value(context, resource, name, definition))
@@ -69,15 +69,15 @@ def _new_value(
     return check_config(context.settings, resource, name, config.name, ",".join(items))
 
 
-def _current_value(context: DecisionContext, resource: int, name: str, setting: Definition) -> str:
+def _current_value(context: DecisionContext, resource: int, name: str, setting: ConfigKey) -> str:
     """Return the current value of a list setting: its override, or else the default."""
     overrides = context.image.config_overrides(resource, name)
     if resource == TOPIC_RESOURCE:
-        return context.settings.topic_text(setting.name, overrides)
+        return context.settings.topic_value(setting.name, overrides)
     if setting.name in overrides:
         return overrides[setting.name]
     broker_key = setting.synonym if resource == GROUP_RESOURCE else None
-    return context.settings.text(broker_key or setting.name)
+    return context.settings.get_str(broker_key or setting.name)
 
 
 def _split_items(text: str) -> list[str]:

@@ -7,7 +7,7 @@ refer to a missing broker.
 
 from __future__ import annotations
 
-from kcluster.core.controller.decision import invalid_request, store_error_in
+from kcluster.core.controller.decision import catch_api_error_into, invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.errors import ApiError, ErrorCode
@@ -21,7 +21,7 @@ def decide(
     context: DecisionContext, request: UnregisterBrokerRequest, version: int
 ) -> UnregisterBrokerResponse:
     response = UnregisterBrokerResponse(error_message=None)
-    with store_error_in(response):
+    with catch_api_error_into(response):
         _unregister(context, request.broker_id)
     return response
 

@@ -54,7 +54,7 @@ def commit_offsets(
     Raises ApiError when the member may not commit. `missing_group_error` is the error when the
     request has a generation but the group does not exist. `version` is that of the OffsetCommit
     request."""
-    group = shard.find_any(group_id)
+    group = shard.find_group(group_id)
     if isinstance(group, ConsumerGroup):
         _check_consumer_commit(shard, group, member_id, generation, entries, version)
         shard.commit_offsets(turn, group, entries, done)
@@ -90,7 +90,7 @@ def commit_in_transaction(
     Producers need not name a member of the group (KIP-447). If they do, it must be in the current
     generation (TXN-13). Raises ApiError otherwise. `has_exact_errors` says that the producer knows
     GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319)."""
-    group = shard.find_any(group_id)
+    group = shard.find_group(group_id)
     if group is None:
         missing = ErrorCode.GROUP_ID_NOT_FOUND if has_exact_errors else ErrorCode.ILLEGAL_GENERATION
         if generation >= 0:
@@ -157,7 +157,7 @@ def _check_consumer_commit(
     held: dict[TopicAndPartition, int] = {
         partition: since
         for part, since in (*member.assigned.items(), *member.revoking.items())
-        for partition in group.partitions_of([part], shard.image())
+        for partition in group.named_partitions([part], shard.image())
     }
     for partition in partitions:
         since = held.get(partition)
@@ -168,7 +168,7 @@ def _check_consumer_commit(
 def check_offset_fetch(shard: GroupShard, group_id: str, member_id: str | None, epoch: int) -> None:
     """Raise ApiError when a member may not fetch offsets, because its epoch is not the current
     one (KIP-848)."""
-    group = shard.find_any(group_id)
+    group = shard.find_group(group_id)
     if not isinstance(group, ConsumerGroup) or (member_id is None and epoch < 0):
         return
     member = group.find_member(member_id or "")
@@ -222,7 +222,7 @@ def offset_deletion_errors(
     """Return the error for each partition whose offsets must not be deleted, because the group
     subscribes to their topic (KIP-496). Raises ApiError when the group does not exist, or its
     subscriptions are not known."""
-    group = shard.find_any(group_id)
+    group = shard.find_group(group_id)
     if group is None:
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
     subscribed = group.subscribed_topics()
@@ -241,7 +241,7 @@ def delete_offsets(
 ) -> None:
     """Delete the offsets of these partitions, and call `done` when that is committed. Partitions
     without an offset are ignored. Raises ApiError."""
-    group = shard.find_any(group_id)
+    group = shard.find_group(group_id)
     assert group is not None
     known = set(group.offsets.partitions())
     gone = [partition for partition in dict.fromkeys(partitions) if partition in known]

@@ -41,7 +41,7 @@ from collections.abc import Callable
 from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
+from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiryRule
 from kcluster.core.coordinators.groups.rebalance_tracking import RebalanceTracker
 from kcluster.core.purgatory import Waiter
 from kcluster.core.turn import Turn
@@ -103,7 +103,7 @@ class JoinAttempt(NamedTuple):
     respond: RespondToJoin
 
 
-class ExpiryHandler(Protocol):
+class SessionExpiryHandler(Protocol):
     """The part of a group's shard that is told when the session of a member expires."""
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
@@ -113,7 +113,7 @@ class ClassicMember(Waiter):
     """A member of a classic group. As a `Waiter`, it has a deadline, at which its session
     expires."""
 
-    shard: ExpiryHandler
+    shard: SessionExpiryHandler
     group: ClassicGroup
     id: str
     instance_id: str | None
@@ -167,24 +167,24 @@ def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
     return JoinGroupResponse(error_code=error, protocol_name=None, member_id=member_id)
 
 
-def add_repeated_request(
+def add_duplicate_responder(
     waiting: Callable[[Turn, R], None] | None, repeated: Callable[[Turn, R], None]
-) -> RepeatedRequest[R]:
+) -> DuplicateResponders[R]:
     """Return a callback that sends one response both to a waiting JoinGroup or SyncGroup
     (`waiting`), and to the member's repetition of that request (`repeated`)."""
-    assert not is_repeated_too_often(waiting)
-    if isinstance(waiting, RepeatedRequest):
-        return RepeatedRequest([*waiting.responders, repeated])
-    return RepeatedRequest([repeated] if waiting is None else [waiting, repeated])
+    assert not has_too_many_duplicates(waiting)
+    if isinstance(waiting, DuplicateResponders):
+        return DuplicateResponders([*waiting.responders, repeated])
+    return DuplicateResponders([repeated] if waiting is None else [waiting, repeated])
 
 
-def is_repeated_too_often(waiting: object) -> bool:
+def has_too_many_duplicates(waiting: object) -> bool:
     """Whether a request was repeated `REPEATED_MAX` times. The caller then has to respond to it
     before it adds another one."""
-    return isinstance(waiting, RepeatedRequest) and len(waiting.responders) >= REPEATED_MAX
+    return isinstance(waiting, DuplicateResponders) and len(waiting.responders) >= REPEATED_MAX
 
 
-class RepeatedRequest(Generic[R]):
+class DuplicateResponders(Generic[R]):
     """Responds to a request that a member has repeated while it waited.
 
     KafkaJS sends JoinGroup once for each broker that it fetches from, all on one connection. Kafka
@@ -278,7 +278,7 @@ class ClassicGroup:
     def may_rebalance(self) -> bool:
         return ClassicGroupState.PREPARING_REBALANCE in MAY_FOLLOW[self.state]
 
-    def next_generation(self, wall_ms: int) -> None:
+    def start_next_generation(self, wall_ms: int) -> None:
         """End the join phase. The members that have joined form the next generation."""
         self.generation = self.generation + 1 & 0x7FFFFFFF
         if self.members:
@@ -400,7 +400,7 @@ class ClassicGroup:
                 return None
         return topics
 
-    def offset_expiry(self) -> OffsetExpiry | None:
+    def offset_expiry_rule(self) -> OffsetExpiryRule | None:
         """Return which offsets may expire now, and from when their retention time counts (KIP-211).
 
         In a stable group, these are the offsets of topics that no member subscribes to. In an empty
@@ -410,4 +410,4 @@ class ClassicGroup:
         if subscribed is None:
             return None
         is_left = self.is_empty and bool(self.protocol_type)
-        return OffsetExpiry(subscribed, self.state_since_ms if is_left else -1)
+        return OffsetExpiryRule(subscribed, self.state_since_ms if is_left else -1)

@@ -32,12 +32,12 @@ from kcluster.core.coordinators.groups.group import (
     JoinAttempt,
     JoinProperties,
     RespondToJoin,
-    add_repeated_request,
-    is_repeated_too_often,
+    add_duplicate_responder,
+    has_too_many_duplicates,
     join_error,
 )
 from kcluster.core.purgatory import DelayedCall
-from kcluster.core.traces import MemberChange
+from kcluster.core.traces import MemberChangeKind
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.join_group import JoinGroupRequest
@@ -75,14 +75,14 @@ def handle_join(
     protocols = tuple((protocol.name, bytes(protocol.metadata)) for protocol in request.protocols)
     properties = JoinProperties(client_id, client_host, session_ms, rebalance_ms, protocols)
     join = JoinAttempt(request, version, properties, respond)
-    consumer_group = shard.find_any(request.group_id)
+    consumer_group = shard.find_group(request.group_id)
     if isinstance(consumer_group, ConsumerGroup):
         if not consumer_group.is_empty:
             if consumer_group.TYPE != ConsumerGroup.TYPE:
                 raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
             classic_members.handle_join(shard, consumer_group, join, turn, may_see_topic)
             return
-        conversion.become_classic(shard, consumer_group, turn)
+        conversion.convert_empty_to_classic(shard, consumer_group, turn)
     group = shard.find_classic(request.group_id)
     if group is None:
         if request.member_id:
@@ -130,7 +130,7 @@ def _join_classic_group(
     group.add(member)
     shard.deadlines.add(turn, NEW_MEMBER_JOIN_MS, member)
     tracing.trace_join(member, turn)
-    rebalance.advance_rebalance(shard, group, turn, f"{member_id} joined")
+    rebalance.rebalance_or_complete_join(shard, group, turn, f"{member_id} joined")
 
 
 def _check_group_size(
@@ -154,7 +154,7 @@ def _check_group_size(
     if id in group.pending:
         rebalance.remove_pending_member(shard, group, id, turn)
     elif member is not None:
-        tracing.trace_removal(member, MemberChange.NO_ROOM, turn)
+        tracing.trace_removal(member, MemberChangeKind.NO_ROOM, turn)
         rebalance.remove_and_rebalance(shard, member, turn, "the group has too many members")
     raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
@@ -179,10 +179,10 @@ def _join_again(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn:
     properties = properties._replace(client_id=member.client_id, client_host=member.client_host)
     tracing.trace_rejoin(member, properties.protocols, request.reason or "", turn)
     group.update_member(member, properties)
-    if is_repeated_too_often(member.join):
+    if has_too_many_duplicates(member.join):
         rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
-    member.join = add_repeated_request(member.join, respond)
-    rebalance.advance_rebalance(shard, group, turn, f"{member.id} joined again")
+    member.join = add_duplicate_responder(member.join, respond)
+    rebalance.rebalance_or_complete_join(shard, group, turn, f"{member.id} joined again")
 
 
 def _replace_static(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn: Turn) -> None:
@@ -207,7 +207,9 @@ def _replace_static(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, t
     # responds to this request.
     member.join = respond
     if not group.is_stable or group.choose_protocol() != group.protocol:
-        rebalance.advance_rebalance(shard, group, turn, f"static member {instance_id} came back")
+        rebalance.rebalance_or_complete_join(
+            shard, group, turn, f"static member {instance_id} came back"
+        )
         return
 
     def send_response(later: Turn, error: ErrorCode) -> None:

@@ -54,7 +54,7 @@ TopicAndPartition = tuple[str, int]
 """(topic, partition)."""
 
 
-class OffsetExpiry(NamedTuple):
+class OffsetExpiryRule(NamedTuple):
     """Which offsets of a group may expire."""
 
     subscribed: set[str]
@@ -128,7 +128,7 @@ class GroupOffsetStore:
             self.committed_offset(partition, high_watermark)
         return not self._slots and not self._pending
 
-    def last_log_offset(self, partition: TopicAndPartition) -> int:
+    def last_commit_record_offset(self, partition: TopicAndPartition) -> int:
         """Return the offset in `__consumer_offsets` of a partition's last commit record, even if
         that is pending or still being replicated."""
         entries = [*self._slots.get(partition, ()), *self._pending.get(partition, {}).values()]
@@ -142,7 +142,7 @@ class GroupOffsetStore:
         return sorted(stored.union(self._pending))
 
     def expired_partitions(
-        self, expiry: OffsetExpiry | None, now_ms: int, retention_ms: int
+        self, expiry: OffsetExpiryRule | None, now_ms: int, retention_ms: int
     ) -> list[TopicAndPartition]:
         """Return the partitions whose offsets have expired (KIP-211). `now_ms` is the wall
         clock."""

@@ -22,13 +22,13 @@ from kcluster.core.coordinators.groups.group import (
     ClassicGroupState,
     ClassicMember,
     RespondToSync,
-    add_repeated_request,
-    is_repeated_too_often,
+    add_duplicate_responder,
+    has_too_many_duplicates,
     join_error,
 )
 from kcluster.core.coordinators.groups.rebalance_tracking import leaving_cause
 from kcluster.core.purgatory import Waiter
-from kcluster.core.traces import MemberChange
+from kcluster.core.traces import MemberChangeKind
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.join_group import (
@@ -78,7 +78,9 @@ class SyncDeadline(Waiter):
         late = [group.members[id] for id in sorted(group.not_synced) if id in group.members]
         waited_ms = group.rebalance_timeout_ms
         for member in late:
-            tracing.trace_removal(member, MemberChange.SYNCED_TOO_LATE, turn, waited_ms=waited_ms)
+            tracing.trace_removal(
+                member, MemberChangeKind.SYNCED_TOO_LATE, turn, waited_ms=waited_ms
+            )
             _remove_member(self.shard, member, turn)
         if late:
             cause = f"{pluralize(len(late), 'member')} did not sync"
@@ -106,7 +108,7 @@ def renew_session(shard: GroupTable, member: ClassicMember, turn: Turn) -> None:
     """Restart the member's session timeout, because it has sent a request."""
     member.heard_ms = turn.now_ms
     shard.deadlines.remove(member)
-    silence_ms = shard.deadlines.remaining_session_ms(
+    silence_ms = shard.deadlines.effective_timeout_ms(
         turn, member.session_timeout_ms, member.heartbeat_ms
     )
     shard.deadlines.add(turn, silence_ms, member)
@@ -119,7 +121,7 @@ def session_expired(shard: GroupTable, member: ClassicMember, turn: Turn) -> Non
         # The member waits for a response, and sends no heartbeats meanwhile.
         renew_session(shard, member, turn)
         return
-    tracing.trace_removal(member, MemberChange.SESSION_EXPIRED, turn)
+    tracing.trace_removal(member, MemberChangeKind.SESSION_EXPIRED, turn)
     remove_and_rebalance(shard, member, turn, "its session has expired")
 
 
@@ -173,7 +175,9 @@ def refuse_join(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
 # --- the join phase -----------------------------------------------------------------------
 
 
-def advance_rebalance(shard: GroupTable, group: ClassicGroup, turn: Turn, cause: str) -> None:
+def rebalance_or_complete_join(
+    shard: GroupTable, group: ClassicGroup, turn: Turn, cause: str
+) -> None:
     if group.may_rebalance:
         _prepare_rebalance(shard, group, turn, cause)
     else:
@@ -224,20 +228,20 @@ def _complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     late = [m for m in group.members.values() if m.join is None and m.instance_id is None]
     waited_ms = group.rebalance_timeout_ms
     for member in late:
-        tracing.trace_removal(member, MemberChange.JOINED_TOO_LATE, turn, waited_ms=waited_ms)
+        tracing.trace_removal(member, MemberChangeKind.JOINED_TOO_LATE, turn, waited_ms=waited_ms)
         _remove_member(shard, member, turn)
     if group.members and not group.elect_joined_leader():
         # Only absent static members are left. They return, or their sessions expire.
         _set_deadline(JoinDeadline(shard, group), group.rebalance_timeout_ms, turn)
         return
-    group.next_generation(turn.wall_ms)
+    group.start_next_generation(turn.wall_ms)
     protocol = group.protocol or ""
     turn.trace(traces.GroupGeneration(group.id, group.generation, len(group.members), protocol))
     for member in group.members.values():
         member.is_new = False
         member.is_absent = member.join is None
         if member.is_absent:
-            tracing.trace_absence(member, waited_ms, turn)
+            tracing.trace_absent_static_member(member, waited_ms, turn)
     if group.is_empty:
         tracing.trace_assignment(shard, group, turn)
     if late or group.is_empty:
@@ -300,9 +304,9 @@ def handle_sync(
             raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
         case ClassicGroupState.COMPLETING_REBALANCE:
             group.not_synced.discard(member.id)
-            if is_repeated_too_often(member.sync):
+            if has_too_many_duplicates(member.sync):
                 respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
-            member.sync = add_repeated_request(member.sync, respond)
+            member.sync = add_duplicate_responder(member.sync, respond)
             if member.id == group.leader and group.assigned != group.generation:
                 _store_assignment(shard, group, request, turn)
         case ClassicGroupState.STABLE:
@@ -387,7 +391,7 @@ def handle_heartbeat(
     member = group.find_member(member_id, instance_id)
     if generation != group.generation:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
-    if member.heartbeat_at_ms and shard.deadlines.are_requests_fresh(turn):
+    if member.heartbeat_at_ms and shard.deadlines.is_past_stall_grace(turn):
         member.heartbeat_ms = turn.now_ms - member.heartbeat_at_ms
     member.heartbeat_at_ms = turn.now_ms
     renew_session(shard, member, turn)
@@ -414,14 +418,14 @@ def handle_leave(
         # An administrator names a static member by its instance (KIP-345).
         member_id = group.static.get(instance_id, "")
     member = group.find_member(member_id, instance_id)
-    tracing.trace_removal(member, MemberChange.LEFT, turn, reason)
+    tracing.trace_removal(member, MemberChangeKind.LEFT, turn, reason)
     remove_and_rebalance(shard, member, turn, leaving_cause(reason))
 
 
 def remove_and_rebalance(shard: GroupTable, member: ClassicMember, turn: Turn, cause: str) -> None:
     group = member.group
     _remove_member(shard, member, turn)
-    advance_rebalance(shard, group, turn, f"{member.id}: {cause}")
+    rebalance_or_complete_join(shard, group, turn, f"{member.id}: {cause}")
     if group.members and group.member_writes:
         # The record has all members. One for each member that leaves would take quadratic time.
         group.has_unwritten_leave = True

@@ -1,8 +1,8 @@
 """Traces which members cause a rebalance, which partitions move, and for how long nobody reads
 them.
 
-    a member gives a partition up  --record_stop-->  nobody  --record_resume-->  a member has it
-    or sends its last request                       reads it --trace_end------>  no member wants it
+    a member gives a partition up --record_revoked--> nobody --record_assigned--> a member has it
+    or sends its last request                         reads it --trace_end--> no member wants it
 
 `kcluster why group:NAME` shows these traces. Nothing else depends on them, and no record stores
 this state: a new group coordinator begins without it. `tracing.py` calls it for classic groups, and
@@ -40,14 +40,14 @@ class TracedMember(Protocol):
     def instance_id(self) -> str | None: ...
 
 
-class LastReader(NamedTuple):
+class PreviousOwner(NamedTuple):
     """Which member has read a partition last, and until when."""
 
     member: str
     at_ms: int
 
 
-NEVER_READ: Final = LastReader("", -1)
+NEVER_READ: Final = PreviousOwner("", -1)
 
 
 def name_of(member: TracedMember) -> str:
@@ -55,10 +55,10 @@ def name_of(member: TracedMember) -> str:
 
 
 def classify_leave(reason: str) -> tuple[str, str]:
-    """Return the `MemberChange` that the reason of a request to leave stands for, and the detail
-    for its trace. After `max.poll.interval.ms`, which a classic member has sent as its rebalance
-    timeout (KIP-62), Java's consumer says "consumer poll timeout has expired."."""
-    change = traces.MemberChange
+    """Return the `MemberChangeKind` that the reason of a request to leave stands for, and the
+    detail for its trace. After `max.poll.interval.ms`, which a classic member has sent as its
+    rebalance timeout (KIP-62), Java's consumer says "consumer poll timeout has expired."."""
+    change = traces.MemberChangeKind
     if reason.startswith(BY_AN_ADMIN):
         return change.EVICTED, reason.partition(": ")[2]
     return change.POLLED_TOO_LATE if "poll" in reason else change.LEFT, reason
@@ -77,7 +77,7 @@ class RebalanceTracker:
 
     def __init__(self, group_id: str) -> None:
         self._group = traces.shorten_text(group_id)
-        self._unread: dict[TopicPartition, LastReader] = {}
+        self._unread: dict[TopicPartition, PreviousOwner] = {}
         self._resumed: dict[TopicPartition, int] = {}
         """The partitions that members have got, with the ms for which nobody has read them; -1 when
         no member is known to have had them before."""
@@ -97,20 +97,20 @@ class RebalanceTracker:
             change = traces.MemberChanged(self._group, name_of(member), id, kind, detail, waited_ms)
             turn.trace(change)
 
-    def record_stop(
+    def record_revoked(
         self, member: TracedMember, partitions: Iterable[TopicPartition], at_ms: int
     ) -> None:
         """Record that the member has read these partitions until `at_ms`."""
-        stop = LastReader(name_of(member), at_ms)
+        stop = PreviousOwner(name_of(member), at_ms)
         for tp in partitions:
             self._unread.setdefault(tp, stop)
 
-    def has_stopped(self, member: TracedMember) -> bool:
+    def has_revoked_partitions(self, member: TracedMember) -> bool:
         """Whether the member has stopped reading partitions that no member has got yet."""
         name = name_of(member)
         return any(stop.member == name for stop in self._unread.values())
 
-    def record_resume(
+    def record_assigned(
         self, turn: Turn, member: TracedMember, partitions: Iterable[TopicPartition]
     ) -> None:
         """Record that the member has got these partitions, and trace those that have moved to
@@ -152,12 +152,12 @@ class RebalanceTracker:
         )
 
     def _trace_moves(
-        self, turn: Turn, moved: dict[TopicPartition, LastReader], to_member: str
+        self, turn: Turn, moved: dict[TopicPartition, PreviousOwner], to_member: str
     ) -> None:
         if self._moves >= MOVES_MAX:
             self._unlisted += len(moved)
             return
-        numbers: dict[tuple[LastReader, str], list[int]] = {}
+        numbers: dict[tuple[PreviousOwner, str], list[int]] = {}
         for (topic, number), stop in moved.items():
             numbers.setdefault((stop, topic), []).append(number)
         for (stop, topic), indexes in sorted(numbers.items()):

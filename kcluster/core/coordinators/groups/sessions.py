@@ -27,18 +27,18 @@ NOT_SERVING_MS: Final = 100
 """How often a broker that was stalled checks whether it may serve requests again."""
 
 
-class SessionsExpired(DeadlinesDue):
+class SessionExpiryDue(DeadlinesDue):
     """The timer event that says that sessions of group members may have expired."""
 
 
-LOOK: Final = SessionsExpired(0)
+LOOK: Final = SessionExpiryDue(0)
 """The timer event with which a broker that was stalled checks whether it may serve requests again.
 It expires no session."""
 
 
 class SessionDeadlines(Deadlines):
     def __init__(self) -> None:
-        super().__init__(SessionsExpired)
+        super().__init__(SessionExpiryDue)
         self._is_not_serving = False
         """Whether the broker was stalled, and does not serve requests yet."""
         self._sure_from_ms = 0
@@ -47,29 +47,29 @@ class SessionDeadlines(Deadlines):
     def on_stall(self, turn: Turn) -> None:
         self._is_not_serving = True
         self._sure_from_ms = LONG_MAX
-        turn.after(NOT_SERVING_MS, LOOK)
+        turn.set_timer(NOT_SERVING_MS, LOOK)
 
-    def expire_sessions(self, event: SessionsExpired, turn: Turn, *, may_serve: bool) -> None:
+    def expire_sessions(self, event: SessionExpiryDue, turn: Turn, *, may_serve: bool) -> None:
         """Expire the sessions that are due. `may_serve` says that the broker serves requests, so
         that members can renew their sessions."""
         if self._is_not_serving:
-            self.postpone(turn, GRACE_MS if may_serve else NOT_SERVING_MS)
+            self.postpone_near_deadlines(turn, GRACE_MS if may_serve else NOT_SERVING_MS)
             if may_serve:
                 self._is_not_serving = False
                 self._sure_from_ms = turn.now_ms + GRACE_MS
             elif event is LOOK:
-                turn.after(NOT_SERVING_MS, LOOK)
+                turn.set_timer(NOT_SERVING_MS, LOOK)
         self.expire_due(event, turn)
 
-    def are_requests_fresh(self, turn: Turn) -> bool:
+    def is_past_stall_grace(self, turn: Turn) -> bool:
         """Whether a request that arrives now proves that its member is running. It does not shortly
         after this broker was stalled, because it may have been sent before that."""
         return turn.now_ms >= self._sure_from_ms
 
-    def remaining_session_ms(self, turn: Turn, session_ms: int, heartbeat_ms: int) -> int:
+    def effective_timeout_ms(self, turn: Turn, session_ms: int, heartbeat_ms: int) -> int:
         """Return how long a member stays in the group after a request that arrives now.
         `heartbeat_ms` is the time between its heartbeats; 0 when it is not known."""
-        if self.are_requests_fresh(turn):
+        if self.is_past_stall_grace(turn):
             return session_ms
         # Kafka recommends three heartbeats in a session (`heartbeat.interval.ms`).
         overdue_ms = 2 * heartbeat_ms or session_ms // 3

@@ -60,11 +60,15 @@ class GroupShard(GroupTable):
             transitions.restart_deadlines(self, consumer_group, turn)
         for group in self.classic_groups():
             if group.members and group.leader is None:
-                rebalance.advance_rebalance(self, group, turn, "the last rebalance was interrupted")
+                rebalance.rebalance_or_complete_join(
+                    self, group, turn, "the last rebalance was interrupted"
+                )
             elif len(group.members) > self.settings.max_size:
                 # The limit was lowered. The first members to join again stay.
-                rebalance.advance_rebalance(self, group, turn, "the group has too many members")
-        self._forget_deleted_topics(turn)
+                rebalance.rebalance_or_complete_join(
+                    self, group, turn, "the group has too many members"
+                )
+        self._purge_deleted_topic_offsets(turn)
         count = len(self.groups)
         if self.shares is not None:
             from kcluster.core.coordinators.groups.share import members  # noqa: PLC0415 - rare
@@ -73,7 +77,7 @@ class GroupShard(GroupTable):
             members.resume_after_load(self.shares, turn)
         turn.trace(traces.GroupsLoaded(self.log.tp.partition, count, took_ms))
 
-    def discard(self, turn: Turn) -> None:
+    def discard_state(self, turn: Turn) -> None:
         for group in self.classic_groups():
             rebalance.unload_group(self, group, turn)
         for consumer_group in self.consumer_groups():
@@ -100,17 +104,17 @@ class GroupShard(GroupTable):
             refuse(turn, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} is not a {group_type} group.")
             return
 
-        def on_committed(later: Turn, error: ErrorCode) -> None:
+        def send_group_not_found(later: Turn, error: ErrorCode) -> None:
             message = None if error else f"Group {id} not found."
             refuse(later, error or ErrorCode.GROUP_ID_NOT_FOUND, message)
 
-        self.when_committed(turn, self.deletions_end, on_committed)
+        self.when_committed(turn, self.deletions_end, send_group_not_found)
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None:
         rebalance.session_expired(self, member, turn)
 
     def deadline_missed(self, deadline: MemberDeadline, turn: Turn) -> None:
-        transitions.deadline_missed(self, deadline, turn)
+        transitions.fence_late_member(self, deadline, turn)
 
     def renew_sessions(self, turn: Turn) -> None:
         """Restart the session timeouts of the members of all classic, consumer and streams
@@ -211,12 +215,12 @@ class GroupShard(GroupTable):
         self.log.when_committed(turn, end_offset, lambda _, error: self.forget_if_unused(rest))
         turn.trace(traces.GroupDeleted(group.id))
 
-    def expire(self, turn: Turn) -> bool:
+    def expire_offsets_and_groups(self, turn: Turn) -> bool:
         """Delete expired offsets, and groups without members and offsets. Returns whether there may
         be more; the caller should then call this again soon."""
         if self.phase is not ShardPhase.ACTIVE:
             return False
-        self._forget_deleted_topics(turn)
+        self._purge_deleted_topic_offsets(turn)
         touched = 0
         for group in list(self.groups.values()):
             if touched >= EXPIRED_PER_TURN:
@@ -224,7 +228,7 @@ class GroupShard(GroupTable):
             if group.is_unused:
                 self.forget_if_unused(group)
                 continue
-            expiry = group.offset_expiry()
+            expiry = group.offset_expiry_rule()
             due = group.offsets.expired_partitions(expiry, turn.wall_ms, self.settings.retention_ms)
             try:
                 if due:
@@ -245,16 +249,16 @@ class GroupShard(GroupTable):
         the same names."""
         end_offset = self.log.log_end_offset
         self._deleted_topics.update((topic, end_offset) for topic in sorted(topics))
-        self._forget_deleted_topics(turn)
+        self._purge_deleted_topic_offsets(turn)
 
-    def _forget_deleted_topics(self, turn: Turn) -> None:
+    def _purge_deleted_topic_offsets(self, turn: Turn) -> None:
         if not self._deleted_topics or self.phase is not ShardPhase.ACTIVE:
             return
         for group in list(self.groups.values()):
             gone = [
                 partition
                 for partition in group.offsets.partitions()
-                if group.offsets.last_log_offset(partition)
+                if group.offsets.last_commit_record_offset(partition)
                 < self._deleted_topics.get(partition[0], -1)
             ]
             try:

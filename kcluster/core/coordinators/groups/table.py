@@ -124,9 +124,9 @@ class GroupTable(Shard):
 
     def exists(self, group_id: str) -> bool:
         """Whether a group of any type has this id."""
-        return self.find_any(group_id) is not None or self.is_share_group(group_id)
+        return self.find_group(group_id) is not None or self.is_share_group(group_id)
 
-    def find_any(self, group_id: str) -> AnyGroup | None:
+    def find_group(self, group_id: str) -> AnyGroup | None:
         """Return the classic, consumer or streams group with this id, or None if it does not exist
         for clients."""
         group = self.groups.get(group_id)
@@ -134,12 +134,12 @@ class GroupTable(Shard):
 
     def find_classic(self, group_id: str) -> ClassicGroup | None:
         """Return the group with this id if it uses the classic protocol, otherwise None."""
-        group = self.find_any(group_id)
+        group = self.find_group(group_id)
         return group if isinstance(group, ClassicGroup) else None
 
-    def find_consumer(self, group_id: str) -> ConsumerGroup | None:
+    def find_consumer_group(self, group_id: str) -> ConsumerGroup | None:
         """Return the group with this id if it uses the consumer protocol, otherwise None."""
-        group = self.find_any(group_id)
+        group = self.find_group(group_id)
         return group if type(group) is ConsumerGroup else None
 
     def new_member_id(self) -> str:

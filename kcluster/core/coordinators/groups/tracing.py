@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember, Protocols
 from kcluster.core.coordinators.groups.rebalance_tracking import classify_leave, rebalance_tracker
-from kcluster.core.traces import MemberChange
+from kcluster.core.traces import MemberChangeKind
 from kcluster.core.turn import Turn
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire import consumer_protocol
@@ -31,7 +31,7 @@ EAGER: Final = frozenset({"range", "roundrobin", "sticky"})
 
 
 def trace_join(member: ClassicMember, turn: Turn) -> None:
-    rebalance_tracker(member.group).trace_change(turn, member, MemberChange.JOINED)
+    rebalance_tracker(member.group).trace_change(turn, member, MemberChangeKind.JOINED)
     member.reads, member.heard_ms = set(), turn.now_ms
 
 
@@ -44,28 +44,30 @@ def trace_rejoin(member: ClassicMember, protocols: Protocols, reason: str, turn:
     after = next((data for name, data in protocols if name == group.protocol), before)
     topics_in = partial(_decode_or_empty, group, consumer_protocol.subscribed_topics)
     if after != before and (new := topics_in(after)) != topics_in(before):
-        handovers.trace_change(turn, member, MemberChange.SUBSCRIBED, ", ".join(sorted(new)))
-    elif group.is_stable and handovers.has_stopped(member):
-        handovers.trace_change(turn, member, MemberChange.GAVE_UP)
+        handovers.trace_change(turn, member, MemberChangeKind.SUBSCRIBED, ", ".join(sorted(new)))
+    elif group.is_stable and handovers.has_revoked_partitions(member):
+        handovers.trace_change(turn, member, MemberChangeKind.GAVE_UP)
     elif group.may_rebalance:
-        handovers.trace_change(turn, member, MemberChange.JOINED_AGAIN, reason)
+        handovers.trace_change(turn, member, MemberChangeKind.JOINED_AGAIN, reason)
     owned = set() if group.protocol in EAGER else _decode_or_empty(group, _owned_partitions, after)
-    _record_stop(member, turn.now_ms, owned)
+    _record_reading_stopped(member, turn.now_ms, owned)
 
 
 def trace_static_rejoin(member: ClassicMember, turn: Turn) -> None:
     """Trace that a static member has restarted. Call this before its session is renewed."""
     waited_ms = turn.now_ms - member.heard_ms
     tracker = rebalance_tracker(member.group)
-    tracker.trace_change(turn, member, MemberChange.CAME_BACK, "", waited_ms)
-    _record_stop(member, member.heard_ms)
+    tracker.trace_change(turn, member, MemberChangeKind.CAME_BACK, "", waited_ms)
+    _record_reading_stopped(member, member.heard_ms)
     member.is_absent = False
 
 
-def trace_absence(member: ClassicMember, waited_ms: int, turn: Turn) -> None:
+def trace_absent_static_member(member: ClassicMember, waited_ms: int, turn: Turn) -> None:
     """Trace that a static member stays in the group, although it has not joined again."""
-    rebalance_tracker(member.group).trace_change(turn, member, MemberChange.ABSENT, "", waited_ms)
-    _record_stop(member, min(member.heard_ms, turn.now_ms - waited_ms))
+    rebalance_tracker(member.group).trace_change(
+        turn, member, MemberChangeKind.ABSENT, "", waited_ms
+    )
+    _record_reading_stopped(member, min(member.heard_ms, turn.now_ms - waited_ms))
 
 
 def trace_removal(
@@ -73,15 +75,15 @@ def trace_removal(
 ) -> None:
     """Trace that a member has left or was removed. `waited_ms` is the timeout that it has missed,
     unless that is its session timeout."""
-    if kind == MemberChange.SESSION_EXPIRED:
+    if kind == MemberChangeKind.SESSION_EXPIRED:
         waited_ms = turn.now_ms - member.heard_ms
-    elif kind == MemberChange.LEFT:
+    elif kind == MemberChangeKind.LEFT:
         kind, reason = classify_leave(reason)
-        if kind == MemberChange.POLLED_TOO_LATE:
+        if kind == MemberChangeKind.POLLED_TOO_LATE:
             waited_ms = member.rebalance_timeout_ms
     rebalance_tracker(member.group).trace_change(turn, member, kind, reason, waited_ms)
     until_ms = turn.now_ms if waited_ms < 0 else min(member.heard_ms, turn.now_ms - waited_ms)
-    _record_stop(member, until_ms)
+    _record_reading_stopped(member, until_ms)
 
 
 def trace_assignment(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
@@ -99,23 +101,25 @@ def trace_assignment(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None
             continue
         if member.reads is not None:
             if lost := member.reads - assigned:
-                handovers.record_stop(member, lost, turn.now_ms)
+                handovers.record_revoked(member, lost, turn.now_ms)
                 is_over = False
             gains.append((member, assigned - member.reads))
             member.reads = None
     for member, gained in gains:
-        handovers.record_resume(turn, member, gained)
+        handovers.record_assigned(turn, member, gained)
     if is_over:
         offsets_partition = shard.log.tp.partition
         handovers.trace_end(turn, group.generation, len(group.members), count, offsets_partition)
         group.handovers = None
 
 
-def _record_stop(member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
+def _record_reading_stopped(
+    member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()
+) -> None:
     """Record that the member stopped reading its partitions at `at_ms`, except those in `kept`."""
     reads = _assigned_partitions(member) if member.reads is None else member.reads
     member.reads = reads.intersection(kept)
-    rebalance_tracker(member.group).record_stop(member, reads - member.reads, at_ms)
+    rebalance_tracker(member.group).record_revoked(member, reads - member.reads, at_ms)
 
 
 def _assigned_partitions(member: ClassicMember) -> set[TopicPartition]:

@@ -136,11 +136,11 @@ class TransactionShard(Shard):
             left_ms = 0 if is_fenced else stored.started_ms + stored.timeout_ms - turn.wall_ms
             entry.deadline_ms = _deadline_clock_ms(turn) + min(max(left_ms, 0), stored.timeout_ms)
             if stored.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
-                self._rewrite_decision(turn, id)
+                self._reappend_prepare_record(turn, id)
         if has_fenced:
             self.abort_overdue(turn, ABORTED_AT_LOAD)
 
-    def _rewrite_decision(self, turn: Turn, id: str) -> None:
+    def _reappend_prepare_record(self, turn: Turn, id: str) -> None:
         """Write the commit or abort decision of a loaded transaction to the log again. Its markers
         are sent when that record is committed (TXN-1).
 
@@ -154,10 +154,10 @@ class TransactionShard(Shard):
             self._store_state(turn, id, self.entries[id].transaction, None)
         except ApiError:
             # Too few replicas are in sync.
-            retry = DelayedCall(lambda later: self._rewrite_decision(later, id))
+            retry = DelayedCall(lambda later: self._reappend_prepare_record(later, id))
             self.deadlines.add(turn, RETRY_MS, retry)
 
-    def discard(self, turn: Turn) -> None:
+    def discard_state(self, turn: Turn) -> None:
         self._markers.close()
         entries, self.entries = self.entries, {}
         self.open.clear()
@@ -191,10 +191,10 @@ class TransactionShard(Shard):
         new = transaction.init_producer(old, expected, timeout_ms, new_id, turn.wall_ms, version)
         if new is None:
 
-            def retry(later: Turn, allocated: int) -> None:
+            def init_with_new_id(later: Turn, allocated: int) -> None:
                 self.init_producer_id(later, id, expected, timeout_ms, respond, allocated)
 
-            self._request_producer_id(turn, retry, respond)
+            self._request_producer_id(turn, init_with_new_id, respond)
             return
         # A transaction is aborted first, so the client has to repeat its request.
         result = ErrorCode.NONE if new.state is State.EMPTY else ErrorCode.CONCURRENT_TRANSACTIONS
@@ -218,7 +218,7 @@ class TransactionShard(Shard):
             if error:
                 refuse(later, error)
             else:
-                self.serve(later, lambda now, _: retry(now, new_id), refuse)
+                self.serve_when_loaded(later, lambda now, _: retry(now, new_id), refuse)
 
         self._new_producer_id(turn, on_producer_id)
 
@@ -289,12 +289,12 @@ class TransactionShard(Shard):
         producer's next epoch. Raises ApiError."""
         if producer.epoch >= transaction.LAST_EPOCH and new_id < 0:
 
-            def retry(later: Turn, allocated: int) -> None:
+            def end_with_new_id(later: Turn, allocated: int) -> None:
                 self.end_transaction_v2(
                     later, id, producer, respond, commits=commits, new_id=allocated
                 )
 
-            self._request_producer_id(turn, retry, respond)
+            self._request_producer_id(turn, end_with_new_id, respond)
             return
         old = self._committed_state(id, producer)
         new = transaction.end_transaction_v2(
@@ -330,7 +330,9 @@ class TransactionShard(Shard):
                 break
             if entry.deadline_ms > _deadline_clock_ms(turn) or self._has_uncommitted_record(entry):
                 continue
-            new = transaction.time_out(entry.transaction, turn.wall_ms, self._protocol_version())
+            new = transaction.abort_on_timeout(
+                entry.transaction, turn.wall_ms, self._protocol_version()
+            )
             if new is None:
                 continue
             try:
@@ -435,7 +437,7 @@ class TransactionShard(Shard):
             self.open.pop(id, None)
         entry.end_offset = base_offset + 1
 
-        def on_committed(later: Turn, error: ErrorCode) -> None:
+        def send_markers_or_notify(later: Turn, error: ErrorCode) -> None:
             if error:
                 return
             if new.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
@@ -446,13 +448,13 @@ class TransactionShard(Shard):
             else:
                 entry.notify_waiter(later)
 
-        self.log.when_committed(turn, entry.end_offset, on_committed)
+        self.log.when_committed(turn, entry.end_offset, send_markers_or_notify)
 
     def _complete_transaction(self, turn: Turn, id: str, prepared: TransactionMetadata) -> None:
         """Store that a transaction is complete, now that all its partitions have their marker.
         Raises ApiError."""
         assert self.entries[id].transaction is prepared, "only this may follow its decision"
-        self._store_state(turn, id, transaction.complete(prepared, turn.wall_ms), None)
+        self._store_state(turn, id, transaction.complete_transaction(prepared, turn.wall_ms), None)
 
 
 def _deadline_clock_ms(turn: Turn) -> int:

@@ -48,7 +48,7 @@ class State(enum.IntEnum):
     """The id is deleted. This state is not stored: the record is a tombstone."""
 
     @property
-    def title(self) -> str:
+    def kafka_name(self) -> str:
         """The name in Kafka, such as PrepareCommit."""
         return self.name.title().replace("_", "")
 
@@ -282,7 +282,7 @@ def end_transaction_v2(
     )
 
 
-def complete(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | None:
+def complete_transaction(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | None:
     """Return the state of a transaction after all its partitions have got their markers."""
     changes: dict[str, object] = {"partitions": frozenset()}
     if old.next_producer_id >= 0:
@@ -292,7 +292,7 @@ def complete(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | No
     return _with_state(old, next_state(TransactionEvent.MARKED, old), wall_ms, **changes)
 
 
-def time_out(
+def abort_on_timeout(
     old: TransactionMetadata, wall_ms: int, version: int = 1
 ) -> TransactionMetadata | None:
     """Return the state that aborts a timed-out transaction and fences its producer. From version 2

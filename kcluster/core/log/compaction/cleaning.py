@@ -42,9 +42,9 @@ from kcluster.config import LONG_MAX, LogConfig
 from kcluster.core.log.compaction.cleaned_transactions import CleanedTransactions
 from kcluster.core.log.compaction.job import (
     OUTCOME_FILE,
+    CompactionJob,
     CompactionResult,
-    Job,
-    SegmentGroup,
+    MergedSegment,
     SourceSegment,
     cleaned_paths,
     encode,
@@ -62,9 +62,23 @@ from kcluster.core.log.segment import (
     Segment,
     file_name,
 )
-from kcluster.core.turn import Append, Buffer, DiskOperation, Files, Replace, Sync, Turn
+from kcluster.core.turn import (
+    AppendToFile,
+    Buffer,
+    DiskOperation,
+    Files,
+    ReplaceFile,
+    SyncFile,
+    Turn,
+)
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
+from kcluster.wire.records.batch_rewriting import (
+    RecordLocation,
+    RecordWalker,
+    empty_batch,
+    rebuild_batch,
+)
 from kcluster.wire.records.batches import (
     CONTROL,
     DELETE_HORIZON,
@@ -72,7 +86,6 @@ from kcluster.wire.records.batches import (
     HEADER_BYTES,
     TRANSACTIONAL,
 )
-from kcluster.wire.records.walk import RecordLocation, RecordWalker, empty_batch, rebuild_batch
 
 ENTRY_BYTES: Final = 150
 """Memory for one key beside its own bytes: a dict entry and two objects."""
@@ -91,17 +104,19 @@ def run_compactor(files: Files) -> Operations:
         outcome = yield from compact_segments(job, files)
     except CorruptLogError as error:
         outcome = CompactionResult(job.number, damage=str(error))
-    yield Replace(OUTCOME_FILE, encode(outcome), durable=True)
+    yield ReplaceFile(OUTCOME_FILE, encode(outcome), durable=True)
 
 
-def compact_segments(job: Job, files: Files) -> Generator[DiskOperation, None, CompactionResult]:
+def compact_segments(
+    job: CompactionJob, files: Files
+) -> Generator[DiskOperation, None, CompactionResult]:
     """Yield the disk operations that compact a job's segments, and return the result. Raises
     CorruptLogError when the log is damaged."""
     return Cleaner(job, files).run()
 
 
 class Cleaner:
-    def __init__(self, job: Job, files: Files) -> None:
+    def __init__(self, job: CompactionJob, files: Files) -> None:
         self.job = job
         self.files = files
         self.epochs = LeaderEpochs()
@@ -126,7 +141,7 @@ class Cleaner:
     def run(self) -> Generator[DiskOperation, None, CompactionResult]:
         self._build_offset_map()
         sources = [s for s in self.job.sources if s.base_offset < self.mapped_end]
-        groups: list[SegmentGroup] = []
+        groups: list[MergedSegment] = []
         bytes_before, bytes_after = sum(source.size for source in sources), 0
         while sources:
             output = CleanedSegment(self.job, self.files, sources[0].base_offset)
@@ -143,7 +158,7 @@ class Cleaner:
             if is_changed:
                 bases = [source.base_offset for source in members]
                 merged = output.segment
-                groups.append(SegmentGroup(bases[0], merged.end_offset, merged.size, bases))
+                groups.append(MergedSegment(bases[0], merged.end_offset, merged.size, bases))
         return CompactionResult(
             self.job.number,
             groups,
@@ -339,11 +354,11 @@ def _without_records(header: Header) -> bytes:
     )
 
 
-def _source_path(job: Job, source: SourceSegment) -> str:
+def _source_path(job: CompactionJob, source: SourceSegment) -> str:
     return f"{job.directory}/{file_name(source.base_offset, LOG)}"
 
 
-class EmptiedBatches(msgspec.Struct):
+class EmptiedBatchRange(msgspec.Struct):
     """Consecutive batches of one leader epoch that lose all records."""
 
     base_offset: int
@@ -355,7 +370,7 @@ class EmptiedBatches(msgspec.Struct):
 class CleanedSegment:
     """A compacted segment that is being written."""
 
-    def __init__(self, job: Job, files: Files, base_offset: int) -> None:
+    def __init__(self, job: CompactionJob, files: Files, base_offset: int) -> None:
         config = LogConfig(
             index_interval_bytes=job.index_interval_bytes,
             segment_index_bytes=job.segment_index_bytes,
@@ -369,19 +384,19 @@ class CleanedSegment:
         self.joined = False
         """Whether an empty batch has replaced more than one batch."""
         self._waiting: list[Buffer] = []
-        self._run: EmptiedBatches | None = None
+        self._run: EmptiedBatchRange | None = None
 
     def create_file(self) -> Operations:
         # An earlier compactor may have left a longer file.
-        yield Replace(self.paths[2], b"")
+        yield ReplaceFile(self.paths[2], b"")
 
     def has_room_for(self, source: SourceSegment) -> bool:
         """Whether `source` fits into this segment, even if no record of it is removed. Merging
         avoids many small segments. Kafka compares the sizes before compaction instead."""
         job, segment = self._job, self.segment
         stem = f"{job.directory}/{file_name(source.base_offset, '')}"
-        offset_bytes = OFFSET_ENTRY_BYTES * (len(segment.indexes.offsets) + 1)
-        time_bytes = TIME_ENTRY_BYTES * (len(segment.indexes.times) + 2)
+        offset_bytes = OFFSET_ENTRY_BYTES * (len(segment.indexes.offset_index) + 1)
+        time_bytes = TIME_ENTRY_BYTES * (len(segment.indexes.time_index) + 2)
         return (
             segment.size + HEADER_BYTES + source.size <= job.segment_bytes
             and offset_bytes + self._files.size(stem + INDEX) <= job.segment_index_bytes
@@ -411,7 +426,7 @@ class CleanedSegment:
             self.joined = True
         else:
             self._append_empty_batch()
-            self._run = EmptiedBatches(base_offset, last_offset, epoch, max_timestamp)
+            self._run = EmptiedBatchRange(base_offset, last_offset, epoch, max_timestamp)
 
     def _append_empty_batch(self) -> None:
         run, self._run = self._run, None
@@ -423,7 +438,7 @@ class CleanedSegment:
 
     def _append(self, data: bytes, last_offset: int, max_timestamp: int) -> None:
         segment = self.segment
-        segment.add(last_offset, len(data), max_timestamp)
+        segment.track_batch(last_offset, len(data), max_timestamp)
         # The batch counts as written, so that its position need not be kept in memory.
         segment.written_size = segment.size
         segment.trim_position_cache()
@@ -434,7 +449,7 @@ class CleanedSegment:
         buffers, size = self._waiting, self.waiting_bytes
         if buffers:
             self._waiting, self.waiting_bytes = [], 0
-            yield Append(self.paths[2], self.segment.size - size, NOBODY, buffers, size)
+            yield AppendToFile(self.paths[2], self.segment.size - size, NOBODY, buffers, size)
 
     def finish(self) -> Operations:
         """Write the remaining batches and the indexes of the compacted segment, and sync its log
@@ -442,19 +457,19 @@ class CleanedSegment:
         self._append_empty_batch()
         yield from self.write_buffered()
         offsets, times = self.segment.indexes.encode()
-        yield Replace(self.paths[0], offsets)
-        yield Replace(self.paths[1], times)
-        yield Sync(self.paths[2], 0)
+        yield ReplaceFile(self.paths[0], offsets)
+        yield ReplaceFile(self.paths[1], times)
+        yield SyncFile(self.paths[2], 0)
 
 
 class NoAppendOwner:
-    """A placeholder for the `AppendOwner` that each `Append` needs. It is never called, because the
-    compactor process handles write errors itself."""
+    """A placeholder for the `AppendOwner` that each `AppendToFile` needs. It is never called,
+    because the compactor process handles write errors itself."""
 
-    def on_written(self, turn: Turn, append: Append) -> None:
+    def on_written(self, turn: Turn, append: AppendToFile) -> None:
         raise AssertionError("a compactor has no turns")
 
-    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None:
         raise AssertionError("a compactor has no turns")
 
 

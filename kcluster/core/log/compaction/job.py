@@ -38,7 +38,7 @@ class SourceSegment(msgspec.Struct, frozen=True):
     """The size in bytes."""
 
 
-class Job(msgspec.Struct, frozen=True):
+class CompactionJob(msgspec.Struct, frozen=True):
     number: int
     """Identifies the job among those of one broker process."""
     directory: str
@@ -65,7 +65,7 @@ class Job(msgspec.Struct, frozen=True):
         return self.sources[-1].end_offset
 
 
-class SegmentGroup(msgspec.Struct, frozen=True):
+class MergedSegment(msgspec.Struct, frozen=True):
     """Segments that were merged into one."""
 
     base_offset: int
@@ -78,7 +78,7 @@ class SegmentGroup(msgspec.Struct, frozen=True):
 
 class CompactionResult(msgspec.Struct, frozen=True):
     number: int
-    groups: list[SegmentGroup] = []
+    groups: list[MergedSegment] = []
     """The segments to replace. Those without a change are left out."""
     cleaned_end: int = 0
     """Exclusive end of the part of the log that is compacted after this job."""
@@ -100,14 +100,14 @@ def cleaned_paths(directory: str, base_offset: int) -> tuple[str, str, str]:
     return stem + INDEX + CLEANED, stem + TIME_INDEX + CLEANED, stem + LOG + CLEANED
 
 
-def encode(value: Job | CompactionResult) -> bytes:
+def encode(value: CompactionJob | CompactionResult) -> bytes:
     return msgspec.msgpack.encode(value)
 
 
-def read_job(files: Files) -> Job:
+def read_job(files: Files) -> CompactionJob:
     """Read the compactor's job from its file. Raises CorruptLogError if that is missing or
     damaged."""
-    return _decode_file(files, JOB_FILE, msgspec.msgpack.Decoder(Job))
+    return _decode_file(files, JOB_FILE, msgspec.msgpack.Decoder(CompactionJob))
 
 
 def read_outcome(files: Files) -> CompactionResult:

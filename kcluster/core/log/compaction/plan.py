@@ -17,8 +17,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.config import LONG_MAX
-from kcluster.core.log import ages
-from kcluster.core.log.compaction.job import Job, SourceSegment
+from kcluster.core.log import write_times
+from kcluster.core.log.compaction.job import CompactionJob, SourceSegment
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import Turn
 
@@ -39,10 +39,10 @@ class CompactionPlan(NamedTuple):
         config = self.log.config
         return self.is_overdue or self.dirty_ratio > config.min_cleanable_dirty_ratio
 
-    def make_job(self, number: int, wall_ms: int, map_bytes: int) -> Job:
+    def make_job(self, number: int, wall_ms: int, map_bytes: int) -> CompactionJob:
         log, config, segments = self.log, self.log.config, self.segments
         aborted = log.aborted_transactions(segments[0].base_offset, segments[-1].end_offset)
-        return Job(
+        return CompactionJob(
             number,
             log.directory,
             [SourceSegment(s.base_offset, s.end_offset, s.size) for s in segments],
@@ -70,7 +70,7 @@ def plan_compaction(log: PartitionLog, turn: Turn) -> CompactionPlan | None:
     for segment in log.chain.items[:-1]:
         if segment.end_offset > min(log.last_stable_offset, log.written_end):
             break
-        if segment.end_offset > first_dirty and _is_too_new(log, segment, turn):
+        if segment.end_offset > first_dirty and _is_within_min_lag(log, segment, turn):
             break
         if segment.synced_end < segment.end_offset:
             log.syncs.sync_segment(turn, segment)
@@ -84,7 +84,9 @@ def plan_compaction(log: PartitionLog, turn: Turn) -> CompactionPlan | None:
         return None
     ratio = dirty_bytes / (clean_bytes + dirty_bytes)
     oldest_dirty = next(segment for segment in segments if segment.end_offset > first_dirty)
-    return CompactionPlan(log, segments, first_dirty, ratio, _is_overdue(log, oldest_dirty, turn))
+    return CompactionPlan(
+        log, segments, first_dirty, ratio, _exceeds_max_lag(log, oldest_dirty, turn)
+    )
 
 
 def waits_for_sync(log: PartitionLog) -> bool:
@@ -95,11 +97,14 @@ def waits_for_sync(log: PartitionLog) -> bool:
     return is_unsynced and bool(log.syncs.under_way)
 
 
-def _is_too_new(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
+def _is_within_min_lag(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
     lag_ms = log.config.min_compaction_lag_ms
-    return bool(lag_ms) and turn.wall_ms - ages.last_write_ms(log, turn, segment) < lag_ms
+    return bool(lag_ms) and turn.wall_ms - write_times.last_write_ms(log, turn, segment) < lag_ms
 
 
-def _is_overdue(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
+def _exceeds_max_lag(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
     lag_ms = log.config.max_compaction_lag_ms
-    return lag_ms != LONG_MAX and turn.wall_ms - ages.first_write_ms(log, turn, segment) > lag_ms
+    return (
+        lag_ms != LONG_MAX
+        and turn.wall_ms - write_times.first_write_ms(log, turn, segment) > lag_ms
+    )

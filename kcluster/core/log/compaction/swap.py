@@ -23,7 +23,7 @@ from kcluster.core.log.compaction.job import (
     CLEANED,
     SWAP,
     CompactionResult,
-    SegmentGroup,
+    MergedSegment,
     cleaned_paths,
 )
 from kcluster.core.log.retention import FileDeletionDue
@@ -58,7 +58,7 @@ class SegmentSwap:
 
     # --- prepare --------------------------------------------------------------------------
 
-    def prepare(self, turn: Turn) -> None:
+    def create_swap_files(self, turn: Turn) -> None:
         """Rename the compacted files to `*.swap` and sync them. If the log has changed since the
         job started, cancel the compaction instead."""
         log = self._log
@@ -83,7 +83,7 @@ class SegmentSwap:
         if not self._tokens:
             self._finish()
 
-    def _still_matches_log(self, group: SegmentGroup) -> bool:
+    def _still_matches_log(self, group: MergedSegment) -> bool:
         log = self._log
         if log.files.size(self._final_paths(group)[-1] + CLEANED) != group.size:
             return False
@@ -95,7 +95,7 @@ class SegmentSwap:
             and current[-1].end_offset == group.end_offset
         )
 
-    def _final_paths(self, group: SegmentGroup) -> list[str]:
+    def _final_paths(self, group: MergedSegment) -> list[str]:
         """Return the final paths of a new segment's offset index, time index and log."""
         cleaned = cleaned_paths(self._log.directory, group.base_offset)
         return [path.removesuffix(CLEANED) for path in cleaned]
@@ -111,7 +111,7 @@ class SegmentSwap:
         self.stage = SwapStage.CANCELLED
         self._log.swap = None
 
-    def synced(self, event: SyncCompleted) -> bool:
+    def on_synced(self, event: SyncCompleted) -> bool:
         """Handle the end of a sync. Returns whether it belongs to this compaction."""
         if event.token not in self._tokens:
             return False
@@ -140,9 +140,9 @@ class SegmentSwap:
         for group in self.outcome.groups:
             for base_offset in reversed(group.sources):
                 for path in self._sources[base_offset].paths():
-                    turn.rename(path, path + DELETED)
+                    turn.rename_file(path, path + DELETED)
             for path in self._final_paths(group):
-                turn.rename(path + SWAP, path)
+                turn.rename_file(path + SWAP, path)
 
     def replace_segments(self, turn: Turn) -> None:
         """Replace the segments in memory, now that their files are renamed."""
@@ -157,10 +157,10 @@ class SegmentSwap:
             deleted += self._insert_segment(turn, group)
             self._tokens.add(log.syncs.sync_file(turn, self._final_paths(group)[-1]))
         if deleted:
-            turn.after(log.config.file_delete_delay_ms, FileDeletionDue(tuple(deleted)))
+            turn.set_timer(log.config.file_delete_delay_ms, FileDeletionDue(tuple(deleted)))
         log.compactions += 1
 
-    def _insert_segment(self, turn: Turn, group: SegmentGroup) -> list[str]:
+    def _insert_segment(self, turn: Turn, group: MergedSegment) -> list[str]:
         """Put the new segment into the log. Returns the paths to delete."""
         log = self._log
         first, count = log.chain.index_of(group.base_offset), len(group.sources)
@@ -170,7 +170,7 @@ class SegmentSwap:
         segment.use_compacted_files(group.size, group.end_offset)
         log.chain.replace(first, count, segment)
         gone = set(group.sources[1:])
-        newest = log.snapshots.newest
+        newest = log.snapshots.newest_offset
         for offset in [o for o in log.snapshots.offsets if o in gone and o != newest]:
             log.snapshots.delete(turn, offset)
         return [path + DELETED for source in old for path in source.paths()]

@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.log.leader_epochs import FILE_NAME, LeaderEpochs
-from kcluster.core.log.restart import Restart
+from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.segment import Segment
-from kcluster.core.turn import DiskOperation, Replace
+from kcluster.core.turn import DiskOperation, ReplaceFile
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class RecoveredEpochs:
-    def __init__(self, log: LogState, restart: Restart) -> None:
+    def __init__(self, log: LogState, restart: RestartKind) -> None:
         """Read the file. If it is damaged, all epochs are computed from the batches."""
         self._path = f"{log.directory}/{FILE_NAME}"
         self._restart = restart
@@ -33,7 +33,7 @@ class RecoveredEpochs:
         if self._content is not None:
             try:
                 self.cache = LeaderEpochs.decode(self._content)
-                if restart is not Restart.LOSSY:
+                if restart is not RestartKind.LOSSY:
                     self.saved = LeaderEpochs.decode(self._content)
             except CorruptLogError as error:
                 log.repairs.append(f"{self._path} was rebuilt: {error}")
@@ -52,7 +52,7 @@ class RecoveredEpochs:
             if last_epoch != self.cache.latest:
                 self.cache.assign(last_epoch, header[Field.BASE_OFFSET])
 
-    def finish(self, log: LogState) -> list[DiskOperation]:
+    def install_in_log(self, log: LogState) -> list[DiskOperation]:
         """Give the epochs to the log, whose end is known now. Returns the disk operations that
         correct the file."""
         cache, end_offset = self.cache, log.log_end_offset
@@ -63,12 +63,12 @@ class RecoveredEpochs:
         log.epochs = cache
         has_records = end_offset > log.log_start_offset
         log.last_epoch = cache.epoch_of(end_offset - 1) if has_records else -1
-        cache.is_dirty = self._restart is not Restart.CLEAN
+        cache.is_dirty = self._restart is not RestartKind.CLEAN
         content = cache.encode()
         if content == self._content or (self._content is None and not cache.epochs):
             return []
         cache.is_dirty = True
-        return [Replace(self._path, content)]
+        return [ReplaceFile(self._path, content)]
 
 
 def wrong_epoch_error(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.core.log.compaction.job import CLEANED, SWAP
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import DELETED, INDEX, LOG, TIME_INDEX, TXN_INDEX, file_name
-from kcluster.core.turn import Delete, DiskOperation, Files, Rename, Volume
+from kcluster.core.turn import Delete, DiskOperation, Files, Rename, VolumeInfo
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import last_offset_of
 
@@ -24,13 +24,13 @@ class LogFiles:
         self._renamed: dict[str, str] = {}
         """{path after this turn: current path} of renamed files. An empty current path means that
         the file is deleted."""
-        self.contents: Files = RenamedFiles(disk, self._renamed)
+        self.contents: Files = RenamedFilesView(disk, self._renamed)
         """Reads each file by its new name."""
 
     def path(self, name: str) -> str:
         return f"{self._directory}/{name}"
 
-    def offsets(self, suffix: str) -> list[int]:
+    def offsets_in_names(self, suffix: str) -> list[int]:
         """Return the offsets in the names of the files with this suffix, ascending."""
         stems = (name[: -len(suffix)] for name in self.names if name.endswith(suffix))
         return sorted(int(stem) for stem in stems if len(stem) == OFFSET_DIGITS and stem.isdigit())
@@ -58,7 +58,7 @@ class LogFiles:
 
     def complete_compactions(self) -> None:
         """Put compacted segments in place that a crash has left as `*.swap` (see `SegmentSwap`)."""
-        for base_offset in self.offsets(LOG + SWAP):
+        for base_offset in self.offsets_in_names(LOG + SWAP):
             name = file_name(base_offset, LOG)
             path = self.path(name)
             end_offset = self._end_of_swap(path + SWAP, base_offset)
@@ -67,7 +67,7 @@ class LogFiles:
                 # are still complete. If not, the checks of the segments will find that.
                 self.delete(name + SWAP)
                 continue
-            for other in self.offsets(LOG):
+            for other in self.offsets_in_names(LOG):
                 if base_offset < other < end_offset:
                     # The compacted file replaces this one. Rename it first, as
                     # `SegmentSwap.replace_files` does.
@@ -99,7 +99,7 @@ class LogFiles:
         self.names.add(target)
 
 
-class RenamedFiles:
+class RenamedFilesView:
     """A view of `Files` as they will be after the renames in `moved`, {new path: current path}. An
     empty current path means that the file will be deleted."""
 
@@ -118,5 +118,5 @@ class RenamedFiles:
     def list(self, directory: str) -> list[str]:
         return self._files.list(directory)
 
-    def volume(self) -> Volume:
+    def volume(self) -> VolumeInfo:
         return self._files.volume()

@@ -24,7 +24,7 @@ from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.recovery.epochs import RecoveredEpochs
 from kcluster.core.log.recovery.files import LogFiles
 from kcluster.core.log.recovery.segments import find_end_without_scan, scan_segment
-from kcluster.core.log.restart import Restart
+from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.segment import (
     INDEX,
     LOG,
@@ -35,7 +35,7 @@ from kcluster.core.log.segment import (
     file_name,
 )
 from kcluster.core.log.segments import Segments
-from kcluster.core.turn import Replace, Truncate, Turn
+from kcluster.core.turn import ReplaceFile, Truncate, Turn
 from kcluster.errors import CorruptLogError
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class LogRecovery:
     """Recovers one log. Its disk operations are added to the turn only if it succeeds."""
 
     def __init__(
-        self, log: LogState, turn: Turn, restart: Restart, recovery_point: int, repair: bool
+        self, log: LogState, turn: Turn, restart: RestartKind, recovery_point: int, repair: bool
     ) -> None:
         self.log = log
         self.turn = turn
@@ -81,7 +81,7 @@ class LogRecovery:
         self.files.delete_leftovers()
         segments = self._list_segments(log_start_offset)
         log.has_lost_start = is_start_known and segments[0].base_offset > log_start_offset
-        if log.has_lost_start and self.restart is not Restart.LOSSY:
+        if log.has_lost_start and self.restart is not RestartKind.LOSSY:
             self._raise_unless_repairing(
                 f"{log.tp} begins with {segments[0].path}, but its log start offset is "
                 f"{log_start_offset}"
@@ -92,20 +92,20 @@ class LogRecovery:
             self._raise_unless_repairing(
                 f"{log.tp} ends at {end_offset}, but was synced to disk up to {self.recovery_point}"
             )
-        if end_offset < high_watermark and self.restart is Restart.CRASH:
+        if end_offset < high_watermark and self.restart is RestartKind.CRASH:
             self._raise_unless_repairing(
                 f"{log.tp} ends at {end_offset}, but was committed to {high_watermark}"
             )
         self._install_segments(kept, log_start_offset)
-        self.files.operations += self.epochs.finish(log)
+        self.files.operations += self.epochs.install_in_log(log)
         self.turn.disk.extend(self.files.operations)
-        if self.was_cut or self.restart is Restart.CRASH:
+        if self.was_cut or self.restart is RestartKind.CRASH:
             # After a crash, because the previous process may have truncated the log.
             log.syncs.sync_truncation(self.turn)
-        if self.restart is Restart.LOSSY and not self.repair:
+        if self.restart is RestartKind.LOSSY and not self.repair:
             # Unsynced data that a power failure has destroyed is no damage to report.
             log.repairs.clear()
-        if not is_new and (self.restart is not Restart.CLEAN or self.cut_bytes):
+        if not is_new and (self.restart is not RestartKind.CLEAN or self.cut_bytes):
             self.turn.trace(traces.LogRecovered(*log.tp, log.log_end_offset, self.cut_bytes))
         if log.log_end_offset < log_start_offset:
             # All remaining records are below the log start, so they are removed, as in Kafka.
@@ -127,21 +127,21 @@ class LogRecovery:
 
     def _list_segments(self, log_start_offset: int) -> list[Segment]:
         log, files = self.log, self.files
-        bases = files.offsets(LOG)
+        bases = files.offsets_in_names(LOG)
         while len(bases) > 1 and bases[1] <= log_start_offset:
             # A power failure may have brought back a deleted segment.
             files.delete_segment(bases.pop(0))
         for suffix in (INDEX, TIME_INDEX, TXN_INDEX):
-            for offset in files.offsets(suffix):
+            for offset in files.offsets_in_names(suffix):
                 if offset not in bases:
                     files.delete(file_name(offset, suffix))
         segments = [self._open_segment(offset) for offset in bases or [log_start_offset]]
         if not bases:
-            if METADATA in files.names and self.restart is not Restart.LOSSY:
+            if METADATA in files.names and self.restart is not RestartKind.LOSSY:
                 self._raise_unless_repairing(
                     f"{log.tp} has no segment, although every log begins with one"
                 )
-            files.operations.append(Replace(segments[0].path, b""))
+            files.operations.append(ReplaceFile(segments[0].path, b""))
         return segments
 
     def _open_segment(self, base_offset: int) -> Segment:
@@ -154,7 +154,7 @@ class LogRecovery:
         is_whole = not (offset_bytes % OFFSET_ENTRY_BYTES or time_bytes % TIME_ENTRY_BYTES)
         indexes.has_files = offset_bytes >= 0 and time_bytes >= 0 and is_whole
         if not indexes.has_files:
-            if self.restart is Restart.CLEAN and segment.size:
+            if self.restart is RestartKind.CLEAN and segment.size:
                 # After a clean shutdown, each segment with records should have both indexes.
                 sizes = f"the index files had {offset_bytes} and {time_bytes} bytes (-1: missing)"
                 log.repairs.append(f"{indexes.offset_path} was rebuilt: {sizes}")
@@ -174,13 +174,13 @@ class LogRecovery:
         kept: list[Segment] = []
         expected = segments[0].base_offset
         for number, segment in enumerate(segments):
-            if segment.base_offset < expected and self.restart is not Restart.CLEAN:
+            if segment.base_offset < expected and self.restart is not RestartKind.CLEAN:
                 # A power failure has brought this segment back after a truncation. The one before
                 # it has newer records, which may be acknowledged (C2).
                 self._cut_log_end([segment], None)
                 continue
             if segment.base_offset != expected:
-                if expected < self.recovery_point or self.restart is not Restart.LOSSY:
+                if expected < self.recovery_point or self.restart is not RestartKind.LOSSY:
                     self._raise_unless_repairing(
                         f"{segment.path} should begin at offset {expected}"
                     )
@@ -189,12 +189,12 @@ class LogRecovery:
             is_last = number + 1 == len(segments)
             bound = -1 if is_last else segments[number + 1].base_offset
             # In a damaged log, everything is checked.
-            is_durable = self.restart is Restart.CLEAN or 0 <= bound <= self.recovery_point
+            is_durable = self.restart is RestartKind.CLEAN or 0 <= bound <= self.recovery_point
             trusted = is_durable and not self.repair
             size = segment.written_size
             if trusted:
                 problem = find_end_without_scan(segment, self.epochs, self.log.repairs)
-                if self.restart is not Restart.CLEAN and segment.end_offset > bound:
+                if self.restart is not RestartKind.CLEAN and segment.end_offset > bound:
                     # The next segment was brought back by a power failure, so this one has records
                     # above the recovery point.
                     trusted = False
@@ -215,9 +215,9 @@ class LogRecovery:
     def _is_damage_after_crash(self, segment: Segment, size: int, is_last: bool) -> bool:
         """Whether only the process has crashed, and the invalid bytes at which a segment's scan
         stopped are more than a write that it left unfinished."""
-        if self.restart is not Restart.CRASH:
+        if self.restart is not RestartKind.CRASH:
             return False
-        return not is_last or not damage.is_torn(
+        return not is_last or not damage.is_torn_write(
             segment.files, segment.path, segment.size, size, segment.end_offset
         )
 
@@ -258,7 +258,7 @@ class LogRecovery:
         log.log_end_offset = log.written_end = end_offset
         log.log_start_offset = min(max(chain.bases[0], log_start_offset), end_offset)
         log.high_watermark = log.log_start_offset
-        is_clean = self.restart is Restart.CLEAN
+        is_clean = self.restart is RestartKind.CLEAN
         flushed_end = end_offset if is_clean else min(self.recovery_point, end_offset)
         log.syncs.on_log_opened(max(flushed_end, chain.bases[0]), self.turn.now_ms)
         if self.cut_bytes:
@@ -274,7 +274,7 @@ class LogRecovery:
         not belong to a segment."""
         log, turn = self.log, self.turn
         sealed = log.chain.items[:-1]
-        offsets = self.files.offsets(SNAPSHOT)
+        offsets = self.files.offsets_in_names(SNAPSHOT)
         newest = max((offset for offset in offsets if offset <= log.log_end_offset), default=-1)
         log.snapshots.offsets = offsets
         for offset in offsets[:]:

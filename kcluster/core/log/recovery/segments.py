@@ -25,7 +25,7 @@ def find_end_without_scan(
     problem: CorruptLogError | None = None
     size = segment.written_size
     position, end_offset, epoch = 0, segment.base_offset, -1
-    start = _last_entry_position(segment)
+    start = _last_indexed_position(segment)
     lacks_entries = start < 0
     start = max(start, 0)
     try:
@@ -55,7 +55,7 @@ def find_end_without_scan(
     return problem
 
 
-def _last_entry_position(segment: Segment) -> int:
+def _last_indexed_position(segment: Segment) -> int:
     """Return the position of the batch that the last entry of the offset index refers to: 0 without
     an entry, and -1 if the entry is wrong."""
     if not segment.indexes.has_files:
@@ -102,7 +102,9 @@ def scan_segment(
             if epoch != last_epoch:
                 last_epoch = epoch
                 cache.assign(epoch, header[Field.BASE_OFFSET])
-            segment.add(last_offset_of(header), size_of(header), header[Field.MAX_TIMESTAMP])
+            segment.track_batch(
+                last_offset_of(header), size_of(header), header[Field.MAX_TIMESTAMP]
+            )
             # The batch is already in the file. Otherwise `known` would keep all positions, and
             # `trim_position_cache` would take longer with each small batch.
             segment.written_size = segment.size

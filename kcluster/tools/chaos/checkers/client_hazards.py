@@ -131,7 +131,9 @@ def _iter_hazards(cluster: Cluster, watch: ProducerConnectionWatcher | None) -> 
     for topic in sorted(writers.keys() - resized):
         # Stream processors write a changelog to the partition of the task, whatever its keys are.
         if "changelog" not in topic:
-            yield from _key_in_two_partitions(admin, topic, watch.ends if watch else {}, deadline)
+            yield from _find_key_in_two_partitions(
+                admin, topic, watch.ends if watch else {}, deadline
+            )
 
 
 def producer_hazards(topic: str, writers: list[tuple[int, ClientConnection]]) -> Iterator[Hazard]:
@@ -170,7 +172,7 @@ def _partitions_with_leader(admin: Admin, names: list[str] | None) -> list[Topic
     )
 
 
-def _key_in_two_partitions(
+def _find_key_in_two_partitions(
     admin: Admin, topic: str, start_offsets: dict[TopicPartition, int], deadline: float
 ) -> Iterator[Hazard]:
     """Yield a hazard for the first key that is found in two partitions of the topic. Records before

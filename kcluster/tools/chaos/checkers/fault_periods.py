@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from kcluster.basics.model import COORDINATOR
 from kcluster.core.traces import ClockAdvanced
 from kcluster.observe import event_traces as e
-from kcluster.observe.causes import sort_by_time
 from kcluster.observe.fault_history import FaultSpan
+from kcluster.observe.partition_history import sort_by_time
 from kcluster.observe.process_history import FormatTime, ProcessHistories
 from kcluster.wire.bus.events import ClusterEvent
 

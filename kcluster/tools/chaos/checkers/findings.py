@@ -1,7 +1,7 @@
 """Finds the cause of each anomaly in the journal of the cluster.
 
     CheckResult: places of anomalies ---.
-    journal --> observe/causes.py: -----+--> finding: "orders-1, offsets 812 to 840 lost", causes
+    journal --> partition_history: -----+--> finding: "orders-1, offsets 812 to 840 lost", causes
                 elections, causes
 
 A record that was acknowledged at an offset is lost when a broker becomes leader whose log ends at
@@ -24,10 +24,10 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, TopicPartition, pluralize
 from kcluster.core.traces import Elected, Warned, WarningKind
-from kcluster.observe.causes import explain_partitions
 from kcluster.observe.event_traces import trace_of
-from kcluster.observe.fault_history import can_delay_messages, parse_fault
+from kcluster.observe.fault_history import can_delay_messages, parse_fault_target
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
+from kcluster.observe.partition_history import explain_partitions
 from kcluster.observe.process_history import UNKNOWN, FormatTime
 from kcluster.tools.chaos.checkers.check_result import AnomalyRange, CheckResult, format_brokers
 from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
@@ -212,7 +212,7 @@ class _CauseFinder:
         if anomaly == "duplicate" and not self.producer.is_idempotent:
             return self._cause_of_duplicate(run)
         if anomaly in ("diverged-logs", "corrupt-log"):
-            return self._reported_damage(brokers)
+            return self._cause_from_log_damage(brokers)
         if anomaly in MAY_FOLLOW:
             for term in reversed(self.leaderships):
                 if term.source in UNSAFE_SOURCES and term.log_end_offset <= run.first_offset:
@@ -238,7 +238,7 @@ class _CauseFinder:
                 facts.append(f"broker {begun.leader_before} still took records")
             first = "; ".join([*facts, used] if used else facts)
             return _Cause((first, *begun.causes), is_event=True)
-        damage = self._reported_damage(brokers)
+        damage = self._cause_from_log_damage(brokers)
         return _Cause((used,)) if used and not damage.chain else damage
 
     def _contributing_faults(
@@ -250,7 +250,7 @@ class _CauseFinder:
         elected_ms, old = leadership.at_ms - self.begun_ms, leadership.leader_before
         new = leadership.leader
         for fault in self._active_faults(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
-            if part := parse_fault(fault.kind, fault.target):
+            if part := parse_fault_target(fault.kind, fault.target):
                 delays = partial(can_delay_messages, part, is_slow_disk=fault.is_slow_disk)
                 is_cause = delays(new, old) or delays(old, COORDINATOR)
             else:
@@ -274,7 +274,7 @@ class _CauseFinder:
         resent = "the producer is not idempotent, and sent them again"
         for begun in self.leaderships:
             if run.first_copy < begun.log_end_offset <= run.first_offset:
-                first = f"{resent} when broker {begun.leader} led {_format_epochs(begun)}"
+                first = f"{resent} when broker {begun.leader} led {_format_epoch_change(begun)}"
                 return _Cause((first, *begun.causes), is_event=True)
         late = f"{resent} because the first response was late"
         fault = _format_faults(self._active_faults(run.at_ms - RESPONSE_MS, run.at_ms))
@@ -286,7 +286,7 @@ class _CauseFinder:
             if fault.begin_ms <= to_ms and (fault.end_ms is None or fault.end_ms >= from_ms):
                 yield fault
 
-    def _reported_damage(self, brokers: Sequence[int]) -> _Cause:
+    def _cause_from_log_damage(self, brokers: Sequence[int]) -> _Cause:
         """Return the log damage that one of these brokers has reported, as a cause."""
         for event in self.damages:
             if event.process in brokers:
@@ -302,7 +302,7 @@ def _format_faults(faults: Iterable[FaultPeriod]) -> str:
 
 def _describe_election(leadership: Leadership) -> str:
     """Describe an election that removed records from the log."""
-    elected, epochs = f"broker {leadership.leader} was elected", _format_epochs(leadership)
+    elected, epochs = f"broker {leadership.leader} was elected", _format_epoch_change(leadership)
     match leadership.source:
         case "unclean":
             return f"{elected} without being in sync {epochs}"
@@ -311,7 +311,7 @@ def _describe_election(leadership: Leadership) -> str:
     return f"{elected} {epochs} with a log that ended at offset {leadership.log_end_offset}"
 
 
-def _format_epochs(leadership: Leadership) -> str:
+def _format_epoch_change(leadership: Leadership) -> str:
     before = f"{leadership.epoch_before} to " if leadership.epoch_before >= 0 else ""
     return f"(epoch {before}{leadership.leader_epoch})"
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from kcluster.basics.clock import format_time_of_day
 from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition, pluralize
 from kcluster.check import groups
-from kcluster.check.groups import MemberHistory
+from kcluster.check.groups import GroupMemberHistory
 from kcluster.client.admin import Admin
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError
@@ -95,7 +95,7 @@ class FinishedLoad:
     seen_again: list[ConsumedRecords]
     """What a new consumer received after the load; only with transactions."""
     share: LoadShareGroup | None
-    groups: MemberHistory
+    groups: GroupMemberHistory
     histories: list[TransactionHistory]
     notes: list[str]
     is_drained: bool
@@ -131,7 +131,7 @@ def check_load(
 
     events = list(read_events(cluster_directory(cluster) / "logs")) if cluster else []
     begun_ms, samples = load.meter.begun_ms, load.meter.sampler.samples()
-    until_ms = samples.until_ms(settings.seconds)
+    until_ms = samples.timeline_end_ms(settings.seconds)
     faults = faults_during(events, begun_ms, until_ms, format_time_of_day)
     producer = findings.ProducerGuarantees(settings.acks, settings.is_idempotent)
     found = findings.explain_anomalies(
@@ -255,7 +255,7 @@ def _read_replica_files(
     end_offset = end.high_watermark if end.high_watermark >= 0 else None
     if not replica.is_in_sync:
         # Records above its own high watermark may still be truncated by its next leader.
-        own = _high_watermark(directory, tp)
+        own = _read_high_watermark(directory, tp)
         end_offset = own if end_offset is None else min(own, end_offset)
     yield from read_from_files(directory / str(tp), end_offset)
 
@@ -267,7 +267,7 @@ def _broker_directories(cluster: str) -> dict[int, Path]:
     return {int(id): path for id, path in paths.items() if id.isdecimal() and path.is_dir()}
 
 
-def _high_watermark(directory: Path, tp: TopicPartition) -> int:
+def _read_high_watermark(directory: Path, tp: TopicPartition) -> int:
     """The high watermark in a broker's checkpoint file; 0 if it is not there."""
     try:
         return parse_offsets((directory / HIGH_WATERMARKS).read_bytes()).get(tp, 0)

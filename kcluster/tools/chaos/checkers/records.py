@@ -32,9 +32,9 @@ from kcluster.tools.chaos.load.record_generator import (
     FOREIGN,
     OTHER,
     RecordGenerator,
-    pack_token,
-    sequence_of_token,
-    stream_of_token,
+    pack_record_id,
+    sequence_of_record_id,
+    stream_of_record_id,
 )
 from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, SentRecords
 from kcluster.wire.records.batches import read_records
@@ -88,7 +88,7 @@ class _BatchHeaders:
         self.epoch.append(batch.leader_epoch)
         self.crc.append(batch.crc)
 
-    def differs(self, number: int, batch: ReplicaBatch) -> bool:
+    def differs_at(self, number: int, batch: ReplicaBatch) -> bool:
         return (
             number >= len(self.base)
             or self.base[number] != batch.base_offset
@@ -123,11 +123,11 @@ class RecordChecker:
         anomaly."""
         case = _PartitionChecker(self, tp, begin_offset, log_start_offset)
         if consumed is not None:
-            case.expired = consumed.tokens_below(log_start_offset)
+            case.expired = consumed.record_ids_below(log_start_offset)
         in_order = sorted(replicas, key=lambda replica: (not replica.is_in_sync, replica.broker))
         for replica in in_order:
-            case.read_replica(replica)
-        case.check_equal_replicas()
+            case.read_and_compare_replica(replica)
+        case.check_writes_on_equal_logs()
         if consumed is not None:
             case.check_consumed_records(consumed, is_drained=is_drained)
         case.count_anomalies()
@@ -143,7 +143,8 @@ def check_read_order(
         text = f"{jump.reader} received {tp}@{jump.offset} after {tp}@{jump.expected - 1}"
         verdict.add("nonmonotonic-poll", text, AnomalyLocation(tp.partition, jump.offset))
     for offset, *tokens in consumed.changed:
-        text = f"{tp}@{offset}: readers received {', and '.join(map(workload.describe, tokens))}"
+        received = ", and ".join(map(workload.describe_record, tokens))
+        text = f"{tp}@{offset}: readers received {received}"
         verdict.add("inconsistent-offsets", text, AnomalyLocation(tp.partition, offset))
 
 
@@ -182,7 +183,7 @@ class _PartitionChecker:
 
     # --- reading
 
-    def read_replica(self, replica: ReplicaToCheck) -> None:
+    def read_and_compare_replica(self, replica: ReplicaToCheck) -> None:
         is_first = self.held is None
         held: array[int] = array("q")
         headers = _BatchHeaders()
@@ -203,9 +204,9 @@ class _PartitionChecker:
                     # becomes the one to compare with.
                     self.headers.add(batch)
                     self._append_record_ids(self.held, batch)
-                elif difference is None and self.headers.differs(number, batch):
+                elif difference is None and self.headers.differs_at(number, batch):
                     difference = batch.base_offset, "has another batch there"
-                    held = self._tokens_below(batch.base_offset)
+                    held = self._record_ids_below(batch.base_offset)
                 if difference is not None:
                     self._append_record_ids(held, batch)
                 number += 1
@@ -221,7 +222,7 @@ class _PartitionChecker:
             self.held, self.headers, self.first_broker = held, headers, replica.broker
         elif difference is None and replica.is_in_sync and number < len(self.headers.base):
             difference = self.headers.base[number], "ends there"
-            held = self._tokens_below(difference[0])
+            held = self._record_ids_below(difference[0])
         if difference is not None:
             at, how = difference
             text = (
@@ -235,16 +236,16 @@ class _PartitionChecker:
                 self.has_diverged = True
                 self._check_writes(held, [replica.broker])
             return
-        replica.records = self._count_records(self._tokens_below(replica.end_offset))
+        replica.records = self._count_records(self._record_ids_below(replica.end_offset))
         if replica.is_in_sync:
             self.equal.append(replica.broker)
 
-    def _tokens_below(self, end_offset: int) -> array[int]:
+    def _record_ids_below(self, end_offset: int) -> array[int]:
         """Return the ids of the records that the first replica has below this offset."""
         assert self.held is not None
         return self.held[: max(end_offset - self.begin, 0)]
 
-    def check_equal_replicas(self) -> None:
+    def check_writes_on_equal_logs(self) -> None:
         if self.held is not None and self.equal:
             self._check_writes(self.held, self.equal)
 
@@ -253,7 +254,7 @@ class _PartitionChecker:
         token). Offsets without a record get EMPTY."""
         if batch.last_offset < self.begin:
             return
-        token, begin = self.workload.token_of_value, self.begin
+        token, begin = self.workload.parse_record_id, self.begin
         try:
             records = read_records(batch.read())
         except Exception as error:
@@ -280,7 +281,7 @@ class _PartitionChecker:
         offsets = {stream: array("q", [-1]) * len(sends) for stream, sends in self.streams.items()}
         for offset, token in enumerate(tokens, self.begin):
             if token >= 0:
-                stream, sequence = stream_of_token(token), sequence_of_token(token)
+                stream, sequence = stream_of_record_id(token), sequence_of_record_id(token)
                 positions = offsets.get(stream)
                 if positions is not None and sequence < len(positions):
                     if positions[sequence] < 0:
@@ -290,7 +291,7 @@ class _PartitionChecker:
                     continue
             elif token != FOREIGN:
                 continue
-            text = f"{where}: {self.workload.describe(token)} at offset {offset}"
+            text = f"{where}: {self.workload.describe_record(token)} at offset {offset}"
             self.verdict.add("foreign-write", text, here.with_offset(offset))
         for stream, positions in offsets.items():
             self._check_records_of_key(where, here, stream, positions, tokens)
@@ -299,10 +300,10 @@ class _PartitionChecker:
     def _add_duplicate(
         self, where: str, here: AnomalyLocation, token: int, first: int, again: int
     ) -> None:
-        stream, sequence = stream_of_token(token), sequence_of_token(token)
+        stream, sequence = stream_of_record_id(token), sequence_of_record_id(token)
         self.flags[stream][sequence] |= DUPLICATED
         at_ms = self.streams[stream].settled_ms[sequence]
-        text = f"{where}: {self.workload.describe(token)} at offsets {first} and {again}"
+        text = f"{where}: {self.workload.describe_record(token)} at offsets {first} and {again}"
         self.verdict.add("duplicate", text, here.with_offset(again, at_ms, first))
 
     def _check_records_of_key(
@@ -348,7 +349,9 @@ class _PartitionChecker:
                 # the second copy of a duplicate.
                 if self.acks == -1 and acked_at >= 0 and acked_at != at:
                     index = acked_at - self.begin
-                    if not 0 <= index < len(held) or held[index] != pack_token(stream, sequence):
+                    if not 0 <= index < len(held) or held[index] != pack_record_id(
+                        stream, sequence
+                    ):
                         what = f"acknowledged with offset {acked_at}, but is at {at}"
                         add_anomaly("inconsistent-offsets", at, what)
 
@@ -361,7 +364,7 @@ class _PartitionChecker:
     # --- received records
 
     def check_consumed_records(self, seen: ConsumedRecords, *, is_drained: bool) -> None:
-        describe = self.workload.describe
+        describe = self.workload.describe_record
 
         def add_anomaly(name: str, offset: int, text: str) -> None:
             self.verdict.add(name, text, AnomalyLocation(self.tp.partition, offset))

@@ -22,12 +22,12 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core.batch_reader import (
     FetchPosition,
-    PartitionFetch,
     PartitionFetchResult,
+    PartitionFetchSpec,
     fetch,
 )
 from kcluster.core.log.scan import checked_batches
-from kcluster.core.turn import Volume
+from kcluster.core.turn import VolumeInfo
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.tools.chaos.load.topic import AGAIN_S
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
@@ -82,8 +82,8 @@ class _SegmentFile:
     def list(self, directory: str) -> list[str]:
         return [self._path.name]
 
-    def volume(self) -> Volume:
-        return Volume(str(self._path), -1, -1)
+    def volume(self) -> VolumeInfo:
+        return VolumeInfo(str(self._path), -1, -1)
 
 
 def read_from_files(directory: Path, end_offset: int | None) -> Iterator[ReplicaBatch]:
@@ -123,14 +123,14 @@ def read_from_broker(
     tp: TopicPartition,
     begin_offset: int,
     end_offset: int,
-    behind_s: float = BEHIND_S,
+    stall_timeout_s: float = BEHIND_S,
 ) -> Iterator[ReplicaBatch]:
     """Yield the batches of a broker's replica, which may be a follower. Raises UnreadableReplica if
-    the broker refuses, or returns no new records for `behind_s`."""
+    the broker refuses, or returns no new records for `stall_timeout_s`."""
     offset = begin_offset
-    deadline = time.monotonic() + behind_s
+    deadline = time.monotonic() + stall_timeout_s
     while offset < end_offset:
-        wanted = PartitionFetch(broker, FetchPosition(tp, offset))
+        wanted = PartitionFetchSpec(broker, FetchPosition(tp, offset))
         try:
             [fetched] = admin.do(fetch([wanted], FETCH_MS))
         except ApiError as error:
@@ -152,7 +152,7 @@ def read_from_broker(
             why = f"{fetched.unreadable.name} at offset {offset}"
             raise CorruptLogError(f"broker {broker} returned damaged batches of {tp}: {why}")
         if fetched.batches:
-            deadline = time.monotonic() + behind_s
+            deadline = time.monotonic() + stall_timeout_s
         elif code in REFUSALS:
             why = "the broker does not serve this replica to consumers"
             raise UnreadableReplica(f"{why} ({code.name})")

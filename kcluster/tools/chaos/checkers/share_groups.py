@@ -19,8 +19,8 @@ from typing import Final, NamedTuple
 
 from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.checkers.findings import WORDS
-from kcluster.tools.chaos.load.deliveries import DeliveryTracker, PartitionDeliveries
-from kcluster.tools.chaos.load.record_generator import sequence_of_token
+from kcluster.tools.chaos.load.record_generator import sequence_of_record_id
+from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker, PartitionDeliveries
 from kcluster.tools.chaos.reports.report import ShareCounts
 
 RELEASED_ONCE: Final = 50
@@ -29,14 +29,14 @@ RELEASED_ALWAYS: Final = 500
 """One in this many records is released at each delivery, so that it reaches the delivery limit."""
 
 
-def should_always_release(token: int) -> bool:
-    return token >= 0 and sequence_of_token(token) % RELEASED_ALWAYS == 7
+def should_always_release(record_id: int) -> bool:
+    return record_id >= 0 and sequence_of_record_id(record_id) % RELEASED_ALWAYS == 7
 
 
-def should_release(token: int, delivery_count: int) -> bool:
+def should_release(record_id: int, delivery_count: int) -> bool:
     """Whether a member releases this delivery of a record. It accepts all others."""
-    is_once = token >= 0 and sequence_of_token(token) % RELEASED_ONCE == 3
-    return (is_once and delivery_count == 1) or should_always_release(token)
+    is_once = record_id >= 0 and sequence_of_record_id(record_id) % RELEASED_ONCE == 3
+    return (is_once and delivery_count == 1) or should_always_release(record_id)
 
 
 class FinalLog(NamedTuple):
@@ -67,7 +67,9 @@ def check_deliveries(
 
     for partition, (delivered, log) in enumerate(zip(deliveries.partitions, logs, strict=True)):
         begin = delivered.begin_offset
-        kept = delivered.indexes(max(log.log_start_offset, begin), begin + len(log.tokens) - 1)
+        kept = delivered.allocate_indexes(
+            max(log.log_start_offset, begin), begin + len(log.tokens) - 1
+        )
         for index, count in enumerate(delivered.counts):
             if delivered.came_again[index]:
                 add_anomaly("delivered-after-accept", partition, begin + index)
@@ -75,14 +77,14 @@ def check_deliveries(
                 add_anomaly("delivered-too-often", partition, begin + index)
         for index in kept:
             if log.tokens[index] >= 0:
-                if outcome := _classify_record(delivered, log, index, limit):
+                if outcome := _delivery_outcome(delivered, log, index, limit):
                     outcomes[outcome] += 1
                 else:
                     add_anomaly("archived-early", partition, begin + index)
     return ShareCounts(limit, **outcomes)
 
 
-def _classify_record(
+def _delivery_outcome(
     delivered: PartitionDeliveries, log: FinalLog, index: int, limit: int
 ) -> str | None:
     """Return the name of the field of `ShareCounts` that counts this record, or None if the record

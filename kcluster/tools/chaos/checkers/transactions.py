@@ -26,9 +26,9 @@ from kcluster.tools.chaos.checkers.records import LOST, check_read_order
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.record_generator import (
     RecordGenerator,
-    pack_token,
-    sequence_of_token,
-    stream_of_token,
+    pack_record_id,
+    sequence_of_record_id,
+    stream_of_record_id,
 )
 from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN
 from kcluster.tools.chaos.reports.report import TransactionCounts
@@ -83,16 +83,16 @@ def check_transactions(
     lost: set[int] = set()
     for reading in readings:
         case = _TransactionChecker(verdict, workload, histories, reading)
-        case.check_records()
+        case.check_consumed_records()
         if reading.is_drained:
             kept = [
                 partition
                 for partition, seen in enumerate(reading.seen)
                 if log_starts[partition] <= seen.begin_offset and not seen.is_cut
             ]
-            lost |= case.find_missing(kept)
+            lost |= case.check_atomicity_and_loss(kept)
     for token in lost:
-        stream, sequence = stream_of_token(token), sequence_of_token(token)
+        stream, sequence = stream_of_record_id(token), sequence_of_record_id(token)
         if stream in flags and not flags[stream][sequence] & LOST:
             verdict.lost += 1
 
@@ -118,7 +118,7 @@ class _TransactionChecker:
         }
         """For each sent record, by stream: 1 if it was received."""
 
-    def check_records(self) -> None:
+    def check_consumed_records(self) -> None:
         """Report each received record that was never sent, is out of order, or belongs to an
         aborted transaction."""
         workload, who = self._workload, self._reading.who
@@ -128,7 +128,7 @@ class _TransactionChecker:
             for offset, token in enumerate(seen.tokens, seen.begin_offset):
                 if token < 0:
                     continue
-                stream, sequence = stream_of_token(token), sequence_of_token(token)
+                stream, sequence = stream_of_record_id(token), sequence_of_record_id(token)
                 received = self._received[stream]
                 if sequence >= len(received):
                     name, why = "foreign-write", "which was never sent"
@@ -140,10 +140,10 @@ class _TransactionChecker:
                         continue
                     name = "aborted-read"
                     why = f"but transaction {number} of writer-{writer} was aborted"
-                text = f"{who} received {workload.describe(token)} at {tp}@{offset}, {why}"
+                text = f"{who} received {workload.describe_record(token)} at {tp}@{offset}, {why}"
                 self._verdict.add(name, text, AnomalyLocation(partition, offset))
 
-    def find_missing(self, partitions: Sequence[int]) -> set[int]:
+    def check_atomicity_and_loss(self, partitions: Sequence[int]) -> set[int]:
         """Check that each transaction was received in full, or not at all if it is not known to be
         committed. Returns the tokens of committed records that are missing."""
         missing: set[int] = set()
@@ -155,20 +155,24 @@ class _TransactionChecker:
                 for sequence, (number, is_received) in enumerate(records):
                     (visible if is_received else hidden)[number] = 1
                     if not is_received and history.outcomes[number] == OK:
-                        token = pack_token(stream, sequence)
+                        token = pack_record_id(stream, sequence)
                         missing.add(token)
-                        record = self._workload.describe(token)
+                        record = self._workload.describe_record(token)
                         text = f"{record} was committed, but {self._reading.who} did not receive it"
                         self._verdict.add("unseen", text, AnomalyLocation(partition))
             for number, outcome in enumerate(history.outcomes):
                 if outcome != ABORTED and visible[number] and hidden[number]:
                     # A description reads the whole history, so only the examples get one.
                     count = self._verdict.anomalies.counts.get("partial-commit", 0)
-                    text = self._describe_partial(writer, number) if count < EXAMPLES_MAX else ""
+                    text = (
+                        self._describe_partial_commit(writer, number)
+                        if count < EXAMPLES_MAX
+                        else ""
+                    )
                     self._verdict.add("partial-commit", text)
         return missing
 
-    def _describe_partial(self, writer: int, number: int) -> str:
+    def _describe_partial_commit(self, writer: int, number: int) -> str:
         """Describe how many records of a transaction were received in each partition."""
         history, parts = self._histories[writer], []
         for partition, transactions in enumerate(history.transactions):

@@ -13,7 +13,7 @@ share_reader        the threads that read as members of a share group
 share_group         sets up and deletes that group
 send_outcomes       the outcome of every send, and the figures of all clients
 consumed_records    the records that the readers received
-deliveries          what the members of a share group have seen
+share_deliveries    what the members of a share group have seen
 latencies           a histogram of latencies
 samples             throughput and latencies over time
 service_gaps        the times in which writers or readers had no service

@@ -6,7 +6,7 @@ import threading
 from dataclasses import dataclass
 from typing import ClassVar
 
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 
@@ -20,7 +20,7 @@ class ClientThread(threading.Thread):
     """The name of the thread, without its number."""
 
     number: int
-    target: Target
+    target: ConnectionTarget
     workload: RecordGenerator
     meter: LoadMetrics
     stops: threading.Event

@@ -59,7 +59,7 @@ class ConsumedRecords:
         """The next offset of a reader."""
         return self._positions.get(reader, self.begin_offset)
 
-    def advance_to(self, offset: int) -> None:
+    def mark_consumed_up_to(self, offset: int) -> None:
         """Record that a reader has reached this offset. With read_committed, the last offsets
         before the high watermark may have no record that it receives."""
         with self._lock:
@@ -76,15 +76,15 @@ class ConsumedRecords:
                 _append_bounded(self.gaps, OffsetJump(reader, expected, offset))
             self._positions[reader] = max(expected, offset + 1)
             self.next_offset = max(self.next_offset, offset + 1)
-            self._store_token(offset - self.begin_offset, token)
+            self._store_record_id(offset - self.begin_offset, token)
 
-    def record_unordered(self, offset: int, token: int) -> None:
+    def record_share_delivery(self, offset: int, token: int) -> None:
         """Store a record that a member of a share group received. The order is not checked, because
         a share group delivers records in any order."""
         with self._lock:
-            self._store_token(offset - self.begin_offset, token)
+            self._store_record_id(offset - self.begin_offset, token)
 
-    def tokens_below(self, end_offset: int) -> array[int]:
+    def record_ids_below(self, end_offset: int) -> array[int]:
         """Return the id (token) of the record that was received last at each offset from
         `begin_offset` to `end_offset` (exclusive)."""
         tokens = self.tokens[: max(end_offset - self.begin_offset, 0)]
@@ -93,7 +93,7 @@ class ConsumedRecords:
                 tokens[offset - self.begin_offset] = token
         return tokens
 
-    def _store_token(self, index: int, token: int) -> None:
+    def _store_record_id(self, index: int, token: int) -> None:
         tokens = self.tokens
         if index < 0:
             return

@@ -21,9 +21,9 @@ from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
-from kcluster.check.groups import MemberHistory
+from kcluster.check.groups import GroupMemberHistory
 from kcluster.client.admin import Admin, connect_admin
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import UsageError
 from kcluster.processes.supervisor.waiting import wall_ms
@@ -38,7 +38,7 @@ from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.status_files import LoadStatusPublisher
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
-from kcluster.tools.chaos.load.writer import PlainWriter
+from kcluster.tools.chaos.load.writer import NonTransactionalWriter
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport, LoadSettings
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ class CheckedLoad:
         command: str = "",
         *,
         bootstrap: str | None = None,
-        target: Target | None = None,
+        target: ConnectionTarget | None = None,
     ) -> None:
         """The load runs on the local cluster `cluster`, or on any Kafka cluster at `bootstrap`.
         `target` says how to connect, if a client needs more than that name or address. `command`
@@ -74,15 +74,15 @@ class CheckedLoad:
         self._cluster, self._bootstrap = cluster, bootstrap
         self._is_local = bootstrap is None
         """Whether the files of the brokers can be read."""
-        self._target = target or Target(bootstrap, cluster if self._is_local else None)
+        self._target = target or ConnectionTarget(bootstrap, cluster if self._is_local else None)
         self._run = os.urandom(4).hex()
         self._topic = LoadTopic(plan.topic)
         self._stops_writing = threading.Event()
         self._stops_reading = threading.Event()
-        self._writers: list[PlainWriter | TransactionWriter] = []
+        self._writers: list[NonTransactionalWriter | TransactionWriter] = []
         self._readers: list[LoadReader] = []
         self._share: LoadShareGroup | None = None
-        self._groups = MemberHistory()
+        self._groups = GroupMemberHistory()
         self._started = 0.0
         self._seconds = 0.0
         self._stopped_ms = 0
@@ -102,7 +102,7 @@ class CheckedLoad:
         plan = self.plan
         with connect_admin(self._target) as admin:
             partitions = self._topic.create_if_missing(admin, plan)
-            begins = self._topic.wait_for_end_offsets(admin, partitions)
+            begins = self._topic.end_offsets_when_ready(admin, partitions)
         self.workload = RecordGenerator(
             self._run, plan.topic, partitions, plan.producers, plan.size
         )
@@ -118,7 +118,7 @@ class CheckedLoad:
 
             name = f"load-{self._run}"
             self._share = LoadShareGroup(name, self._target, plan.topic, begins, offsets_max)
-            self._share.prepare(self._isolation_level)
+            self._share.configure(self._isolation_level)
 
     def _create_reader(self, number: int) -> LoadReader:
         common = number, self._target, self.workload, self.meter, self._stops_reading, self._seen
@@ -135,7 +135,7 @@ class CheckedLoad:
             reader.start()
         for reader in self._readers[: self.workload.partitions]:
             reader.is_ready.wait(READY_S)
-        make = TransactionWriter if plan.has_transactions else PlainWriter
+        make = TransactionWriter if plan.has_transactions else NonTransactionalWriter
         settings = ProducerSettings(acks=plan.acks, enable_idempotence=plan.is_idempotent)
         common = self._target, self.workload, self.meter, self._stops_writing, self.streams
         rate = None if plan.rate is None else plan.rate / plan.producers
@@ -157,15 +157,15 @@ class CheckedLoad:
     # --- while it runs
 
     @property
-    def seconds(self) -> float:
+    def writing_duration_s(self) -> float:
         """How long the writing has taken so far, or took."""
         return self._seconds or time.monotonic() - self._started
 
     @property
-    def is_over(self) -> bool:
+    def is_writing_over(self) -> bool:
         """Whether the duration has passed, or all writers have ended."""
         duration_s = self.plan.duration_s
-        if duration_s is not None and self.seconds >= duration_s:
+        if duration_s is not None and self.writing_duration_s >= duration_s:
             return True
         return not any(writer.is_alive() for writer in self._writers)
 
@@ -175,7 +175,7 @@ class CheckedLoad:
         recent = self.meter.take_recent_latencies()
         meter = self.meter
         self._figures = LoadFigures(
-            self.seconds,
+            self.writing_duration_s,
             recent.count,
             recent.percentile(0.5),
             recent.percentile(0.99),
@@ -200,17 +200,17 @@ class CheckedLoad:
 
     # --- at the end
 
-    def stop(self) -> None:
+    def stop_writing(self) -> None:
         """End the writing."""
         if not self._stops_writing.is_set():
             self._seconds = time.monotonic() - self._started
             self._stopped_ms = wall_ms()
             self._stops_writing.set()
 
-    def finish(self, down: Collection[int] = ()) -> None:
+    def stop_and_drain(self, down_brokers: Collection[int] = ()) -> None:
         """End the writing; then wait for acknowledgements, for full ISRs, and for the readers to
-        reach the end. The brokers in `down` stay down, so the ISRs need not have them."""
-        self.stop()
+        reach the end. The brokers in `down_brokers` stay down, so the ISRs need not have them."""
+        self.stop_writing()
         settle_s = self.plan.settle_s
         for writer in self._writers:
             writer.join(settle_s + READY_S)
@@ -224,13 +224,13 @@ class CheckedLoad:
             if admin is None:
                 self.notes.append(f"no broker could be reached in {settle_s:g} s")
             else:
-                self._await_in_sync(admin, settle_s, down)
-                self._update_partition_ends(admin)
+                self._await_in_sync(admin, settle_s, down_brokers)
+                self._refresh_partition_states(admin)
         self._finish_reading(settle_s)
         with self._open_admin(0) as admin:
             if admin is not None:
                 # Records in flight may have been appended since, and readers may have read them.
-                self._update_partition_ends(admin)
+                self._refresh_partition_states(admin)
         if self.plan.has_transactions:
             self._read_with_new_consumer(settle_s)
         for partition, end in enumerate(self._ends):
@@ -263,7 +263,7 @@ class CheckedLoad:
                 return
             time.sleep(AGAIN_S)
 
-    def _update_partition_ends(self, admin: Admin) -> None:
+    def _refresh_partition_states(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers respond."""
         states = self._topic.partition_states(admin)[: len(self._ends)]
         bounds = self._topic.offset_bounds(admin, states)
@@ -336,7 +336,7 @@ class CheckedLoad:
 
     # --- the result
 
-    def check_replicas(
+    def check_and_report(
         self, over_ms: int | None = None, *, has_program: bool = False
     ) -> LoadReport:
         """Read every replica, and compare it with the sent records. The report lists replicas that
@@ -345,7 +345,7 @@ class CheckedLoad:
         last_ms = self._stopped_ms if over_ms is None else over_ms
         finished = FinishedLoad(
             plan=self.plan,
-            settings=self._settings(),
+            settings=self._settings_for_report(),
             command=self._command,
             local_cluster=self._cluster if self._is_local else None,
             topic=self._topic,
@@ -357,7 +357,7 @@ class CheckedLoad:
             seen_again=self._seen_again,
             share=self._share,
             groups=self._groups,
-            histories=self._histories,
+            histories=self._transaction_histories,
             notes=self.notes,
             is_drained=self._is_drained,
             is_read_again=self._is_read_again,
@@ -387,8 +387,8 @@ class CheckedLoad:
 
     @property
     def _has_fully_recovered(self) -> bool:
-        """Whether `finish` has seen a leader and a full ISR in each partition, and all readers at
-        the end."""
+        """Whether `stop_and_drain` has seen a leader and a full ISR in each partition, and all
+        readers at the end."""
         return (
             all(end.is_in_sync for end in self._ends)
             and (self._is_drained or not self._readers)
@@ -397,14 +397,14 @@ class CheckedLoad:
         )
 
     @property
-    def _histories(self) -> list[TransactionHistory]:
+    def _transaction_histories(self) -> list[TransactionHistory]:
         return [writer.history for writer in self._writers if isinstance(writer, TransactionWriter)]
 
     @property
     def _isolation_level(self) -> str:
         return "read_committed" if self.plan.has_transactions else "read_uncommitted"
 
-    def _settings(self) -> LoadSettings:
+    def _settings_for_report(self) -> LoadSettings:
         plan = self.plan
         return LoadSettings(
             self._bootstrap or self._cluster,
@@ -418,6 +418,6 @@ class CheckedLoad:
             plan.rate,
             self.workload.size,
             self.workload.partitions,
-            self.seconds,
+            self.writing_duration_s,
             plan.has_transactions,
         )

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from kcluster.client.transport.connect import Target
+    from kcluster.client.transport.connect import ConnectionTarget
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,4 +50,4 @@ class LoadTask:
     """The command line that repeats the load, for the report."""
     cluster: str
     bootstrap: str | None = None
-    target: Target | None = None
+    target: ConnectionTarget | None = None

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import MemberHistory
+from kcluster.check.groups import GroupMemberHistory
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import (
     ConsumerRecord,
@@ -41,14 +41,14 @@ class LoadReader(ClientThread):
     seen: list[ConsumedRecords]
     """Receives the records, by partition."""
     group: str | None = None
-    history: MemberHistory = field(default_factory=MemberHistory)
+    history: GroupMemberHistory = field(default_factory=GroupMemberHistory)
     """Receives the assignments of a member of a group."""
     isolation_level: str = "read_uncommitted"
     is_ready: threading.Event = field(default_factory=threading.Event, init=False)
     """Set when the reader has its partitions."""
 
     @property
-    def _settings(self) -> ConsumerSettings:
+    def _consumer_settings(self) -> ConsumerSettings:
         return replace(SETTINGS, isolation_level=self.isolation_level)
 
     def work(self) -> None:
@@ -64,7 +64,7 @@ class LoadReader(ClientThread):
 
     def _read_without_group(self) -> None:
         topic = self.workload.topic
-        with Consumer(self.target.connect(), settings=self._settings) as consumer:
+        with Consumer(self.target.connect(), settings=self._consumer_settings) as consumer:
             consumer.assign(topic)
             wanted = {TopicPartition(topic, number) for number in range(len(self.seen))}
             while not self.stops.is_set() and not wanted <= consumer.positions().keys():
@@ -81,7 +81,9 @@ class LoadReader(ClientThread):
 
     def _read_as_member(self, group: str) -> None:
         transport, topic = self.target.connect(), self.workload.topic
-        consumer = Consumer(transport, topic, self._settings, group=group, auto_commit=False)
+        consumer = Consumer(
+            transport, topic, self._consumer_settings, group=group, auto_commit=False
+        )
         try:
             while not self.stops.is_set():
                 taken = consumer.poll(POLL_MS)
@@ -108,11 +110,11 @@ class LoadReader(ClientThread):
             if tp.partition < len(self.seen)
         ]
         for partition, offset in positions:
-            self.seen[partition].advance_to(offset)
-        self.meter.record_positions(positions, time.monotonic_ns())
+            self.seen[partition].mark_consumed_up_to(offset)
+        self.meter.record_consumer_positions(positions, time.monotonic_ns())
 
     def _store_records(self, taken: list[ConsumerRecord]) -> None:
-        token = self.workload.token_of_value
+        token = self.workload.parse_record_id
         for consumed in taken:
             if consumed.tp.partition < len(self.seen):
                 seen, record = self.seen[consumed.tp.partition], consumed.record

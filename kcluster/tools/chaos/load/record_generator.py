@@ -28,18 +28,18 @@ FOREIGN: Final = -3
 VALUE_BYTES_MIN: Final = 40
 
 
-def pack_token(stream: int, sequence: int) -> int:
+def pack_record_id(stream: int, sequence: int) -> int:
     """Pack a record's stream (its producer and key) and its sequence number into one integer, the
     token that identifies the record. It is 0 or higher."""
     return stream << SEQUENCE_BITS | sequence
 
 
-def stream_of_token(token: int) -> int:
-    return token >> SEQUENCE_BITS
+def stream_of_record_id(record_id: int) -> int:
+    return record_id >> SEQUENCE_BITS
 
 
-def sequence_of_token(token: int) -> int:
-    return token & (1 << SEQUENCE_BITS) - 1
+def sequence_of_record_id(record_id: int) -> int:
+    return record_id & (1 << SEQUENCE_BITS) - 1
 
 
 class RecordGenerator:
@@ -54,7 +54,7 @@ class RecordGenerator:
         self._keys = [
             key
             for producer in range(producers)
-            for key in _partition_keys(f"{run}-{producer}", partitions)
+            for key in _key_for_each_partition(f"{run}-{producer}", partitions)
         ]
 
     @property
@@ -73,7 +73,7 @@ class RecordGenerator:
     def value(self, stream: int, sequence: int) -> bytes:
         return (b"%b%d %d " % (self._head, stream, sequence)).ljust(self.size, b".")
 
-    def token_of_value(self, value: bytes | None) -> int:
+    def parse_record_id(self, value: bytes | None) -> int:
         """Return the integer that identifies the send of this value, or OTHER or FOREIGN if this
         load did not send it."""
         if value is None or not value.startswith(self._head):
@@ -85,19 +85,19 @@ class RecordGenerator:
         is_ours = stream < self.stream_count and sequence < 1 << SEQUENCE_BITS
         if not is_ours or value != self.value(stream, sequence):
             return FOREIGN
-        return pack_token(stream, sequence)
+        return pack_record_id(stream, sequence)
 
-    def describe(self, token: int) -> str:
+    def describe_record(self, record_id: int) -> str:
         """Return words for the record with this id, such as "record 7 of key K", for use in
         messages."""
-        if token >= 0:
-            key = self.key(stream_of_token(token)).decode()
-            return f"record {sequence_of_token(token)} of key {key}"
+        if record_id >= 0:
+            key = self.key(stream_of_record_id(record_id)).decode()
+            return f"record {sequence_of_record_id(record_id)} of key {key}"
         special = {EMPTY: "no record", OTHER: "a record of another program"}
-        return special.get(token, "a record that was never sent")
+        return special.get(record_id, "a record that was never sent")
 
 
-def _partition_keys(name: str, partitions: int) -> list[bytes]:
+def _key_for_each_partition(name: str, partitions: int) -> list[bytes]:
     """Return one key for each partition, which Kafka's default partitioner sends there."""
     keys: dict[int, bytes] = {}
     number = 0

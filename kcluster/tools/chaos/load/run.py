@@ -50,17 +50,17 @@ def run_load(
     cleaned_s = 0.0
     with interrupts() as interrupted:
         load.start()
-        while not interrupted.wait(TICK_S) and not load.is_over:
+        while not interrupted.wait(TICK_S) and not load.is_writing_over:
             on_progress(load.take_figures())
-            if is_cleaning and load.seconds >= cleaned_s + CLEAN_UP_S:
-                cleaned_s = load.seconds
+            if is_cleaning and load.writing_duration_s >= cleaned_s + CLEAN_UP_S:
+                cleaned_s = load.writing_duration_s
                 _delete_old_segments(task)
-        load.stop()
+        load.stop_writing()
         on_progress(WritingEnded(load.take_figures()))
         on_progress("writing has ended; waiting for acknowledgements and for all replicas in sync")
-        load.finish()
+        load.stop_and_drain()
         on_progress("reading every replica")
-        report = load.check_replicas()
+        report = load.check_and_report()
         if problem := last_verdict.save_report(report, task.cluster, task.bootstrap):
             on_progress(problem)
     return report

@@ -30,7 +30,7 @@ class LoadSamples(msgspec.Struct, frozen=True):
     """Time from send to acknowledgement; null when nothing was acknowledged."""
     p99_ms: list[float | None]
 
-    def until_ms(self, seconds: float) -> int:
+    def timeline_end_ms(self, seconds: float) -> int:
         """The end of the time line of a load that has written for `seconds`."""
         return max(int(seconds * 1000), len(self.acknowledged) * self.interval_ms)
 
@@ -51,7 +51,7 @@ class LoadSampler:
         self._interval_ms = INTERVAL_MS
         self._intervals: list[_Interval] = []
 
-    def latencies_at(self, at_ms: int) -> LatencyHistogram:
+    def latency_histogram_at(self, at_ms: int) -> LatencyHistogram:
         """Return the latency histogram of the interval that contains `at_ms`, for the caller to add
         to."""
         return self._interval_at(at_ms).latencies

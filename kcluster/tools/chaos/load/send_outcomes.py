@@ -111,7 +111,7 @@ class LoadMetrics:
         oldest first. `end_offset` is the offset after the last one; -1 if it is not known."""
         now_ms = self.elapsed_ms(now_ns)
         with self._lock:
-            sample = self.sampler.latencies_at(now_ms)
+            sample = self.sampler.latency_histogram_at(now_ms)
             for sent_ns, count in runs:
                 self.acknowledged += count
                 bucket = latency_bucket(now_ns - sent_ns)
@@ -120,14 +120,14 @@ class LoadMetrics:
             if end_offset >= 0:
                 self.reader_waits.on_acknowledged(partition, end_offset, now_ms)
             if self._partition_ns[partition] or now_ms >= CONNECTING_MS:
-                self._close_gaps(partition, runs[0][0], now_ns)
+                self._record_ack_gaps(partition, runs[0][0], now_ns)
             self._acknowledged_ns = self._partition_ns[partition] = now_ns
 
-    def record_final_gap(self, partition: int, since_ns: int, now_ns: int) -> None:
+    def record_unacknowledged_wait(self, partition: int, since_ns: int, now_ns: int) -> None:
         """Count the time since `since_ns` as a period without acknowledgements. The writer has
         given up on the records that it sent at that time."""
         with self._lock:
-            self._close_gaps(partition, since_ns, now_ns)
+            self._record_ack_gaps(partition, since_ns, now_ns)
 
     def count_unacknowledged(self, count: int, error: str, *, is_refused: bool) -> None:
         with self._lock:
@@ -143,7 +143,9 @@ class LoadMetrics:
             if count:
                 self.sampler.count_received(self.elapsed_ms(now_ns), count)
 
-    def record_positions(self, next_offsets: Iterable[tuple[int, int]], now_ns: int) -> None:
+    def record_consumer_positions(
+        self, next_offsets: Iterable[tuple[int, int]], now_ns: int
+    ) -> None:
         """Record a reader's positions, given as pairs of partition and next offset."""
         now_ms = self.elapsed_ms(now_ns)
         with self._lock:
@@ -162,7 +164,7 @@ class LoadMetrics:
             recent, self._recent = self._recent, LatencyHistogram()
         return recent
 
-    def _close_gaps(self, partition: int, sent_ns: int, now_ns: int) -> None:
+    def _record_ack_gaps(self, partition: int, sent_ns: int, now_ns: int) -> None:
         # A gap begins when a record is sent, not before: no acknowledgement was due until then.
         of_all = now_ns - max(self._acknowledged_ns, sent_ns)
         of_one = now_ns - max(self._partition_ns[partition], sent_ns)

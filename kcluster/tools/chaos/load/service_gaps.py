@@ -30,7 +30,7 @@ class ServiceGap(msgspec.Struct, frozen=True):
     end_ms: int
 
     @property
-    def ms(self) -> int:
+    def duration_ms(self) -> int:
         return self.end_ms - self.begin_ms
 
 
@@ -66,10 +66,10 @@ class ServiceGapCollector:
             self._further_ms += end_ms - begin_ms
 
     def summary(self) -> OutageSummary:
-        longest = sorted(self._waits, key=lambda wait: wait.ms, reverse=True)
+        longest = sorted(self._waits, key=lambda wait: wait.duration_ms, reverse=True)
         return OutageSummary(
-            sum(wait.ms for wait in longest) + self._further_ms,
-            longest[0].ms if longest else 0,
+            sum(wait.duration_ms for wait in longest) + self._further_ms,
+            longest[0].duration_ms if longest else 0,
             len(longest) + self._further,
             sorted(longest[:SHOWN_MAX], key=lambda wait: wait.begin_ms),
         )

@@ -10,10 +10,10 @@ from typing import Final
 from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin, connect_admin
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.share_operations import StartOffsets, fetch_start_offsets
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.tools.chaos.load.deliveries import DeliveryTracker
+from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.topic import AGAIN_S, BROKER_MS
 from kcluster.tools.chaos.load.writer import BROKEN
 
@@ -25,7 +25,12 @@ class LoadShareGroup:
     members."""
 
     def __init__(
-        self, name: str, target: Target, topic: str, begin_offsets: Sequence[int], offsets_max: int
+        self,
+        name: str,
+        target: ConnectionTarget,
+        topic: str,
+        begin_offsets: Sequence[int],
+        offsets_max: int,
     ) -> None:
         self.name = name
         self.deliveries = DeliveryTracker(begin_offsets, offsets_max)
@@ -36,7 +41,7 @@ class LoadShareGroup:
         self._tps = [TopicPartition(topic, number) for number in range(len(begin_offsets))]
         self._settings = {"share.auto.offset.reset": "earliest"}
 
-    def prepare(self, isolation_level: str) -> None:
+    def configure(self, isolation_level: str) -> None:
         """Configure the share group so that it begins at the first record of the load. Raises
         UsageError when the cluster refuses that."""
         self._settings["share.isolation.level"] = isolation_level

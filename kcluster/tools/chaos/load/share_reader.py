@@ -11,14 +11,18 @@ import time
 from dataclasses import dataclass
 
 from kcluster.client import AcknowledgeType
-from kcluster.client.consumer_session import new_member_id
+from kcluster.client.consumer_machines import new_member_id
 from kcluster.client.runners.driver import Driver
 from kcluster.client_core.share_consumer import ShareConsumerCore
-from kcluster.client_core.share_fetch_observer import Acquisition, ObservedExchange, OnResponse
+from kcluster.client_core.share_fetch_observer import (
+    Acquisition,
+    FetchReportingExchange,
+    OnResponse,
+)
 from kcluster.client_core.share_records import AcknowledgeOutcome
 from kcluster.tools.chaos.checkers.share_groups import should_release
-from kcluster.tools.chaos.load.deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.reader import POLL_MS, LoadReader
+from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -29,18 +33,18 @@ class ShareReader(LoadReader):
 
     def _read_as_member(self, group: str) -> None:
         with contextlib.closing(self.target.connect()) as transport:
-            exchange = ObservedExchange(transport.brokers(), self._track_fetch)
+            exchange = FetchReportingExchange(transport.brokers(), self._track_fetch)
             core = ShareConsumerCore(exchange, group, [self.workload.topic], new_member_id())
-            driver = Driver(core, transport, on_unsupported=core.unsupported)
+            driver = Driver(core, transport, on_unsupported=core.on_unsupported_request)
             core.join(driver.now_ms())
             try:
                 while not self.stops.is_set():
-                    if not self._poll(core, driver.now_ms()):
+                    if not self._poll_and_acknowledge(core, driver.now_ms()):
                         driver.step(POLL_MS)
                     self._record_ack_results(core)
                     if core.membership.owned:
                         self.is_ready.set()
-                    if problem := core.problem or next(iter(core.problems), None):
+                    if problem := core.fatal_error or next(iter(core.problems), None):
                         raise problem
             finally:
                 core.close(driver.now_ms())
@@ -52,24 +56,24 @@ class ShareReader(LoadReader):
         checked = {partition for partition in partitions if partition < len(self.seen)}
         moment = self.deliveries.on_fetch_start(checked)
 
-        def on_response(acquisitions: list[Acquisition]) -> None:
+        def record_acquisitions(acquisitions: list[Acquisition]) -> None:
             self.deliveries.on_fetch_response(checked)
             for partition, offsets, count, accepted in acquisitions:
                 if partition in checked:
                     self.deliveries.on_delivery(partition, offsets, count, moment, accepted)
 
-        return on_response
+        return record_acquisitions
 
-    def _poll(self, core: ShareConsumerCore, now_ms: int) -> bool:
+    def _poll_and_acknowledge(self, core: ShareConsumerCore, now_ms: int) -> bool:
         """Poll, and acknowledge the records. Returns whether there were any."""
         taken = core.poll(now_ms)
         next_offsets: dict[int, int] = {}
         for acquired in taken:
             partition, offset = acquired.tp.partition, acquired.record.offset
-            token = self.workload.token_of_value(acquired.record.value)
+            token = self.workload.parse_record_id(acquired.record.value)
             kind = AcknowledgeType.ACCEPT
             if partition < len(self.seen):
-                self.seen[partition].record_unordered(offset, token)
+                self.seen[partition].record_share_delivery(offset, token)
                 next_offsets[partition] = offset + 1
                 if should_release(token, acquired.delivery_count):
                     kind = AcknowledgeType.RELEASE
@@ -77,7 +81,7 @@ class ShareReader(LoadReader):
                     self.deliveries.on_accept_start(partition, offset)
             core.acknowledge(acquired, kind, now_ms)
         self.meter.count_polled(len(taken), time.monotonic_ns())
-        self.meter.record_positions(next_offsets.items(), time.monotonic_ns())
+        self.meter.record_consumer_positions(next_offsets.items(), time.monotonic_ns())
         return bool(taken)
 
     def _record_ack_results(self, core: ShareConsumerCore) -> None:

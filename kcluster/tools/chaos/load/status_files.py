@@ -139,7 +139,7 @@ def list_loads(cluster: str) -> list[PublishedLoad]:
                 loads.append(load)
                 continue
             with contextlib.suppress(FileNotFoundError):  # it has just been renamed or removed
-                if not _is_being_written(path):
+                if not _has_live_writer(path):
                     path.unlink()
     loads.sort(key=lambda load: load.begun_ms)
     return loads[-LOADS_MAX:]
@@ -160,7 +160,7 @@ def _read_status_file(path: Path) -> PublishedLoad | None:
     return load if age_ms < SILENT_MS and is_alive(load.pid) else None
 
 
-def _is_being_written(path: Path) -> bool:
+def _has_live_writer(path: Path) -> bool:
     """Whether the file belongs to a running process, which replaces it soon."""
     pid = path.name.split("-")[1]
     is_old = _now_ms() - path.stat().st_mtime_ns // 1_000_000 > SILENT_MS

@@ -73,7 +73,7 @@ class LoadTopic:
                 raise UsageError(what, error.with_code, "kcluster load --help") from None
         return plan.partitions
 
-    def wait_for_end_offsets(self, admin: Admin, partitions: int) -> list[int]:
+    def end_offsets_when_ready(self, admin: Admin, partitions: int) -> list[int]:
         """Wait until each partition has a leader, and return their high watermarks. Raises
         Unhealthy when that takes too long."""
         tps = [TopicPartition(self.name, number) for number in range(partitions)]

@@ -61,8 +61,8 @@ BROKEN: Final = (KclusterError, OSError, zmq.ZMQError)
 
 @dataclass(eq=False, repr=False)
 class WriterThread(ClientThread):
-    """The base class of `PlainWriter` and `TransactionWriter`. It writes until the event `stops` is
-    set, or `sends_max` is reached."""
+    """The base class of `NonTransactionalWriter` and `TransactionWriter`. It writes until the event
+    `stops` is set, or `sends_max` is reached."""
 
     ROLE = "writer"
 
@@ -91,7 +91,7 @@ class WriterThread(ClientThread):
         return Producer(self.target.connect(), self.settings, allow_auto_create_topics=False)
 
 
-class PlainWriter(WriterThread):
+class NonTransactionalWriter(WriterThread):
     """Sends records without transactions. At the end, it waits for those in flight."""
 
     def __post_init__(self) -> None:
@@ -113,7 +113,7 @@ class PlainWriter(WriterThread):
                 continue
             try:
                 self._write_at_rate(producer)
-                self._drain(producer)
+                self._await_in_flight(producer)
             except BROKEN as problem:
                 self._record_client_error(problem)
                 self._give_up_in_flight("CLIENT_BROKE")
@@ -161,7 +161,7 @@ class PlainWriter(WriterThread):
         self._in_flight += count
         self.meter.count_sent(count)
 
-    def _drain(self, producer: Producer) -> None:
+    def _await_in_flight(self, producer: Producer) -> None:
         deadline = time.monotonic() + self.drain_s
         while self._in_flight and time.monotonic() < deadline:
             self._store_results(producer.poll(TICK_MS))
@@ -216,7 +216,7 @@ class PlainWriter(WriterThread):
             count = len(self._streams[partition]) - self._settled[partition]
             if count:
                 if waiting:
-                    self.meter.record_final_gap(partition, waiting[0][0], now_ns)
+                    self.meter.record_unacknowledged_wait(partition, waiting[0][0], now_ns)
                 self.meter.count_unacknowledged(count, error, is_refused=False)
                 self._settled[partition] += count
             waiting.clear()

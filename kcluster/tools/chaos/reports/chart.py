@@ -16,7 +16,7 @@ from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.tools.chaos.checkers.timeline_marks import ANOMALY
 from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
-from kcluster.tools.chaos.reports.wording import outages
+from kcluster.tools.chaos.reports.wording import writer_and_reader_outages
 
 WIDTH: Final = 1000
 LEFT: Final = 118
@@ -58,14 +58,14 @@ class _TimelineChart:
     def __init__(self, report: LoadReport, course: LoadTimeline) -> None:
         self._report = report
         self._course = course
-        self._until_ms = max(course.samples.until_ms(report.load.seconds), 1)
+        self._until_ms = max(course.samples.timeline_end_ms(report.load.seconds), 1)
 
     def _x_position(self, at_ms: float) -> float:
         part = min(max(at_ms / self._until_ms, 0), 1)
         return round(LEFT + part * (RIGHT - LEFT), 1)
 
     def svg_lines(self) -> Iterator[str]:
-        body = [*self._draw_rate_and_latency(), *self._draw_rows()]
+        body = [*self._draw_rate_and_latency(), *self._draw_event_rows()]
         bottom = self._bottom
         title = "Throughput, latency, faults and elections during the load"
         yield (
@@ -141,10 +141,10 @@ class _TimelineChart:
 
     # --- rows
 
-    def _draw_rows(self) -> Iterator[str]:
+    def _draw_event_rows(self) -> Iterator[str]:
         report, course = self._report, self._course
         self._bottom += 8
-        for who, outage in outages(report):
+        for who, outage in writer_and_reader_outages(report):
             label = f"{who} waited"
             yield from self._start_row(label)
             for wait in outage.waits:

@@ -20,12 +20,12 @@ from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import (
     anomaly_heading,
     conclusion,
+    counts_scope_note,
     fault_count_sentence,
     few_faults_warning,
-    outages,
-    own_load_note,
-    share_outcomes,
+    share_outcome_rows,
     sorted_anomalies,
+    writer_and_reader_outages,
 )
 
 SIZE_MAX: Final = 2 << 20
@@ -129,7 +129,7 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
         yield f"<p>{escape_text(faults)}.</p>"
     yield f"<h1>{escape_text(title)}</h1>"
     yield f"<p>{escape_text(sentence[0].upper() + sentence[1:])}.</p>"
-    if counts := own_load_note(report):
+    if counts := counts_scope_note(report):
         yield f"<p>{escape_text(counts.capitalize())}.</p>"
     for hazard in report.program_warnings:
         yield f'<p class="warning">Warning: {escape_text(hazard.text)}.</p>'
@@ -151,13 +151,13 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
         yield _render_stat(name, f"{count:,}", is_bad=count > 0)
     if report.expired:
         yield _render_stat("expired", f"{report.expired:,}", "deleted by retention")
-    for name, count, note in share_outcomes(report.share) if report.share is not None else ():
+    for name, count, note in share_outcome_rows(report.share) if report.share is not None else ():
         yield _render_stat(name, f"{count:,}", note)
     if report.p50_ms is not None and report.p99_ms is not None:
         name = f"time to {'acknowledge' if report.transactions is None else 'commit'}"
         note = f"99 % within {format_duration_ms(report.p99_ms)}"
         yield _render_stat(name, format_duration_ms(report.p50_ms), note)
-    for who, outage in outages(report):
+    for who, outage in writer_and_reader_outages(report):
         total = format_duration_ms(outage.total_ms) if outage.times else "0 ms"
         note = f"{outage.times:,} times, at most {format_duration_ms(outage.longest_ms)}"
         yield _render_stat(f"{who} waited", total, note if outage.times > 1 else "")

@@ -21,10 +21,10 @@ from kcluster.tools.chaos.reports.wording import (
     anomaly_details,
     anomaly_heading,
     conclusion,
+    counts_scope_note,
     describe_exit,
     fault_count_sentence,
     few_faults_warning,
-    own_load_note,
 )
 
 CASES: Final = {
@@ -86,7 +86,7 @@ def render_suite(name: str, seconds: float, cases: list[JUnitCase]) -> str:
 def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
     if faults := fault_count_sentence(report):
         outcome = "skipped" if few_faults_warning(report) else "system-out"
-        yield JUnitCase(FAULTS, "failure" if report.lacks_faults else outcome, [faults])
+        yield JUnitCase(FAULTS, "failure" if report.has_too_few_faults else outcome, [faults])
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     known = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in known)
@@ -102,7 +102,7 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
     is_incomplete = report.verdict == "incomplete"
     lines = [conclusion(report), *report.notes] if is_incomplete else []
     yield JUnitCase(COMPLETE, "error", lines)
-    if about := own_load_note(report):
+    if about := counts_scope_note(report):
         warnings = [f"warning: {hazard.text}" for hazard in report.program_warnings]
         yield JUnitCase(SCOPE, "system-out", [about, *warnings])
     if (code := report.program_exit_code) is not None:

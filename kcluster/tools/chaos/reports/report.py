@@ -206,7 +206,7 @@ class LoadReport(msgspec.Struct, frozen=True):
     """The steps of a scenario that make its run incomplete, each with its error."""
 
     @property
-    def lacks_faults(self) -> bool:
+    def has_too_few_faults(self) -> bool:
         return (self.faults_struck or 0) < self.min_faults
 
 

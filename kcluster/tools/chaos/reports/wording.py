@@ -30,17 +30,21 @@ def fault_count_sentence(report: LoadReport) -> str:
         return ""
     faults = {0: "no fault was", 1: "1 fault was"}.get(count, f"{count:,} faults were")
     text = f"{faults} triggered while the {'program' if report.has_program else 'load'} ran"
-    if report.lacks_faults:
+    if report.has_too_few_faults:
         return f"{text}, but --min-faults is {report.min_faults:,}"
     return text if count else f"{text}, so this run says nothing about failures"
 
 
 def few_faults_warning(report: LoadReport) -> str:
     """Return a warning if no fault or too few were triggered, and otherwise ""."""
-    return fault_count_sentence(report) if report.faults_struck == 0 or report.lacks_faults else ""
+    return (
+        fault_count_sentence(report)
+        if report.faults_struck == 0 or report.has_too_few_faults
+        else ""
+    )
 
 
-def own_load_note(report: LoadReport) -> str:
+def counts_scope_note(report: LoadReport) -> str:
     """Return the note that the counts are about kcluster's load and not the user's program, or ""
     if no program ran."""
     return OWN_LOAD if report.has_program else ""
@@ -53,7 +57,7 @@ def as_json(report: LoadReport) -> dict[str, object]:
         "schema": report.schema,
         "faults_struck": report.faults_struck,
         "warning": few_faults_warning(report) or None,
-        "scope": own_load_note(report) or None,
+        "scope": counts_scope_note(report) or None,
         **msgspec.structs.asdict(report),
     }
 
@@ -98,7 +102,7 @@ def conclusion(report: LoadReport) -> str:
     return f"{unchecked}; the others lack no acknowledged record"
 
 
-def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
+def share_outcome_rows(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
     """Yield a name, a count and an explanation for each outcome of records in a share group."""
     yield "accepted", share.accepted, "a broker has confirmed it"
     yield "archived", share.archived, f"after {share.delivery_limit} deliveries"
@@ -148,7 +152,7 @@ def anomaly_details(name: str, anomaly: AnomalyReport, report: LoadReport) -> It
         yield from anomaly.examples
 
 
-def outages(report: LoadReport) -> list[tuple[str, OutageSummary]]:
+def writer_and_reader_outages(report: LoadReport) -> list[tuple[str, OutageSummary]]:
     """The times without service of the writers and of the readers, as far as they are known."""
     both = ("writers", report.writers_waited), ("readers", report.readers_waited)
     return [(who, outage) for who, outage in both if outage is not None]

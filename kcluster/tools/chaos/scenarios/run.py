@@ -25,11 +25,11 @@ from kcluster.cluster.spec import ClusterSpec
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.files.verify import verify_cluster
 from kcluster.observe.files.verify_target import load_verify_target
-from kcluster.processes.programs import ProgramRunner
 from kcluster.processes.supervisor.waiting import wall_ms
+from kcluster.processes.user_programs import ProgramRunner
 from kcluster.processes.worker import Interrupts
+from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
-from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
 from kcluster.tools.chaos.checkers.client_hazards import ProducerConnectionWatcher, find_hazards
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.reports import last_verdict
@@ -65,7 +65,7 @@ class StepRan(msgspec.Struct, frozen=True):
     """Why the command failed or does not count; "" otherwise."""
 
 
-class VerifyProgress(msgspec.Struct, frozen=True):
+class LogVerifyProgress(msgspec.Struct, frozen=True):
     """The files of the cluster are being checked, because the program has created topics."""
 
     partition: str
@@ -73,7 +73,7 @@ class VerifyProgress(msgspec.Struct, frozen=True):
     total_bytes: int
 
 
-Progress = ScenarioStarted | StepRan | VerifyProgress | str
+Progress = ScenarioStarted | StepRan | LogVerifyProgress | str
 """A progress report of `run_scenario`. A string is a note for the user."""
 
 
@@ -97,10 +97,10 @@ def run_scenario(
                 problem = "after the end of the run, so it does not count"
             on_progress(StepRan(at_ms, at_ms - load.meter.begun_ms, command, problem))
 
-        def is_writing() -> bool:
+        def has_first_ack() -> bool:
             return load.meter.acknowledged > 0
 
-        steps = StepRunner(scenario, cluster.name, TOPIC, options.seed, on_step, is_writing)
+        steps = StepRunner(scenario, cluster.name, TOPIC, options.seed, on_step, has_first_ack)
         stack.callback(steps.close)
         program = watch = None
         if options.program:  # It starts as late as it can.
@@ -117,20 +117,22 @@ def run_scenario(
         on_progress(ScenarioStarted(scenario.about))
         ends_s = time.monotonic() + duration_ms / 1000
 
-        def is_over() -> bool:
+        def should_end_run() -> bool:
             has_exited = program is not None and program.poll() is not None
             return has_exited or interrupted.is_set() or time.monotonic() >= ends_s
 
-        end.watch(is_over)
+        end.watch(should_end_run)
         steps.run(lambda: end.at_ms is not None)
         has_lasted = time.monotonic() >= ends_s
         code = None if program is None else programs.terminate(program)
-        steps.repair()
-        load.finish()
-        report = load.check_replicas(end.at_ms, has_program=program is not None)
+        steps.repair_cluster()
+        load.stop_and_drain()
+        report = load.check_and_report(end.at_ms, has_program=program is not None)
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
         if program is not None:
-            report = with_program_result(report, code, *_check_program_topics(cluster, on_progress))
+            report = with_program_result(
+                report, code, *_verify_program_topic_logs(cluster, on_progress)
+            )
             report = replace(report, program_warnings=find_hazards(cluster, watch))
         if problem := last_verdict.save_report(report, cluster.name, None):
             on_progress(problem)
@@ -150,13 +152,13 @@ def _open_cluster(
 ) -> Cluster:
     if options.cluster is not None:
         _, recorded = recorded_cluster(options.cluster)
-        require_same_release(recorded, parse_like_kafka(options.like_kafka))
+        require_same_release(recorded, parse_kafka_release(options.like_kafka))
         return Cluster.attach(options.cluster)
     description = ClusterSpec(
         name=f"chaos-{os.getpid()}", reader="run", warn=warn, brokers=options.brokers,
         config=scenario.config, like_kafka=options.like_kafka, has_users_of_file=False,
     )  # fmt: skip
-    return Cluster._from_spec(description.with_safe_defaults())
+    return Cluster._from_spec(description.with_min_isr_and_defaults())
 
 
 def _make_load_plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
@@ -188,14 +190,16 @@ class _RunEndWatcher:
         run was still going on. So a fault after the end never counts, even if the thread is
         delayed."""
 
-        def wait_for_end() -> None:
+        def wait_and_record_end_time() -> None:
             seen_ms, now_ms = 0, wall_ms()
             while not is_over():
                 time.sleep(WATCH_S)
                 seen_ms, now_ms = now_ms, wall_ms()
             self.at_ms = seen_ms
 
-        threading.Thread(target=wait_for_end, name="end of the run", daemon=True).start()
+        threading.Thread(
+            target=wait_and_record_end_time, name="end of the run", daemon=True
+        ).start()
 
 
 def _with_step_results(
@@ -235,7 +239,7 @@ def with_program_result(
     return replace(report, notes=[*notes, describe_exit(code)], program_exit_code=code)
 
 
-def _check_program_topics(
+def _verify_program_topic_logs(
     cluster: Cluster, on_progress: Callable[[Progress], None]
 ) -> tuple[list[str], list[str]]:
     """Return the topics of the program, and where their replicas are damaged or differ."""
@@ -244,7 +248,7 @@ def _check_program_topics(
     if not topics:
         return [], []
     target = load_verify_target(cluster.name)
-    checked = verify_cluster(target, lambda *figures: on_progress(VerifyProgress(*figures)))
+    checked = verify_cluster(target, lambda *figures: on_progress(LogVerifyProgress(*figures)))
     return sorted(topics), [
         f"{damage.topic}-{damage.partition} on broker {damage.broker}: {damage.what}"
         for damage in checked.damage

@@ -86,7 +86,7 @@ class ScenarioStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The step runs when this state is reached: see `is_condition_met` and `LOAD_IS_WRITING`."""
 
     @property
-    def waits_for_load(self) -> bool:
+    def waits_for_first_ack(self) -> bool:
         return self.when.lower().split() == LOAD_IS_WRITING.split()
 
     @property
@@ -168,7 +168,7 @@ def _validate_step(step: ScenarioStep, title: str) -> None:
         raise ValueError(f"{title} needs one of {', '.join(_TIMES)}, or every with at or when")
     for duration in filter(None, (step.at, step.every, step.after)):
         pick_duration_ms(duration, Random(0))
-    if step.when and not step.waits_for_load:
+    if step.when and not step.waits_for_first_ack:
         _parse_condition(step.when)
     for command in step.commands:
         if not shlex.split(command):

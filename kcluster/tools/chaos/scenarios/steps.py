@@ -67,7 +67,7 @@ def find_command_error(scenario: Scenario) -> UsageError | None:
     """Return the error for the first command of a scenario that the command line would refuse."""
     texts = dict.fromkeys(text for step in scenario.steps for text in step.commands)
     commands = msgspec.json.encode([split_with_dummy_placeholders(text) for text in texts])
-    checker, env = python_command("kcluster.cli.step", "--check"), child_environment()
+    checker, env = python_command("kcluster.cli.scenario_step", "--check"), child_environment()
     done = subprocess.run(checker, env=env, input=commands, capture_output=True, check=False)
     return _step_error(done.stdout, done.returncode)
 
@@ -147,7 +147,7 @@ class StepRunner:
             return False
         if due.at_s is not None:
             return now_s >= due.at_s
-        if due.step.waits_for_load:
+        if due.step.waits_for_first_ack:
             return self._is_writing()
         condition = due.step.when
         return bool(condition) and is_condition_met(condition, self._cluster_state(), self._topic)
@@ -165,7 +165,7 @@ class StepRunner:
             self._due[place] = PendingStep(due.step, float("inf"), has_run=due.has_run)
 
     def _cluster_state(self) -> ClusterSnapshot:
-        return request_snapshot(self._connections.control, self._connections.servers)
+        return request_snapshot(self._connections.control, self._connections.bus_client)
 
     def _run_step_command(self, text: str, is_over: Callable[[], bool]) -> set[int]:
         """Run one command of a step. Returns the brokers that have exited meanwhile without the
@@ -223,7 +223,7 @@ class StepRunner:
                 problems.append(f"when {when}: there is no {missing}")
         return problems
 
-    def repair(self) -> None:
+    def repair_cluster(self) -> None:
         """End all faults, and start all processes that are down."""
         try:
             repair(self._connections)
@@ -233,7 +233,7 @@ class StepRunner:
     def _run_command(self, words: list[str], is_over: Callable[[], bool]) -> UsageError | None:
         """Run a command of kcluster, and return its error."""
         process = subprocess.Popen(
-            python_command("kcluster.cli.step", *words),
+            python_command("kcluster.cli.scenario_step", *words),
             env={**child_environment(), "KCLUSTER_CLUSTER": self._cluster},
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
         )  # fmt: skip

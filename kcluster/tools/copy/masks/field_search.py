@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from kcluster.registry.formats import json_text
-from kcluster.registry.formats.avro_values import UnionBranch
+from kcluster.registry.formats.avro_values import TaggedUnionValue
 from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, normalize_name
 
 ENVELOPES: Final = {
@@ -50,7 +50,7 @@ class MatchKind(enum.IntEnum):
     ELSEWHERE = 2
 
 
-class FieldSearch(NamedTuple):
+class RulePathSearch(NamedTuple):
     """The state of following a masking rule's path into a record."""
 
     rule: MaskRule
@@ -62,29 +62,29 @@ class FieldSearch(NamedTuple):
 
 
 def searches_by_field(
-    searches: list[FieldSearch], fields: Mapping[str, Any]
-) -> dict[str, list[FieldSearch]]:
+    searches: list[RulePathSearch], fields: Mapping[str, Any]
+) -> dict[str, list[RulePathSearch]]:
     """Return for each field of an object the masking rules that still have to be followed into it,
     as searches."""
     inner = {name: searches_for_field(searches, name, fields) for name in fields}
     for search in searches:
         if search.rule.keeps_value:
             continue
-        is_lost = not _finds_field(search, fields) and _may_contain_field(search, fields)
+        is_lost = not _has_rule_field(search, fields) and _may_contain_field(search, fields)
         for name in fields if is_lost else fields.keys() & ENVELOPES:
-            below = _search_elsewhere(search, name)
+            below = _descend_off_rule_path(search, name)
             # Connect's schema has no data, and a search that has entered a field looks on in it.
             is_open = is_lost and not (name == "schema" and "payload" in fields)
             is_open = is_open and not _step_into_field(search, name, fields)
             # An envelope of the user's own may have an `id`, as its payload has.
-            if is_open or (name in ENVELOPES and _finds_field(below, fields[name])):
+            if is_open or (name in ENVELOPES and _has_rule_field(below, fields[name])):
                 inner[name] = list(dict.fromkeys([*inner[name], below]))
     return inner
 
 
 def searches_for_field(
-    searches: Iterable[FieldSearch], name: str, fields: Mapping[str, Any]
-) -> list[FieldSearch]:
+    searches: Iterable[RulePathSearch], name: str, fields: Mapping[str, Any]
+) -> list[RulePathSearch]:
     """Advance the searches of the masking rules into the field `name`, which is one of `fields`,
     and return those that match it."""
     steps = [step for search in searches for step in _step_into_field(search, name, fields)]
@@ -93,7 +93,7 @@ def searches_for_field(
     ]
 
 
-def winning_search(matches: list[FieldSearch]) -> FieldSearch:
+def winning_search(matches: list[RulePathSearch]) -> RulePathSearch:
     """Choose which masking rule applies when the paths of several end at the same field. The last
     rule that matches as written wins, unless it is a `keep` rule that matches only through `*`."""
     written = [search for search in matches if search.way is MatchKind.AS_WRITTEN]
@@ -109,7 +109,7 @@ def looks_like_json(value: object) -> bool:
     return isinstance(value, str) and re.match(r'[\s["\\]*{', value) is not None
 
 
-def text_has_field(search: FieldSearch, text: str) -> bool:
+def text_has_field(search: RulePathSearch, text: str) -> bool:
     """Whether a string seems to contain the field that a masking rule names, for example as
     `Customer(email=...)`, in XML or in base64."""
     if text.startswith(("eyJ", "W3si")):  # JSON that begins with {" or [{" in base64
@@ -125,30 +125,32 @@ def text_has_field(search: FieldSearch, text: str) -> bool:
 
 
 def _step_into_field(
-    search: FieldSearch, name: str, fields: Mapping[str, Any]
-) -> list[FieldSearch]:
+    search: RulePathSearch, name: str, fields: Mapping[str, Any]
+) -> list[RulePathSearch]:
     rule, rest, way, _ = search
     spelled = normalize_name(name)
-    steps = [FieldSearch(rule, rest[1:], way, rest[0] != "*")] if rest[0] in ("*", spelled) else []
+    steps = (
+        [RulePathSearch(rule, rest[1:], way, rest[0] != "*")] if rest[0] in ("*", spelled) else []
+    )
     is_flat = "." in rest[0] or not spelled.isalnum()
     if rule.keeps_value or not (is_flat or name in ENVELOPES or name == "value"):
         return steps
     way = max(way, MatchKind.EQUIVALENT)
     wanted, given = _split_flat_names(rest), _split_flat_names([spelled])
     if is_flat and given and all(x in ("*", y) for x, y in zip(wanted, given, strict=False)):
-        steps.append(FieldSearch(rule, wanted[len(given) :], way, is_named=False))
+        steps.append(RulePathSearch(rule, wanted[len(given) :], way, is_named=False))
     if name in ENVELOPES and ENVELOPES[name] in fields:
-        steps.append(FieldSearch(rule, rest, way, is_named=False))
+        steps.append(RulePathSearch(rule, rest, way, is_named=False))
         if any(name in row and rest[0] in map(normalize_name, row) for row in _STATES):
-            steps.append(FieldSearch(rule, rest[1:], way, is_named=False))
+            steps.append(RulePathSearch(rule, rest[1:], way, is_named=False))
     # A map can be a list of its entries, as in [{"name": "email", "value": ...}].
     label = fields.get("name", fields.get("key")) if name == "value" else None
     if isinstance(label, str) and normalize_name(label) == rest[0]:
-        steps.append(FieldSearch(rule, rest[1:], way))
+        steps.append(RulePathSearch(rule, rest[1:], way))
     return steps
 
 
-def _may_contain_field(search: FieldSearch, fields: Mapping[str, Any]) -> bool:
+def _may_contain_field(search: RulePathSearch, fields: Mapping[str, Any]) -> bool:
     """Whether the object's text has the rule's names, or has escapes or base64 that could hide
     them. This quick test spares most records a full search for an optional field."""
     text = normalize_name(str(fields))
@@ -156,7 +158,7 @@ def _may_contain_field(search: FieldSearch, fields: Mapping[str, Any]) -> bool:
     return is_shown or any(sign in text for sign in ("\\u", "eyj", "w3si"))
 
 
-def _search_elsewhere(search: FieldSearch, name: str) -> FieldSearch:
+def _descend_off_rule_path(search: RulePathSearch, name: str) -> RulePathSearch:
     """Continue a search inside a field that the rule does not name. A flattened name such as
     `customer.email` can match part of the rule's path."""
     rest, given = _split_flat_names(search.rest), _split_flat_names([normalize_name(name)])
@@ -164,27 +166,27 @@ def _search_elsewhere(search: FieldSearch, name: str) -> FieldSearch:
         rest = ()
     for part in given if len(given) > 1 else ():
         rest = rest[1:] if rest[:1] == (part,) else rest
-    return FieldSearch(search.rule, rest, MatchKind.ELSEWHERE, is_named=False)
+    return RulePathSearch(search.rule, rest, MatchKind.ELSEWHERE, is_named=False)
 
 
-def _finds_field(search: FieldSearch, value: Any) -> bool:
+def _has_rule_field(search: RulePathSearch, value: Any) -> bool:
     """Whether `value` has the field of a masking rule at the rule's path or an equivalent one.
     Matches of the kind ELSEWHERE do not count."""
     if not search.rest:
         return True
-    if isinstance(value, list | UnionBranch):
-        items = value.values() if isinstance(value, UnionBranch) else value
-        return any(_finds_field(search, item) for item in items)
+    if isinstance(value, list | TaggedUnionValue):
+        items = value.values() if isinstance(value, TaggedUnionValue) else value
+        return any(_has_rule_field(search, item) for item in items)
     if isinstance(value, dict):
         steps = ((step, name) for name in value for step in _step_into_field(search, name, value))
-        return any(_finds_field(step, value[name]) for step, name in steps)
+        return any(_has_rule_field(step, value[name]) for step, name in steps)
     with contextlib.suppress(ValueError):
-        return looks_like_json(value) and _finds_field(search, json_text.read(value))
+        return looks_like_json(value) and _has_rule_field(search, json_text.read(value))
     return False
 
 
 def _is_overridden_by_exact_rule(
-    search: FieldSearch, searches: list[FieldSearch], name: str, fields: Mapping[str, Any]
+    search: RulePathSearch, searches: list[RulePathSearch], name: str, fields: Mapping[str, Any]
 ) -> bool:
     """Whether a rule must not apply to the field `name`, because another rule spells that name
     exactly: a rule for `id` also matches `_id`, unless `_id` has its own. In case of doubt, the

@@ -6,10 +6,10 @@ from decimal import Decimal
 from typing import Any
 
 from kcluster.registry.formats import json_text
-from kcluster.registry.formats.avro_values import UnionBranch
+from kcluster.registry.formats.avro_values import TaggedUnionValue
 from kcluster.tools.copy.masks.field_search import (
-    FieldSearch,
     MatchKind,
+    RulePathSearch,
     looks_like_json,
     searches_by_field,
     searches_for_field,
@@ -48,7 +48,7 @@ class FieldMasker:
         self.schema_ids: dict[str, int | str] = {}
         """The ids of the schemas with which the key and the value were decoded."""
 
-    def match_rule(self, searches: list[FieldSearch], place: FieldPath) -> FieldSearch | None:
+    def match_rule(self, searches: list[RulePathSearch], place: FieldPath) -> RulePathSearch | None:
         """Return the search of the masking rule that applies to the field at `place`, or None if no
         rule's path ends there. Also record which rules have matched."""
         if not (arrived := [search for search in searches if not search.rest]):
@@ -69,7 +69,7 @@ class FieldMasker:
     def mask_value(
         self,
         value: Any,
-        searches: list[FieldSearch],
+        searches: list[RulePathSearch],
         place: FieldPath,
         outer: MaskRule | None = None,
     ) -> Any:
@@ -90,7 +90,7 @@ class FieldMasker:
             return None
         if isinstance(value, list):
             return [self.mask_value(item, searches, place, rule) for item in value]
-        if isinstance(value, UnionBranch):
+        if isinstance(value, TaggedUnionValue):
             return {
                 name: self.mask_value(item, searches, place, rule) for name, item in value.items()
             }
@@ -98,7 +98,7 @@ class FieldMasker:
             return self._mask_object(value, searches, place, rule)
         if rule and masks:
             return value if value is None else self.mask_scalar(value, rule)
-        return self._mask_unmatched(value, searches, place, rule)
+        return self._mask_embedded_or_keep(value, searches, place, rule)
 
     def mask_scalar(self, value: Any, rule: MaskRule) -> Any:
         """Return what replaces a single value. Raises MaskingError."""
@@ -125,7 +125,7 @@ class FieldMasker:
     def _mask_object(
         self,
         fields: dict[str, Any],
-        searches: list[FieldSearch],
+        searches: list[RulePathSearch],
         place: FieldPath,
         rule: MaskRule | None,
     ) -> dict[str, Any]:
@@ -143,8 +143,8 @@ class FieldMasker:
             for name, below in searches_by_field(searches, fields).items()
         }
 
-    def _mask_unmatched(
-        self, value: Any, searches: list[FieldSearch], place: FieldPath, keep: MaskRule | None
+    def _mask_embedded_or_keep(
+        self, value: Any, searches: list[RulePathSearch], place: FieldPath, keep: MaskRule | None
     ) -> Any:
         """Handle a single value that no rule masks. JSON inside a string is masked too. Raises
         MaskingError if the value may hide a rule's field in another form."""

@@ -33,8 +33,8 @@ from kcluster.tools.copy.masks.rules import (
 from kcluster.tools.copy.masks.schema_versions import (
     VersionFields,
     find_renamed_fields,
-    subjects_of,
-    versions_of,
+    read_version_fields,
+    subjects_with_schema,
 )
 from kcluster.tools.copy.masks.similar_names import nearest_field, nearest_topic
 from kcluster.wire.records.batches import Record
@@ -141,7 +141,7 @@ class TopicMasker:
 
     # --- the plan
 
-    def try_record(self, name: str, record: Record) -> None:
+    def dry_run_on_record(self, name: str, record: Record) -> None:
         """Apply the topic's masking rules to a sampled record as a dry run, to collect warnings and
         learn which rules match."""
         topic = self._topic_state(name)
@@ -152,13 +152,13 @@ class TopicMasker:
             if not topic.doubts:
                 text = f"{error.what}, so a copy stops there: {error.why}"
                 topic.doubts[MaskWarning(name, text, error.hint)] = None
-        self._record_matches(topic, masker, is_sample=True)
+        self._track_rule_matches(topic, masker, is_sample=True)
         for value, rule in masker.replaced.items():
             if rule.kind == "digits" and re.fullmatch(r"[^@\s]*\d[^@\s]*@\S+", value):
                 text = f"{rule} keeps the letters of email addresses in the sample"
                 topic.doubts[MaskWarning(name, text, '"email" or "text" in its place')] = None
 
-    def lookalike_warning(self, name: str) -> str:
+    def unmasked_duplicates_warning(self, name: str) -> str:
         """Return a sentence about unmasked fields of a topic that may repeat masked data, or "" if
         it has none. It is not a `MaskWarning`, because most records have an `id` or a `name` in
         several places."""
@@ -167,20 +167,20 @@ class TopicMasker:
 
     def check_rules(self, names: Collection[str]) -> list[MaskWarning]:
         """Return the warnings about the rules of these topics, based on their schemas and on the
-        records given to `try_record`."""
+        records given to `dry_run_on_record`."""
         topics = [self._topic_state(name) for name in names]
         for topic, part in itertools.product(topics, ("key", "value")):
             if not any(tried == part for tried, _ in topic.schema_ids):
-                self._try_schemas(topic, part, None)
-        return self.recheck_rules(names)
+                self._dry_run_on_schemas(topic, part, None)
+        return self.current_rule_warnings(names)
 
-    def recheck_rules(self, names: Collection[str]) -> list[MaskWarning]:
+    def current_rule_warnings(self, names: Collection[str]) -> list[MaskWarning]:
         """Return the warnings about the rules again, after further records. This sends no request
         to the registry."""
         topics = map(self._topic_state, names)
         return [warning for topic in topics for warning in self._check_topic_rules(topic)]
 
-    def check_unused_tables(
+    def unused_rule_table_warnings(
         self, in_source: Collection[str], copied: Collection[str]
     ) -> Iterator[MaskWarning]:
         """Yield a warning for each table of the rule file that matches no topic of this copy."""
@@ -249,7 +249,7 @@ class TopicMasker:
         unproven = [rule for rule in topic.uses if not (rule.keeps_value or rule in self._found)]
         masker = RecordMasker(self._pseudonyms, self._values, lists_fields=bool(unproven))
         masked = masker.mask_record(record, list(topic.uses), topic.name)
-        self._record_matches(topic, masker, is_sample=False)
+        self._track_rule_matches(topic, masker, is_sample=False)
         what = f"the record at offset {record.offset} of {topic.name} cannot be masked"
         for doubt in topic.doubts if masker.schema_ids else ():
             if doubt.is_mistake:
@@ -263,7 +263,7 @@ class TopicMasker:
                 use.instead.add(new)
         return masked
 
-    def _record_matches(
+    def _track_rule_matches(
         self, topic: _TopicMaskState, masker: FieldMasker, *, is_sample: bool
     ) -> None:
         topic.is_tried = True
@@ -275,14 +275,14 @@ class TopicMasker:
             if is_sample and rule not in masker.found and rule not in masker.elsewhere:
                 use.instead.add(masker.clear)
         if is_sample:
-            topic.twins.add(_lookalike_fields(masker))
+            topic.twins.add(_unmasked_duplicate_fields(masker))
         for part, id in masker.schema_ids.items():
             if (part, id) not in topic.schema_ids:
-                self._try_schemas(topic, part, id)
+                self._dry_run_on_schemas(topic, part, id)
 
     # --- schemas
 
-    def _try_schemas(self, topic: _TopicMaskState, part: str, id: int | str | None) -> None:
+    def _dry_run_on_schemas(self, topic: _TopicMaskState, part: str, id: int | str | None) -> None:
         """Apply the masking rules to the fields of each schema version, to find rules that match
         nothing and fields that were renamed. This uses the subjects that have the schema `id`, or
         else the topic's own subject."""
@@ -290,35 +290,37 @@ class TopicMasker:
         if self._registry is None or not any(search.rest for search in searches):
             return
         try:
-            for subject in subjects_of(self._registry, own, id):
-                versions = versions_of(self._registry, subject, part)
-                self._try_versions(topic, part, versions)
+            for subject in subjects_with_schema(self._registry, own, id):
+                versions = read_version_fields(self._registry, subject, part)
+                self._dry_run_on_schema_versions(topic, part, versions)
         except (RegistryRefused, InvalidSchema) as error:
             if isinstance(error, RegistryRefused) and error.status not in (401, 403):
                 raise
-            topic.doubts[_unread_schema_warning(topic.name, "its schemas", str(error))] = None
+            topic.doubts[_unreadable_schema_warning(topic.name, "its schemas", str(error))] = None
         if id is not None:
             topic.schema_ids.add((part, id))
 
-    def _try_versions(
+    def _dry_run_on_schema_versions(
         self, topic: _TopicMaskState, part: str, versions: Iterator[VersionFields]
     ) -> None:
         tried, searches = [], initial_searches(part, list(topic.uses))
         for version in versions:
             topic.schema_ids.add((part, version.id))
             if version.flaw:
-                topic.doubts[_unread_schema_warning(topic.name, version.name, version.flaw)] = None
+                topic.doubts[_unreadable_schema_warning(topic.name, version.name, version.flaw)] = (
+                    None
+                )
                 continue
             masker = FieldMasker(self._pseudonyms, lists_fields=True)
-            masker.mask_value(version.example_value((part,)), searches, (part,))
-            self._record_matches(topic, masker, is_sample=True)
+            masker.mask_value(version.skeleton_value((part,)), searches, (part,))
+            self._track_rule_matches(topic, masker, is_sample=True)
             tried.append((version, masker))
         for rule, text, new in find_renamed_fields(tried):
             warning = MaskWarning(topic.name, text, _suggest_rule(new, rule), is_mistake=True)
             topic.doubts[warning] = None
 
 
-def _lookalike_fields(masker: FieldMasker) -> list[FieldPath]:
+def _unmasked_duplicate_fields(masker: FieldMasker) -> list[FieldPath]:
     names = {rule.path[-1] for rule in masker.masked.values()}
     values = {text for text in masker.replaced if len(text) >= TWIN_LENGTH_MIN}
     same_value = [path for path, text in masker.clear_texts if text in values]
@@ -326,7 +328,7 @@ def _lookalike_fields(masker: FieldMasker) -> list[FieldPath]:
     return same_value + same_name
 
 
-def _unread_schema_warning(topic: str, what: str, why: str) -> MaskWarning:
+def _unreadable_schema_warning(topic: str, what: str, why: str) -> MaskWarning:
     return MaskWarning(topic, printable(f"a renamed field would not be noticed in {what}: {why}"))
 
 

@@ -44,7 +44,7 @@ def read_secret() -> tuple[bytes, str]:
     if text is None:
         file = data_home() / ".mask-secret"
         if not file.exists():
-            _make_secret(file)
+            _create_secret_file(file)
         place, text = str(file), read_password_file(file)
     if len(text := text.strip()) < SECRET_LENGTH_MIN:
         why = f"it has {len(text)} characters, and needs at least {SECRET_LENGTH_MIN}"
@@ -52,7 +52,7 @@ def read_secret() -> tuple[bytes, str]:
     return text.encode(errors="surrogateescape"), place
 
 
-def _make_secret(file: Path) -> None:
+def _create_secret_file(file: Path) -> None:
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.NamedTemporaryFile("w", dir=file.parent) as draft:  # Its mode is 0600.

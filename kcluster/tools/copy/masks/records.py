@@ -20,8 +20,8 @@ from kcluster.registry.values import (
     ValueDecoder,
 )
 from kcluster.tools.copy.masks.field_search import (
-    FieldSearch,
     MatchKind,
+    RulePathSearch,
     looks_like_json,
     searches_for_field,
 )
@@ -31,10 +31,10 @@ from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule
 from kcluster.wire.records.batches import Header, Record
 
 
-def initial_searches(part: str, rules: Sequence[MaskRule]) -> list[FieldSearch]:
+def initial_searches(part: str, rules: Sequence[MaskRule]) -> list[RulePathSearch]:
     """Return a field search for each rule that is about this part of a record: key, value or
     header."""
-    return [FieldSearch(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
+    return [RulePathSearch(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
 
 
 class RecordMasker(FieldMasker):
@@ -50,7 +50,7 @@ class RecordMasker(FieldMasker):
         """Return the masked record. Raises UsageError, which names its offset."""
 
         def mask_or_raise(
-            content: bytes | None, searches: list[FieldSearch], *place: str
+            content: bytes | None, searches: list[RulePathSearch], *place: str
         ) -> bytes | None:
             try:
                 return self._mask_part(content, searches, place, record.headers)
@@ -77,7 +77,7 @@ class RecordMasker(FieldMasker):
     def _mask_part(
         self,
         content: bytes | None,
-        searches: list[FieldSearch],
+        searches: list[RulePathSearch],
         place: FieldPath,
         headers: Sequence[Header],
     ) -> bytes | None:
@@ -136,16 +136,16 @@ class RecordMasker(FieldMasker):
         raise MaskingError("it seems to name a schema, and the source has no registry", hint)
 
     def _mask_and_encode(
-        self, decoded: DecodedValue, searches: list[FieldSearch], place: FieldPath
+        self, decoded: DecodedValue, searches: list[RulePathSearch], place: FieldPath
     ) -> bytes:
         try:
-            return decoded.with_value(self.mask_value(decoded.value, searches, place))
+            return decoded.encode_replacement(self.mask_value(decoded.value, searches, place))
         except InvalidValue:
             pass  # Its message quotes the record, so the cause is found by trying each rule.
         hint = "another kind for this field, such as digits, date, null, keep or constant:VALUE"
         for tried in ([], *([search] for search in searches)):
             try:
-                decoded.with_value(self.mask_value(decoded.value, tried, place))
+                decoded.encode_replacement(self.mask_value(decoded.value, tried, place))
             except InvalidValue:
                 if not tried:
                     raise MaskingError(f"it does not fit schema {decoded.id}") from None

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.admin import Operation, OperationError
 from kcluster.client_core.concurrent import Semaphore, run_concurrently
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.client_core.partition_requests import EARLIEST, LATEST
@@ -33,7 +33,7 @@ def sample_records(
     these out. The copy itself reports a partition that cannot be read."""
 
     def offset_range(tp: TopicPartition) -> Operation[range]:
-        with contextlib.suppress(OperationStopped):
+        with contextlib.suppress(OperationError):
             start = (yield source.submit(LIST, tp, EARLIEST)).offset
             return range(start, (yield source.submit(LIST_COMMITTED, tp, LATEST)).offset)
         return range(0)
@@ -41,7 +41,7 @@ def sample_records(
     def read_range(tp: TopicPartition, wanted: range) -> Operation[None]:
         reader = RangeReader(source, tp, wanted.start, wanted.stop)
         reader.fetches_left = FETCHES_MAX
-        with contextlib.suppress(OperationStopped):
+        with contextlib.suppress(OperationError):
             while part := (yield from reader.next_records()):
                 for record in part:
                     on_record(task.name, record)

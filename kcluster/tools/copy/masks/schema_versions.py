@@ -33,10 +33,10 @@ class VersionFields:
                 inner = itertools.islice(field.inside(), max(FIELDS_MAX - len(queue), 0))
                 queue += [((*place, field.name), child) for child in inner]
 
-    def example_value(self, place: FieldPath) -> dict[str, Any] | None:
+    def skeleton_value(self, place: FieldPath) -> dict[str, Any] | None:
         """Return a value that has all fields below `place`. The innermost ones are null."""
         names = dict.fromkeys(field.name for field in self._inside.get(place, ()))
-        return {name: self.example_value((*place, name)) for name in names} or None
+        return {name: self.skeleton_value((*place, name)) for name in names} or None
 
     def corresponding_paths(self, other: VersionFields, path: FieldPath) -> Iterator[FieldPath]:
         """Yield the paths that the field at `path` of this version may have in the adjacent version
@@ -63,7 +63,7 @@ def find_renamed_fields(versions: list[MaskedVersion]) -> Iterator[tuple[MaskRul
     """Find the fields that are masked in one schema version, and stay unmasked under another name
     in another version. Yield the rule, a warning, and the path that lacks a rule."""
     reported = set()
-    renames = [*_renames_by_identity(versions), *_renames_by_name(versions)]
+    renames = [*_renames_by_identity(versions), *_renames_by_similar_name(versions)]
     for rule, one, path, other, new in renames:
         if not any(new[:end] in reported for end in range(len(new) + 1)):
             reported.add(new)
@@ -85,7 +85,7 @@ def _renames_by_identity(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
                     yield rule, one, path, other, new
 
 
-def _renames_by_name(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
+def _renames_by_similar_name(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
     """Yield the unmasked fields whose names resemble a masked one, in the schema versions that lack
     that field. A field is often renamed in two steps, so that a version between has both names."""
     paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
@@ -99,15 +99,19 @@ def _renames_by_name(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
                     yield rule, one, path, other, new
 
 
-def subjects_of(registry: RegistryClient, own: str, id: int | str | None) -> list[str]:
-    """The subjects that have the schema with this id, or `own` if that is one of them."""
+def subjects_with_schema(
+    registry: RegistryClient, topic_subject: str, id: int | str | None
+) -> list[str]:
+    """The subjects that have the schema with this id, or `topic_subject` if that is one of them."""
     if not isinstance(id, int):
-        return [own]
+        return [topic_subject]
     names = registry.request_or_none(list[str], "GET", f"/schemas/ids/{id}/subjects?deleted=true")
-    return [own] if not names or own in names else names
+    return [topic_subject] if not names or topic_subject in names else names
 
 
-def versions_of(registry: RegistryClient, subject: str, part: str) -> Iterator[VersionFields]:
+def read_version_fields(
+    registry: RegistryClient, subject: str, part: str
+) -> Iterator[VersionFields]:
     """Yield all versions of a subject in order, including soft-deleted ones, which records can
     still use."""
     path = f"{subject_path(subject)}/versions?deleted=true"

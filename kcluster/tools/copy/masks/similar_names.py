@@ -46,14 +46,14 @@ def nearest_topic(table: str, topics: Iterable[str]) -> str | None:
     pattern = table.lower().strip()
     name = normalize_name(pattern).replace("*", "").replace(".", "")
 
-    def likeness(topic: str) -> float:
+    def topic_similarity(topic: str) -> float:
         if fnmatchcase(topic.lower(), pattern):
             return 1
         other = normalize_name(topic).replace(".", "")
         start = other[: len(name)] if pattern.endswith("*") else other
         return max(_name_similarity(name, variant, counts_parts=True) for variant in (other, start))
 
-    return max(filter(likeness, topics), key=likeness, default=None)
+    return max(filter(topic_similarity, topics), key=topic_similarity, default=None)
 
 
 def _name_similarity(one: str, other: str, *, counts_parts: bool) -> float:

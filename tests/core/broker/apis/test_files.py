@@ -12,7 +12,7 @@ from kcluster.core.broker import apis
 from kcluster.core.controller import apis as controller_apis
 from kcluster.wire.apis import APIS, Api
 
-MODULES = {api.module for api in APIS.values()}
+MODULES = {api.module_name for api in APIS.values()}
 
 
 def _files(package: str | None) -> set[str]:
@@ -36,7 +36,7 @@ def test_every_file_of_the_controller_belongs_to_a_forwarded_api() -> None:
 
 @pytest.mark.parametrize("api", APIS.values(), ids=lambda api: api.name)
 def test_the_docstring_of_an_api_has_its_key_and_its_versions(api: Api) -> None:
-    text = importlib.import_module(f"{apis.__name__}.{api.module}").__doc__ or ""
+    text = importlib.import_module(f"{apis.__name__}.{api.module_name}").__doc__ or ""
     assert text.startswith(f"{api.name} (key {api.key}): ")
     low, high = api.versions
     versions = f"Version {low}" if low == high else f"Versions {low}-{high}"

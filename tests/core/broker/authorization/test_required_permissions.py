@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.broker.authorization.required_permissions import NEEDS, Need
+from kcluster.core.broker.authorization.required_permissions import NEEDS, AclCheck
 from kcluster.wire.acl import OPERATIONS
 from kcluster.wire.apis import APIS, Api
 from kcluster.wire.codec.fields import Struct, fields_of
@@ -20,12 +20,12 @@ def test_every_api_declares_its_permissions() -> None:
 def test_the_fields_exist(api: Api) -> None:
     needs = NEEDS[api.name]
     for need in needs.asked:
-        check(need, api.request)
+        check(need, api.request_class)
     for need in needs.shown:
-        check(need, api.response)
+        check(need, api.response_class)
 
 
-def check(need: Need, message: type[Struct]) -> None:
+def check(need: AclCheck, message: type[Struct]) -> None:
     assert need.operation in OPERATIONS[need.resource]
     assert not need.without or need.without in message.__struct_fields__
     within = message

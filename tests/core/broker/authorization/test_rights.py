@@ -122,7 +122,7 @@ def test_without_permissions_every_version_is_refused(
     if not NEEDS[api.name].asked:
         pytest.skip("the API needs no ACL")
     for version in range(api.versions.low, api.versions.high + 1):
-        request = decode(api.request, encode(example(api.request), version), version)
+        request = decode(api.request_class, encode(example(api.request_class), version), version)
         if isinstance(request, ProduceRequest):
             request.acks = 1
         if api.name in ("ShareFetch", "ShareAcknowledge"):
@@ -150,7 +150,7 @@ def test_a_super_user_and_the_owner_are_not_refused(stage: Stage, broker: Member
     assert authorization is not None
     allow(stage, *(acl(Operation.ALL, "*", kind, Permission.DENY) for kind in OPERATIONS))
     version = api.versions.high
-    request = decode(api.request, encode(example(api.request), version), version)
+    request = decode(api.request_class, encode(example(api.request_class), version), version)
     broker.core.connections.get_or_create(1).user = "admin"
     broker.asks(request, version)
     for response in broker.answers():
@@ -416,7 +416,7 @@ def forwarded(stage: Stage, broker: Member, request: Message, version: int) -> A
     [message] = broker.heard(bus.Forward)
     assert message.api_key == request.KEY
     [payload] = [payload for payload in stage.payloads if payload]
-    return decode(APIS[request.KEY].request, payload[0], version)
+    return decode(APIS[request.KEY].request_class, payload[0], version)
 
 
 def test_the_controller_gets_only_what_is_allowed(stage: Stage, broker: Member) -> None:

@@ -120,12 +120,12 @@ def test_a_changed_limit_keeps_what_was_taken() -> None:
     before = quotas.meter_for("app")
     assert before is not None
     assert before.produce is not None
-    assert before.produce.record(50_000, 0) == 0
+    assert before.produce.record_and_throttle_ms(50_000, 0) == 0
     quotas.configure({entity_of(client_id="app"): {PRODUCER_BYTE_RATE: 1e3}})
     after = quotas.meter_for("app")
     assert after is not None
     assert after.produce is not None
-    assert after.produce.record(0, 0) == 40_000
+    assert after.produce.record_and_throttle_ms(0, 0) == 40_000
 
 
 def test_no_more_clients_are_kept_than_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:

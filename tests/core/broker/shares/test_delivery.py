@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.metadata import records as r
-from kcluster.core.traces import RecordsReturned, ReturnCause
+from kcluster.core.traces import RecordsReturned, ShareReleaseCause
 from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
@@ -133,7 +133,7 @@ def test_later_attempts_have_fewer_records_and_the_last_one_archives() -> None:
     assert queue.stored()[0] == 2
     last_trace = queue.stage[1].traced(RecordsReturned)[-1]
     assert last_trace == RecordsReturned(
-        "orders", 0, "g", 1, 1, 5, 5, "test …a", ReturnCause.RELEASED, is_archived=True
+        "orders", 0, "g", 1, 1, 5, 5, "test …a", ShareReleaseCause.RELEASED, is_archived=True
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.core.broker.bus_requests import RESPONSE_MS
+from kcluster.core.broker.inter_broker_client import RESPONSE_MS
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import SHARE_FETCH

@@ -13,7 +13,7 @@ from kcluster.basics.model import TopicId
 from kcluster.config.startup_settings import parse_settings
 from kcluster.core.coordinators.groups.share.assignor import assign_partitions
 from kcluster.core.metadata import records as r
-from kcluster.core.traces import MemberChange, ShareGroupChanged
+from kcluster.core.traces import MemberChangeKind, ShareGroupChanged
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus.share_commands import ShareKey
 from kcluster.wire.messages import alter_share_group_offsets as alter
@@ -90,7 +90,7 @@ def test_a_new_member_gets_its_partitions_at_once_and_a_silent_one_is_removed() 
     queue.ask(beat("a", epoch + 1), 1)
     queue.stage.wait(20_000)
     assert partitions(queue.ask(beat("a", epoch + 1), 1)) == [0, 1]
-    assert queue.stage[1].traced(ShareGroupChanged)[-1].change == MemberChange.SESSION_EXPIRED
+    assert queue.stage[1].traced(ShareGroupChanged)[-1].change == MemberChangeKind.SESSION_EXPIRED
     assert queue.ask(beat("b", epoch + 1), 1).error_code == ErrorCode.UNKNOWN_MEMBER_ID
     for wrong in (epoch, epoch + 3):
         assert queue.ask(beat("a", wrong), 1).error_code == ErrorCode.FENCED_MEMBER_EPOCH

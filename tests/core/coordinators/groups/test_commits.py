@@ -268,7 +268,7 @@ def test_a_group_whose_last_offset_is_deleted_is_there_until_it_expires() -> Non
     group >> Commit(offset=5) << Ok("")
     group >> Delete([PLACE]) << Ok("")
     assert group.shard.find_classic("g") is not None
-    group.shard.expire(group.turn)
+    group.shard.expire_offsets_and_groups(group.turn)
     assert group.shard.find_classic("g") is None
     group >> Delete() << Refused("", ErrorCode.GROUP_ID_NOT_FOUND)
 

@@ -248,7 +248,7 @@ class Run:
         self.story.turn.wall_ms += DAY_MS
         if self.group_state() in (None, ClassicGroupState.EMPTY):
             self.incarnation += 1
-        self.story.shard.expire(self.story.turn)
+        self.story.shard.expire_offsets_and_groups(self.story.turn)
         self.happen(Wait(0), asks=False)
 
     # --- what must hold -------------------------------------------------------------------

@@ -34,7 +34,7 @@ DAYS = 7
 
 
 def expire(group: Story) -> Story:
-    group.shard.expire(group.turn)
+    group.shard.expire_offsets_and_groups(group.turn)
     group.log.reach(group.turn, group.log.log_end_offset)
     group._take()
     return group
@@ -98,10 +98,10 @@ def test_very_many_groups_expire_in_portions() -> None:
         group >> Commit(offset=5) << Ok("")
     days(group, DAYS + 1)
     written = len(group.log.records)
-    assert group.shard.expire(group.turn)
+    assert group.shard.expire_offsets_and_groups(group.turn)
     # A group without members is deleted with its last offset.
     assert len(group.log.records) - written <= 2 * EXPIRED_PER_TURN
-    while group.shard.expire(group.turn):
+    while group.shard.expire_offsets_and_groups(group.turn):
         pass
     assert not any(each.offsets for each in group.shard.groups.values())
 
@@ -180,7 +180,7 @@ def test_a_shard_that_is_not_loaded_expires_nothing() -> None:
     group >> Commit(offset=5)
     group >> FailOver()
     group.forget()
-    days(group, DAYS + 1).shard.expire(group.turn)
+    days(group, DAYS + 1).shard.expire_offsets_and_groups(group.turn)
     assert group.log.log_end_offset == 1
 
 

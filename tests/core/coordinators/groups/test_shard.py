@@ -51,7 +51,7 @@ def loaded(*found: Record) -> GroupShard:
     log = FakeShardLog(found, len(found))
     shard = GroupShard(log, SessionDeadlines(), Random(1), GroupSettings())
     turn = Turn()
-    while shard.load(turn):
+    while shard.load_next_part(turn):
         pass
     return shard
 

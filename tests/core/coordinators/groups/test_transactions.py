@@ -153,7 +153,7 @@ def test_nothing_expires_while_a_transaction_may_replace_it() -> None:
     group >> Commit("a", 6, place=OTHER, producer=1) << Ok("a")
     group >> Leave("a") << Ok("a")
     group.turn.wall_ms += 8 * DAY_MS
-    assert not group.shard.expire(group.turn)
+    assert not group.shard.expire_offsets_and_groups(group.turn)
     assert group.offset() == 3
     group >> End(1)
     assert group.offsets() == {PLACE: 5, OTHER: 6}

@@ -22,14 +22,14 @@ from kcluster.core.turn import (
     Event,
     FileSpan,
     MessageReceived,
+    OutgoingMessage,
     Reply,
     Request,
     RequestOrigin,
-    Send,
-    Sync,
     SyncCompleted,
+    SyncFile,
     Turn,
-    Volume,
+    VolumeInfo,
     run_turn,
 )
 from kcluster.sim.disk import SimDisk
@@ -68,7 +68,7 @@ class Member:
         self.traces: list[Any] = []
         self.timers: list[tuple[int, int, Any]] = []
         self.told: list[bus.Message] = []
-        self.syncs: list[Sync] = []
+        self.syncs: list[SyncFile] = []
         self.holds_syncs = False
         self._asked: dict[tuple[int, int], tuple[int, int]] = {}
         self.core = BrokerCore(
@@ -98,16 +98,16 @@ class Member:
     def list(self, directory: str) -> list[str]:
         return self.disk.list(directory)
 
-    def volume(self) -> Volume:
+    def volume(self) -> VolumeInfo:
         return self.disk.volume()
 
     def perform(self, operation: Any) -> int:
-        if isinstance(operation, Sync):
+        if isinstance(operation, SyncFile):
             self.syncs.append(operation)
             return 0
         return self.disk.perform(operation)
 
-    def send(self, sends: list[Send]) -> None:
+    def send(self, sends: list[OutgoingMessage]) -> None:
         for send in sends:
             # Messages are encoded at once, as on a real bus.
             envelope = bus.encode(
@@ -187,7 +187,7 @@ class Member:
         correlation = int.from_bytes(frame[4:8], "big")
         key, version = self._asked[connection, correlation]
         _, position = parse_response_header(frame[4:], key, version)
-        return decode(APIS[key].response, frame[4:], version, position)
+        return decode(APIS[key].response_class, frame[4:], version, position)
 
     def answer(self) -> Any:
         answers = self.answers()

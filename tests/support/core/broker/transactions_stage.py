@@ -43,7 +43,7 @@ class Transactions:
                 r.PartitionChanged(TOPIC_ID, index, self.replicas, self.replicas, leader, 0, 0)
                 for index, leader in enumerate((1, brokers))
             ],
-            r.TopicCreated(TRANSACTIONS_TOPIC, STATE_ID, r.GroupPlacement.ABSOLUTE_HASH),
+            r.TopicCreated(TRANSACTIONS_TOPIC, STATE_ID, r.GroupHashScheme.ABSOLUTE_HASH),
         )
         self.coordinate(coordinator)
 

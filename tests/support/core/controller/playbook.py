@@ -15,13 +15,13 @@ from kcluster.core.turn import (
     DiskOperation,
     Event,
     MessageReceived,
+    OutgoingMessage,
     Reply,
-    Send,
-    Sync,
     SyncCompleted,
+    SyncFile,
     Timer,
     Turn,
-    Volume,
+    VolumeInfo,
     run_turn,
 )
 from kcluster.sim.disk import SimDisk
@@ -42,10 +42,10 @@ class Playbook:
     ) -> None:
         self.disk = disk if disk is not None else SimDisk()
         self.now_ms = 1000
-        self.sent: list[Send] = []
+        self.sent: list[OutgoingMessage] = []
         self.traces: list[Any] = []
         self.timers: list[tuple[int, int, Timer]] = []
-        self.pending: list[Sync] = []
+        self.pending: list[SyncFile] = []
         self.syncs = 0
         self.holds_syncs = False
         settings = Settings({name.replace("_", "."): value for name, value in configs.items()})
@@ -80,17 +80,17 @@ class Playbook:
     def list(self, directory: str) -> list[str]:
         return self.disk.list(directory)
 
-    def volume(self) -> Volume:
+    def volume(self) -> VolumeInfo:
         return self.disk.volume()
 
     def perform(self, operation: DiskOperation) -> int:
-        if isinstance(operation, Sync):
+        if isinstance(operation, SyncFile):
             self.pending.append(operation)
             self.syncs += 1
             return 0
         return self.disk.perform(operation)
 
-    def send(self, sends: list[Send]) -> None:
+    def send(self, sends: list[OutgoingMessage]) -> None:
         self.sent += sends
 
     def reply(self, replies: list[Reply], closes: list[int]) -> None:
@@ -122,7 +122,7 @@ class Playbook:
 
     def receive(
         self, source: int, message: bus.Message, *, epoch: int | None = None, payload: Any = ()
-    ) -> list[Send]:
+    ) -> list[OutgoingMessage]:
         """The messages that this event has caused."""
         if epoch is None:
             epoch = self.incarnations.get(source, 1)
@@ -160,7 +160,7 @@ class Playbook:
         restart: str = "clean",
         logs: list[bus.LogEnd] | None = None,
         follows_silent_end: bool = False,
-    ) -> list[Send]:
+    ) -> list[OutgoingMessage]:
         """Register a broker. By default it reports a log for each of its partitions."""
         if incarnation is None:
             incarnation = self.incarnations.get(id, 0) + 1
@@ -194,7 +194,7 @@ class Playbook:
 
     def heartbeat(
         self, id: int, offset: int | None = None, nonce: int = 0, wants_shutdown: bool = False
-    ) -> list[Send]:
+    ) -> list[OutgoingMessage]:
         """Send a heartbeat. By default the broker has applied all committed metadata."""
         if offset is None:
             offset = self.core.log.committed_offset
@@ -212,7 +212,7 @@ class Playbook:
         for id in ids:
             self.heartbeat(id)
 
-    def die(self, id: int) -> list[Send]:
+    def die(self, id: int) -> list[OutgoingMessage]:
         return self.receive(SUPERVISOR, bus.Died(id, self.incarnations[id]))
 
     def alter(
@@ -269,11 +269,11 @@ class Playbook:
         return [trace for trace in self.traces if isinstance(trace, kind)]
 
 
-def only(sent: list[Send], kind: type) -> Any:
+def only(sent: list[OutgoingMessage], kind: type) -> Any:
     found = [send.message for send in sent if isinstance(send.message, kind)]
     assert len(found) == 1, f"{len(found)} of {kind.__name__} in {sent}"
     return found[0]
 
 
-def messages(sent: list[Send], target: int) -> list[bus.Message]:
+def messages(sent: list[OutgoingMessage], target: int) -> list[bus.Message]:
     return [send.message for send in sent if send.target == target]

@@ -28,7 +28,7 @@ def forward(p: Playbook, request: Any, version: int, applies: bool = True) -> An
         return forwarded
     (send,) = [s for s in p.sent[start:] if s.message is forwarded]
     assert send.target == 1
-    return decode(APIS[request.KEY].response, send.payload[0], version)
+    return decode(APIS[request.KEY].response_class, send.payload[0], version)
 
 
 def create(p: Playbook, *topics: ct.CreatableTopic, version: int = 7, **fields: Any) -> list[Any]:

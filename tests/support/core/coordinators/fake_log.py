@@ -55,7 +55,7 @@ class FakeShardLog:
     def log_end_offset(self) -> int:
         return len(self.records)
 
-    def check_producer(self, producer: ProducerIdAndEpoch) -> None:
+    def check_producer_epoch(self, producer: ProducerIdAndEpoch) -> None:
         if producer.id in self.refused_producers:
             raise ApiError(self.refused_producers[producer.id])
 

@@ -7,9 +7,9 @@ import struct
 
 from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import LogAppendInfo, PartitionLog, Restart
-from kcluster.core.log.retention import delete_files
-from kcluster.core.turn import Append, DiskOperation, Sync, SyncCompleted, Turn
+from kcluster.core.log.partition_log import LogAppendInfo, PartitionLog, RestartKind
+from kcluster.core.log.retention import delete_dropped_files
+from kcluster.core.turn import AppendToFile, DiskOperation, SyncCompleted, SyncFile, Turn
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import HEADER, Record, build_batch, crc_of
 
@@ -68,26 +68,26 @@ class Bench:
         self.turn.wall_ms = WALL_MS
         self.log = PartitionLog(TP, DIRECTORY, self.disk, self.config)
         self.failed: list[tuple[DiskOperation, int]] = []
-        self.syncs: list[Sync] = []
+        self.syncs: list[SyncFile] = []
         """Syncs that were carried out, but whose `SyncCompleted` events were not delivered yet."""
         self.recovery_point = 0
         self.log_start_offset = -1
-        self.log.open(self.turn, Restart.CLEAN)
+        self.log.open(self.turn, RestartKind.CLEAN)
         self.commit()
 
     def commit(self, *, synced: bool = True) -> None:
         """End the turn: carry out its disk operations, and those that follow from them."""
-        delete_files(self.log, self.turn)
+        delete_dropped_files(self.log, self.turn)
         for _ in range(8):
             operations, self.turn.disk = self.turn.disk, []
             for operation in operations:
                 errno = self.disk.perform(operation)
-                if type(operation) is Append:
+                if type(operation) is AppendToFile:
                     if errno:
                         operation.owner.on_write_failed(self.turn, operation, errno)
                     else:
                         operation.owner.on_written(self.turn, operation)
-                elif type(operation) is Sync:
+                elif type(operation) is SyncFile:
                     self.syncs.append(operation)
                 elif errno:
                     self.failed.append((operation, errno))
@@ -108,7 +108,9 @@ class Bench:
     def replicate(self, data: bytes | bytearray) -> None:
         self.log.append_as_follower(self.turn, memoryview(data))
 
-    def reopen(self, restart: Restart = Restart.CRASH, *, repair: bool = False) -> PartitionLog:
+    def reopen(
+        self, restart: RestartKind = RestartKind.CRASH, *, repair: bool = False
+    ) -> PartitionLog:
         """Restart: open the log again from the same files."""
         self.turn.clear()
         self.syncs.clear()

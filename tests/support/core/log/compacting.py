@@ -8,7 +8,7 @@ from random import Random
 from kcluster.config import LogConfig
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.cleaning import compact_segments
-from kcluster.core.log.compaction.job import CompactionResult, Job
+from kcluster.core.log.compaction.job import CompactionJob, CompactionResult
 from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage
 from kcluster.core.turn import DiskOperation
 from kcluster.sim.disk import SimDisk
@@ -54,7 +54,7 @@ class FragileDisk(SimDisk):
         return super().perform(operation)
 
 
-def clean_now(job: Job, disk: SimDisk) -> CompactionResult:
+def clean_now(job: CompactionJob, disk: SimDisk) -> CompactionResult:
     """Do the work of the compactor's process."""
     work = compact_segments(job, disk)
     try:
@@ -81,7 +81,7 @@ def compact(
     outcome = clean_now(found.make_job(1, bench.turn.wall_ms, map_bytes), bench.disk)
     between()
     swap = SegmentSwap(log, outcome, found.segments)
-    swap.prepare(bench.turn)
+    swap.create_swap_files(bench.turn)
     bench.commit(synced=False)
     between()
     bench.end_syncs()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.wire.records.batches import (
-    check_crc,
+    has_valid_crc,
     iter_batches,
     read_records,
 )
@@ -16,7 +16,7 @@ def check_against(bench: Bench, writer: Writer) -> None:
     data = bench.content()
     expected, epoch = bench.log.log_start_offset, -1
     for position, header in iter_batches(data):
-        assert check_crc(data, position, header.size)
+        assert has_valid_crc(data, position, header.size)
         assert header.base_offset == expected
         assert header.leader_epoch >= epoch
         expected, epoch = header.last_offset + 1, header.leader_epoch

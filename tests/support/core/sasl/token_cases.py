@@ -6,8 +6,8 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from kcluster.core.sasl.keys import InvalidToken, read_keys
-from kcluster.core.sasl.tokens import TokenRules, read_token
+from kcluster.core.sasl.jwt_keys import InvalidToken, read_keys
+from kcluster.core.sasl.tokens import TokenRules, validate_token
 from tests.support.core.sasl import token_maker as maker
 
 REFUSED: Final = "refused"
@@ -37,7 +37,7 @@ Case = tuple[str, str, str]
 
 def our_user(validator: str, token: str, now: int) -> str:
     try:
-        return read_token(token, RULES[validator], now * 1000)[0]
+        return validate_token(token, RULES[validator], now * 1000)[0]
     except InvalidToken:
         return REFUSED
 

@@ -56,7 +56,7 @@ def test_the_time_in_which_a_writer_connects_is_no_gap_unless_it_is_long() -> No
 def test_a_wait_without_any_acknowledgement_is_a_gap() -> None:
     meter = LoadMetrics(1)
     meter.count_acknowledged(0, [(0, 1)], 5 * MS)
-    meter.record_final_gap(0, 6 * MS, 1000 * MS)
+    meter.record_unacknowledged_wait(0, 6 * MS, 1000 * MS)
     assert meter.longest_gap_ns == 994 * MS
 
 
@@ -83,10 +83,10 @@ def test_waits_of_writers_and_readers_are_counted_apart() -> None:
     meter = LoadMetrics(1)
     meter.count_acknowledged(0, [(0, 1)], MS)
     meter.count_acknowledged(0, [(MS, 4)], 300 * MS, end_offset=5)
-    meter.record_positions([(0, 5)], 310 * MS)
+    meter.record_consumer_positions([(0, 5)], 310 * MS)
     meter.count_acknowledged(0, [(400 * MS, 5)], 410 * MS, end_offset=10)
-    meter.record_positions([(0, 5)], 500 * MS)
-    meter.record_positions([(0, 10)], 910 * MS)
+    meter.record_consumer_positions([(0, 5)], 500 * MS)
+    meter.record_consumer_positions([(0, 10)], 910 * MS)
     assert [(wait.begin_ms, wait.end_ms) for wait in meter.writer_waits.summary().waits] == [
         (1, 300)
     ]

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
 from kcluster.tools.chaos.checkers.transactions import ABORTED
@@ -52,7 +52,7 @@ def writer(monkeypatch: pytest.MonkeyPatch, **shares: float) -> TransactionWrite
     monkeypatch.setattr(transaction_writer, "AGAIN_S", 0)
     workload = RecordGenerator("c0ffee00", "load", 3, 1, 60)
     made = TransactionWriter(
-        0, Target(cluster="nowhere"), workload, LoadMetrics(3), threading.Event(),
+        0, ConnectionTarget(cluster="nowhere"), workload, LoadMetrics(3), threading.Event(),
         [SentRecords() for _ in range(3)], ProducerSettings(), rate=None, sends_max=100, drain_s=1,
     )  # fmt: skip
     made._chance = random.Random(1)

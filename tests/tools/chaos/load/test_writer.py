@@ -3,12 +3,12 @@ from __future__ import annotations
 import threading
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.transport.connect import Target
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer import DeliveredBatch, FailedBatch, ProducerSettings
 from kcluster.errors import ErrorCode
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
-from kcluster.tools.chaos.load.writer import PlainWriter
+from kcluster.tools.chaos.load.writer import NonTransactionalWriter
 
 
 class Sends:
@@ -27,9 +27,9 @@ class Case:
         self.streams = [SentRecords() for _ in range(self.workload.stream_count)]
         self.meter = LoadMetrics(partitions)
         self.client = Sends()
-        self.writer = PlainWriter(
+        self.writer = NonTransactionalWriter(
             number,
-            Target(cluster="nowhere"),
+            ConnectionTarget(cluster="nowhere"),
             self.workload,
             self.meter,
             threading.Event(),

@@ -113,7 +113,7 @@ def test_a_step_waits_for_a_state(condition: str, now: Any, expected: bool) -> N
 
 @pytest.mark.parametrize("name", builtin_scenarios())
 def test_a_shipped_scenario_strikes_as_soon_as_the_load_is_writing(name: str) -> None:
-    assert any(step.waits_for_load for step in find_scenario(name).steps)
+    assert any(step.waits_for_first_ack for step in find_scenario(name).steps)
 
 
 @pytest.mark.parametrize("name", builtin_scenarios())

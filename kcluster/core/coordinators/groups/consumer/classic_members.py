@@ -79,16 +79,18 @@ def handle_join(
             classic=ClassicMetadata(request.session_timeout_ms, protocols),
         )
         owned = conversion.with_topic_ids(subscription.owned, shard.image())
-        member = transitions.advance_group(draft, before, updated, owned, turn, may_see_topic)
+        member = transitions.update_and_reconcile(
+            draft, before, updated, owned, turn, may_see_topic
+        )
 
-        def start_deadlines(later: Turn) -> None:
+        def start_session_and_sync_timers(later: Turn) -> None:
             for kind in (DeadlineKind.JOIN, DeadlineKind.REBALANCE):
                 deadlines.stop(shard, group, member.id, kind)
             transitions.renew_session(shard, group, member, later)
             wait_ms = member.rebalance_timeout_ms
             deadlines.start(shard, group, member.id, DeadlineKind.SYNC, wait_ms, later)
 
-        draft.then.append(start_deadlines)
+        draft.then.append(start_session_and_sync_timers)
 
         def send_response(later: Turn, error: ErrorCode) -> None:
             response = join_error(error, member.id)
@@ -162,7 +164,7 @@ def handle_sync(
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
     deadlines.stop(shard, group, member.id, DeadlineKind.SYNC)
     transitions.renew_session(shard, group, member, turn)
-    assignment = encode_assignment(group.partitions_of(member.assigned, shard.image()))
+    assignment = encode_assignment(group.named_partitions(member.assigned, shard.image()))
 
     def send_response(later: Turn, error: ErrorCode) -> None:
         response = SyncGroupResponse(error_code=error)

@@ -76,7 +76,7 @@ def begin_group_update(
     """Begin a change of a consumer or streams group, and return the `GroupUpdate` that collects its
     records. `group_class` is the group's class. If `creates`, a missing group is created, and a
     classic group is converted if that is allowed. Raises ApiError with GROUP_ID_NOT_FOUND."""
-    existing = shard.find_any(group_id)
+    existing = shard.find_group(group_id)
     if isinstance(existing, ConsumerGroup) and type(existing) is group_class:
         return GroupUpdate(shard, existing)
     group = group_class(group_id, shard.offsets_of(group_id))
@@ -97,7 +97,7 @@ def begin_group_update(
         _check_upgrade(shard, existing)
         _upgrade_members(draft, existing, turn)
     elif existing.generation:
-        draft.add(draft.records.epoch_entry(shard, group, existing.generation, 0))
+        draft.add_records(draft.records.epoch_entry(shard, group, existing.generation, 0))
     draft.then.append(lambda later: _finish_upgrade(shard, existing, group, later))
     return draft
 
@@ -134,7 +134,7 @@ def _upgrade_members(draft: GroupUpdate, classic: ClassicGroup, turn: Turn) -> N
         problem = f"the metadata of a member cannot be decoded: {error}"
         raise _upgrade_error(classic, problem) from None
     generation = classic.generation
-    draft.add(
+    draft.add_records(
         *(member_entry(group.id, member) for member in converted),
         epoch_entry(draft.shard, group, generation, 0),
         *(target_entry(group.id, member.id, member.assigned) for member in converted),
@@ -233,7 +233,7 @@ def downgrade(
         rebalance.renew_session(shard, remaining, turn)
     if leaving_ids:
         reason = f"{', '.join(sorted(leaving_ids))}: {cause}; only classic members are left"
-        rebalance.advance_rebalance(shard, classic, turn, reason)
+        rebalance.rebalance_or_complete_join(shard, classic, turn, reason)
 
 
 def _to_classic_member(
@@ -250,14 +250,14 @@ def _to_classic_member(
         member.classic.session_timeout_ms,
         member.rebalance_timeout_ms,
         member.classic.protocols,
-        assignment=encode_assignment(group.partitions_of(member.assigned, shard.image())),
+        assignment=encode_assignment(group.named_partitions(member.assigned, shard.image())),
     )
 
 
 # --- groups without members ---------------------------------------------------------------
 
 
-def become_classic(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
+def convert_empty_to_classic(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
     """Convert an empty consumer or streams group that a classic member joins. Raises ApiError."""
     assert group.is_empty
     _replace_with_classic(shard, group, _new_classic_group(group, turn), turn, None)

@@ -33,7 +33,7 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, TopicIdPartition
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
-from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
+from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiryRule
 from kcluster.core.coordinators.groups.rebalance_tracking import RebalanceTracker
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
@@ -190,10 +190,10 @@ class ConsumerGroup:
         """Whether the group has no state at all. For clients such a group does not exist."""
         return self.is_empty and not self.epoch and not self.offsets
 
-    def offset_expiry(self) -> OffsetExpiry:
+    def offset_expiry_rule(self) -> OffsetExpiryRule:
         """Return which offsets may expire. Their retention time always counts from the commit, as
         in Kafka."""
-        return OffsetExpiry(self.subscribed_topics(), -1)
+        return OffsetExpiryRule(self.subscribed_topics(), -1)
 
     # --- members --------------------------------------------------------------------------
 
@@ -235,7 +235,7 @@ class ConsumerGroup:
     def max_size(self, settings: GroupSettings) -> int:
         return settings.consumer_max_size
 
-    def partitions_of(
+    def named_partitions(
         self, parts: Iterable[TopicIdPartition], image: ClusterImage
     ) -> list[TopicPartition]:
         """Return the named partitions that a member with the assignment `parts` reads, without
@@ -294,10 +294,10 @@ class ConsumerGroup:
             self._release_member(old)
         if member.instance_id is not None:
             facts.static[member.instance_id] = member.id
-        for part in self._exclusive_parts(member):
+        for part in self._exclusively_owned(member):
             facts.holders[part] = member.id
 
-    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
+    def _exclusively_owned(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
         """Return the member's partitions (or tasks) that no other member may have at the same
         time."""
         return (*member.assigned, *member.revoking)

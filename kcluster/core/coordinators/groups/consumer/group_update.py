@@ -44,7 +44,7 @@ class GroupUpdate:
         if self._was is not None:
             self.group.facts = self._was
 
-    def add(self, *entries: Entry) -> None:
+    def add_records(self, *entries: Entry) -> None:
         group = self.group
         if self._was is None:
             self._was = group.facts

@@ -74,11 +74,13 @@ def handle_heartbeat(
         group = draft.group
         transitions.check_group_size(shard, group, request.member_id)
         member_id = request.member_id or shard.new_member_id()
-        before = transitions.find_member(
+        before = transitions.resolve_member(
             draft, member_id, request.instance_id, request.member_epoch, owned
         )
         updated = _updated_member(before, request, client_id, client_host)
-        member = transitions.advance_group(draft, before, updated, owned, turn, may_see_topic)
+        member = transitions.update_and_reconcile(
+            draft, before, updated, owned, turn, may_see_topic
+        )
 
         def renew_deadlines(later: Turn) -> None:
             if before.classic is not None:
@@ -178,7 +180,7 @@ def sent_or_stored(sent: T | None, stored: T) -> T:
 def _handle_leave(
     shard: GroupTable, request: ConsumerGroupHeartbeatRequest, turn: Turn, respond: Respond
 ) -> None:
-    group = shard.find_consumer(request.group_id)
+    group = shard.find_consumer_group(request.group_id)
     if group is None:
         what = "is not a consumer group" if shard.exists(request.group_id) else "not found"
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {request.group_id} {what}.")

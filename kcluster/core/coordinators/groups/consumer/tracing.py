@@ -16,17 +16,17 @@ from kcluster.core.coordinators.groups.consumer.group import (
 )
 from kcluster.core.coordinators.groups.consumer.member import JOINS, ConsumerMember
 from kcluster.core.coordinators.groups.rebalance_tracking import classify_leave, rebalance_tracker
-from kcluster.core.traces import MemberChange
+from kcluster.core.traces import MemberChangeKind
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
     from kcluster.core.turn import Turn
 
 MISSED: Final = {
-    DeadlineKind.SESSION: MemberChange.SESSION_EXPIRED,
-    DeadlineKind.REBALANCE: MemberChange.GAVE_UP_TOO_LATE,
-    DeadlineKind.JOIN: MemberChange.JOINED_TOO_LATE,
-    DeadlineKind.SYNC: MemberChange.SYNCED_TOO_LATE,
+    DeadlineKind.SESSION: MemberChangeKind.SESSION_EXPIRED,
+    DeadlineKind.REBALANCE: MemberChangeKind.GAVE_UP_TOO_LATE,
+    DeadlineKind.JOIN: MemberChangeKind.JOINED_TOO_LATE,
+    DeadlineKind.SYNC: MemberChangeKind.SYNCED_TOO_LATE,
 }
 """The change to trace for a member that is removed because it has missed a deadline."""
 
@@ -35,10 +35,10 @@ def trace_subscription(
     group: ConsumerGroup, member: ConsumerMember, turn: Turn, *, is_new: bool
 ) -> None:
     if is_new:
-        rebalance_tracker(group).trace_change(turn, member, MemberChange.JOINED)
+        rebalance_tracker(group).trace_change(turn, member, MemberChangeKind.JOINED)
     else:
         topics = ", ".join(filter(None, (*member.topics, member.pattern)))
-        rebalance_tracker(group).trace_change(turn, member, MemberChange.SUBSCRIBED, topics)
+        rebalance_tracker(group).trace_change(turn, member, MemberChangeKind.SUBSCRIBED, topics)
 
 
 def trace_reconciliation(
@@ -50,18 +50,18 @@ def trace_reconciliation(
 ) -> None:
     """Trace the partitions that a member has lost and gained in one step towards its target."""
     had = set() if before.epoch == JOINS else set(before.assigned)
-    lost = group.partitions_of(had.difference(member.assigned), shard.image())
-    rebalance_tracker(group).record_stop(member, lost, turn.now_ms)
-    gained = group.partitions_of(member.assigned.keys() - had, shard.image())
-    rebalance_tracker(group).record_resume(turn, member, gained)
+    lost = group.named_partitions(had.difference(member.assigned), shard.image())
+    rebalance_tracker(group).record_revoked(member, lost, turn.now_ms)
+    gained = group.named_partitions(member.assigned.keys() - had, shard.image())
+    rebalance_tracker(group).record_assigned(turn, member, gained)
     trace_end_if_stable(shard, group, turn)
 
 
 def trace_static_leave(
     shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn
 ) -> None:
-    rebalance_tracker(group).trace_change(turn, member, MemberChange.WENT_AWAY)
-    _record_stop(shard, group, member, turn.now_ms)
+    rebalance_tracker(group).trace_change(turn, member, MemberChangeKind.WENT_AWAY)
+    _record_reading_stopped(shard, group, member, turn.now_ms)
 
 
 def trace_static_rejoin(
@@ -70,8 +70,8 @@ def trace_static_rejoin(
     """Trace that a static member has rejoined and replaced `old`."""
     heard_ms = group.heard_ms.pop(old.id, turn.now_ms)
     waited_ms = -1 if old.has_left_temporarily else turn.now_ms - heard_ms
-    rebalance_tracker(group).trace_change(turn, old, MemberChange.CAME_BACK, "", waited_ms)
-    _record_stop(shard, group, old, heard_ms)
+    rebalance_tracker(group).trace_change(turn, old, MemberChangeKind.CAME_BACK, "", waited_ms)
+    _record_reading_stopped(shard, group, old, heard_ms)
 
 
 def trace_removal(
@@ -85,27 +85,27 @@ def trace_removal(
     kind, detail = classify_leave(reason) if isinstance(reason, str) else (MISSED[reason], "")
     for member in members:
         heard_ms = group.heard_ms.pop(member.id, turn.now_ms)
-        is_asked_for = kind in (MemberChange.LEFT, MemberChange.EVICTED)
+        is_asked_for = kind in (MemberChangeKind.LEFT, MemberChangeKind.EVICTED)
         waited_ms = -1 if is_asked_for else member.rebalance_timeout_ms
-        if kind == MemberChange.SESSION_EXPIRED:
+        if kind == MemberChangeKind.SESSION_EXPIRED:
             waited_ms = turn.now_ms - heard_ms
         rebalance_tracker(group).trace_change(turn, member, kind, detail, waited_ms)
-        _record_stop(shard, group, member, turn.now_ms - max(waited_ms, 0))
+        _record_reading_stopped(shard, group, member, turn.now_ms - max(waited_ms, 0))
 
 
 def trace_end_if_stable(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
     if group.state in (ConsumerGroupState.STABLE, ConsumerGroupState.EMPTY):
         members = len(group.members)
-        partitions = len(group.partitions_of(group.facts.holders, shard.image()))
+        partitions = len(group.named_partitions(group.facts.holders, shard.image()))
         rebalance_tracker(group).trace_end(
             turn, group.epoch, members, partitions, shard.log.tp.partition
         )
         group.handovers = None
 
 
-def _record_stop(
+def _record_reading_stopped(
     shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, at_ms: int
 ) -> None:
     """Record that the member stopped reading all its partitions at `at_ms`."""
-    partitions = group.partitions_of(member.assigned, shard.image())
-    rebalance_tracker(group).record_stop(member, partitions, at_ms)
+    partitions = group.named_partitions(member.assigned, shard.image())
+    rebalance_tracker(group).record_revoked(member, partitions, at_ms)

@@ -63,7 +63,7 @@ def check_group_size(shard: GroupTable, group: ConsumerGroup, member_id: str) ->
         raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
 
 
-def find_member(
+def resolve_member(
     draft: GroupUpdate,
     member_id: str,
     instance_id: str | None,
@@ -111,7 +111,7 @@ def join_static_member(
         )
     member = msgspec.structs.replace(old, id=member_id, epoch=0, previous_epoch=0, revoking={})
     target = group.facts.target.get(old_id, frozenset())
-    draft.add(
+    draft.add_records(
         *draft.records.member_tombstones(group.id, old_id),
         draft.records.member_entry(group.id, member),
         draft.records.target_entry(group.id, member_id, target),
@@ -126,7 +126,7 @@ def join_static_member(
 # --- advancing the group ------------------------------------------------------------------
 
 
-def advance_group(
+def update_and_reconcile(
     draft: GroupUpdate,
     before: ConsumerMember,
     updated: ConsumerMember,
@@ -148,7 +148,7 @@ def advance_group(
     if is_new or updated != before:
         if updated.pattern and updated.pattern != before.pattern:
             patterns.check_pattern(updated.pattern, group.facts.patterns)
-        draft.add(member_entry(group.id, updated))
+        draft.add_records(member_entry(group.id, updated))
         if is_new or updated.topics != before.topics or updated.pattern != before.pattern:
             has_changed = True
             cause = f"{updated.id} joined" if is_new else f"{updated.id} subscribes to other topics"
@@ -174,7 +174,7 @@ def step_towards_target(
     member = group.members[before.id]
     moved = group.reconcile_member(member, group.facts.target.get(member.id, frozenset()), owned)
     if moved != member or is_new:
-        draft.add(draft.records.assignment_entry(group.id, moved))
+        draft.add_records(draft.records.assignment_entry(group.id, moved))
         draft.then.append(partial(_update_revocation_deadline, draft.shard, group, moved))
         draft.then.append(partial(tracing.trace_reconciliation, draft.shard, group, before, moved))
     return moved
@@ -188,12 +188,12 @@ def _resolve_patterns(draft: GroupUpdate, turn: Turn, may_see_topic: patterns.Ma
     for pattern in sorted({*wanted, *group.facts.patterns}):
         known = group.facts.patterns.get(pattern)
         if pattern not in wanted:
-            draft.add(pattern_entry(group.id, pattern, None))
+            draft.add_records(pattern_entry(group.id, pattern, None))
             continue
         topics = patterns.matching_topics(pattern, image.topics, may_see_topic)
         if known is None or known.topics != topics:
             resolved = ResolvedPattern(topics, image.next_offset, turn.wall_ms)
-            draft.add(pattern_entry(group.id, pattern, resolved))
+            draft.add_records(pattern_entry(group.id, pattern, resolved))
 
 
 def bump_epoch(draft: GroupUpdate, turn: Turn, cause: str, *, always: bool) -> None:
@@ -204,7 +204,7 @@ def bump_epoch(draft: GroupUpdate, turn: Turn, cause: str, *, always: bool) -> N
         always, cause = True, traces.TOPICS_CHANGED
     if always:
         epoch = group.epoch + 1 & 0x7FFFFFFF
-        draft.add(draft.records.epoch_entry(draft.shard, group, epoch, hashed))
+        draft.add_records(draft.records.epoch_entry(draft.shard, group, epoch, hashed))
         trace = traces.GroupEpoch(group.id, epoch, traces.shorten_text(cause))
         draft.then.append(lambda later: later.trace(trace))
 
@@ -233,8 +233,8 @@ def set_target(
     group = draft.group
     for member_id, parts in target.items():
         if group.facts.target.get(member_id) != parts:
-            draft.add(draft.records.target_entry(group.id, member_id, parts))
-    draft.add(draft.records.target_epoch_entry(group.id, group.epoch, turn.wall_ms))
+            draft.add_records(draft.records.target_entry(group.id, member_id, parts))
+    draft.add_records(draft.records.target_epoch_entry(group.id, group.epoch, turn.wall_ms))
     trace = traces.GroupAssigned(group.id, group.epoch, len(group.members), assignor)
     draft.then.append(lambda later: later.trace(trace))
 
@@ -274,7 +274,7 @@ def restart_deadlines(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> No
         _update_revocation_deadline(shard, group, member, turn)
 
 
-def deadline_missed(shard: GroupTable, deadline: MemberDeadline, turn: Turn) -> None:
+def fence_late_member(shard: GroupTable, deadline: MemberDeadline, turn: Turn) -> None:
     group, kind = deadline.group, deadline.kind
     member = group.members.get(deadline.member_id)
     if member is None or shard.groups.get(group.id) is not group:
@@ -306,7 +306,7 @@ def leave_group(
         return
     with GroupUpdate(shard, group) as draft:
         away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
-        draft.add(draft.records.assignment_entry(group.id, away))
+        draft.add_records(draft.records.assignment_entry(group.id, away))
         draft.then.append(lambda later: tracing.trace_static_leave(shard, group, member, later))
         draft.commit(turn, done)
 
@@ -330,15 +330,15 @@ def fence_members(
         return
     with GroupUpdate(shard, group) as draft:
         for member in gone:
-            draft.add(*draft.records.member_tombstones(group.id, member.id))
+            draft.add_records(*draft.records.member_tombstones(group.id, member.id))
         wanted = {remaining.pattern for remaining in group.members.values()}
         for pattern in sorted(set(group.facts.patterns) - wanted):
-            draft.add(pattern_entry(group.id, pattern, None))
+            draft.add_records(pattern_entry(group.id, pattern, None))
         draft.then.append(lambda later: tracing.trace_removal(shard, group, gone, reason, later))
         names = ", ".join(member.id for member in gone)
         bump_epoch(draft, turn, f"{names}: {cause}", always=True)
         if not group.members and group.IS_ASSIGNED_WHEN_EMPTY:
-            draft.add(draft.records.target_epoch_entry(group.id, group.epoch, 0))
+            draft.add_records(draft.records.target_epoch_entry(group.id, group.epoch, 0))
 
         def stop_deadlines(later: Turn) -> None:
             for member in gone:

@@ -24,7 +24,7 @@ from kcluster.wire.records.consumer_group_records import TopicPartition
 from kcluster.wire.records.group_records import Key, Value
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.shard import CommitTimeout
+    from kcluster.core.coordinators.shard import PendingCommit
     from kcluster.core.purgatory import DelayedCall
 
 
@@ -76,7 +76,7 @@ class ShareGroup:
         """Whether topics or `states` may have changed since the last assignment."""
         self.written_end = 0
         """The end of its last record in the log (exclusive)."""
-        self.request: CommitTimeout | None = None
+        self.request: PendingCommit | None = None
         """The request of an administrator that waits until `states` has changed."""
 
     def __repr__(self) -> str:
@@ -88,7 +88,7 @@ class ShareGroup:
 
     # --- entries --------------------------------------------------------------------------
 
-    def epoch_entry(self) -> Entry:
+    def next_epoch_entry(self) -> Entry:
         """Return the entry that begins the group's next epoch."""
         epoch = self.epoch % 0x7FFFFFFF + 1
         return wire.ShareGroupMetadataKey(self.id), wire.ShareGroupMetadataValue(epoch)
@@ -103,7 +103,9 @@ class ShareGroup:
         topics = [TopicPartition(topic, indexes) for topic, indexes in partitions_by_topic(parts)]
         return key, wire.ShareGroupTargetAssignmentMemberValue(topics)
 
-    def states_entry(self, states: StatePartitionMetadata, names: Mapping[bytes, str]) -> Entry:
+    def state_metadata_entry(
+        self, states: StatePartitionMetadata, names: Mapping[bytes, str]
+    ) -> Entry:
         """Return the entry that stores which partitions have a state. `names` has the name of each
         topic by its id. Deleted topics are left out."""
 

@@ -23,7 +23,7 @@ from kcluster.core.coordinators.groups.share import offsets
 from kcluster.core.coordinators.groups.share.assignor import assign_partitions
 from kcluster.core.coordinators.groups.share.group import LastHeartbeat, ShareGroup, Subscription
 from kcluster.core.purgatory import DelayedCall
-from kcluster.core.traces import MemberChange
+from kcluster.core.traces import MemberChangeKind
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
 from kcluster.wire.messages.leave_group import BY_AN_ADMIN
@@ -70,7 +70,7 @@ def handle_heartbeat(
     if epoch == LEAVES:
         # `Admin.remove_members` sends its reason in place of a rack.
         is_evicted = (request.rack_id or "").startswith(BY_AN_ADMIN)
-        change = MemberChange.EVICTED if is_evicted else MemberChange.LEFT
+        change = MemberChangeKind.EVICTED if is_evicted else MemberChangeKind.LEFT
         _remove_member(table, group, member_id, change, turn)
     else:
         _update_subscription(table, group, request, client_id, client_host, turn)
@@ -135,8 +135,8 @@ def _update_subscription(
     topics = before.subscribed_topic_names if names is None else sorted(set(names))
     subscription = Subscription(request.rack_id or before.rack_id, client_id, client_host, topics)
     if subscription != known or group.is_stale:
-        change = MemberChange.SUBSCRIBED if topics != before.subscribed_topic_names else ""
-        change = change if known else MemberChange.JOINED
+        change = MemberChangeKind.SUBSCRIBED if topics != before.subscribed_topic_names else ""
+        change = change if known else MemberChangeKind.JOINED
         _reassign_partitions(table, group, member_id, subscription, change, turn)
 
 
@@ -167,13 +167,13 @@ def _reassign_partitions(
     entries = [group.member_entry(member_id, subscription)] if subscription != known else []
     moves = _target_entries(group, assign_partitions(subscriptions, group.states.initialized))
     if moves or change:
-        entries += [*moves, group.epoch_entry()]
+        entries += [*moves, group.next_epoch_entry()]
     missing = offsets.partitions_of(image, set().union(*subscriptions.values()))
     missing -= group.states.initialized
     initializes = bool(missing) and not group.states.is_changing
     if initializes:
         states = group.states._replace(initializing=missing)
-        entries.append(group.states_entry(states, image.topic_names))
+        entries.append(group.state_metadata_entry(states, image.topic_names))
     if entries:
         table.write(turn, group, entries)
     group.is_stale = False
@@ -203,7 +203,7 @@ def _renew_session(
 
     def on_session_expired(later: Turn) -> None:
         try:
-            _remove_member(table, group, member_id, MemberChange.SESSION_EXPIRED, later)
+            _remove_member(table, group, member_id, MemberChangeKind.SESSION_EXPIRED, later)
         except ApiError:
             # Too few replicas are in sync.
             deadlines.add(later, offsets.AGAIN_MS, session)

@@ -19,7 +19,7 @@ from kcluster.basics.model import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.core.coordinators.groups.share.group import ShareGroup, StatePartitionMetadata
-from kcluster.core.coordinators.shard import CommitTimeout, OnAppended
+from kcluster.core.coordinators.shard import OnAppended, PendingCommit
 from kcluster.core.purgatory import DelayedCall
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import (
@@ -49,7 +49,7 @@ def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[T
 # --- requests of administrators -----------------------------------------------------------
 
 
-def find_idle_group(table: ShareTable, group_id: str, *, creates: bool = False) -> ShareGroup:
+def require_empty_group(table: ShareTable, group_id: str, *, creates: bool = False) -> ShareGroup:
     """Return the share group with this id, or with `creates` a new one. Raises ApiError when it is
     missing, has members, or is still initializing or deleting offsets."""
     group = table.find_group(group_id, creates=creates)
@@ -74,7 +74,7 @@ def reset_offsets(
     new_topics = {topic for topic, _ in start_offsets} - group.states.topics
     parts = partitions_of(table.broker.image, new_topics).union(start_offsets)
     states = StatePartitionMetadata(group.states.initialized - parts, parts)
-    _begin_change(table, group, states, turn, done)
+    _write_pending_change(table, group, states, turn, done)
     apply_state_change(table, group, turn, start_offsets)
 
 
@@ -90,23 +90,26 @@ def delete_offsets(
     """Delete the states of these topics, and then the group if `ends_group`. Raises ApiError."""
     kept = frozenset(part for part in group.states.initialized if part[0] not in topics)
     states = StatePartitionMetadata(kept, deleting=frozenset(topics))
-    _begin_change(table, group, states, turn, done)
+    _write_pending_change(table, group, states, turn, done)
     if group.states.is_changing:
         apply_state_change(table, group, turn, ends_group=ends_group)
     else:
-        _finish_change(table, group, turn, ends_group=ends_group)
+        _write_completed_change(table, group, turn, ends_group=ends_group)
 
 
-def _begin_change(
+def _write_pending_change(
     table: ShareTable,
     group: ShareGroup,
     states: StatePartitionMetadata,
     turn: Turn,
     done: OnAppended,
 ) -> None:
-    entries = [group.epoch_entry(), group.states_entry(states, table.broker.image.topic_names)]
+    entries = [
+        group.next_epoch_entry(),
+        group.state_metadata_entry(states, table.broker.image.topic_names),
+    ]
     table.write(turn, group, entries)
-    group.request = CommitTimeout(done)
+    group.request = PendingCommit(done)
     table.shard.deadlines.add(turn, table.shard.commit_timeout_ms, group.request)
 
 
@@ -134,18 +137,18 @@ def apply_state_change(
         existing = table.broker.image.topic_names
         commands = [command for command in commands if command.key.topic_id in existing]
         if commands and table.is_coordinated(group):
-            table.broker.send_commands(later, commands, retry_failed)
+            table.broker.send_state_commands(later, commands, retry_failed)
         else:
-            _finish_change(table, group, later, ends_group=ends_group)
+            _write_completed_change(table, group, later, ends_group=ends_group)
 
-    def on_committed(later: Turn, error: ErrorCode) -> None:
+    def send_commands_if_committed(later: Turn, error: ErrorCode) -> None:
         if not error:
-            send_commands(later, _build_commands(table, group, start_offsets or {}))
+            send_commands(later, _init_and_delete_commands(table, group, start_offsets or {}))
 
-    table.shard.log.when_committed(turn, group.written_end, on_committed)
+    table.shard.log.when_committed(turn, group.written_end, send_commands_if_committed)
 
 
-def _build_commands(
+def _init_and_delete_commands(
     table: ShareTable, group: ShareGroup, start_offsets: Mapping[TopicIdPartition, int]
 ) -> list[Command]:
     states = group.states
@@ -166,15 +169,17 @@ def initial_start_offset(*, is_added: bool) -> int:
     return 0 if is_added else NO_START
 
 
-def _finish_change(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: bool) -> None:
+def _write_completed_change(
+    table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: bool
+) -> None:
     if not table.is_coordinated(group):
         return
     states = StatePartitionMetadata(group.states.initialized | group.states.initializing)
-    entry = group.states_entry(states, table.broker.image.topic_names)
+    entry = group.state_metadata_entry(states, table.broker.image.topic_names)
     try:
         table.write(turn, group, group.tombstones() if ends_group else [entry])
     except ApiError:
-        again = DelayedCall(partial(_finish_change, table, group, ends_group=ends_group))
+        again = DelayedCall(partial(_write_completed_change, table, group, ends_group=ends_group))
         table.shard.deadlines.add(turn, AGAIN_MS, again)
         return
     if ends_group:

@@ -11,7 +11,7 @@ from kcluster.config.groups import (
     DEAD_LETTER_COPY,
     DEAD_LETTER_TOPIC,
     GROUP_SETTINGS,
-    reset_duration_ms,
+    offset_reset_duration_ms,
 )
 
 
@@ -41,7 +41,7 @@ def settings_of(broker: Settings, overrides: Mapping[str, str]) -> ShareSettings
 
     reset = string_setting("share.auto.offset.reset")
     try:
-        ago_ms = reset_duration_ms(reset)
+        ago_ms = offset_reset_duration_ms(reset)
     except ValueError:
         ago_ms = None  # Earlier releases have stored any text that begins with "by_duration:P".
     session_ms, heartbeat_ms = broker.group_timeouts_ms("share", overrides)

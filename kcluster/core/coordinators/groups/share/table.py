@@ -32,7 +32,7 @@ class ShareGroupHost(Protocol):
 
     def settings_of(self, group_id: str) -> ShareSettings: ...
 
-    def send_commands(
+    def send_state_commands(
         self,
         turn: Turn,
         commands: Sequence[Command],

@@ -91,11 +91,13 @@ class TaskPlacement:
         # to the same keys.
         left = sorted(list(tasks) * copies, key=lambda task: task[::-1])
         for holders in preferred:
-            left = [task for task in left if not self.keep_with_holder(task, holders.get(task, ()))]
+            left = [
+                task for task in left if not self.try_sticky_assign(task, holders.get(task, ()))
+            ]
         self._spread_tasks(sorted(left))
         return self._placed
 
-    def keep_with_holder(self, task: Task, holders: Sequence[str]) -> bool:
+    def try_sticky_assign(self, task: Task, holders: Sequence[str]) -> bool:
         """Give a task to any of `holders` that has room (STR-5). Returns whether one has."""
         most = self._share + (self._spare > 0)
         able = [

@@ -44,7 +44,7 @@ WARMUP: Final = b"W"
 ROLES: Final = (ACTIVE, STANDBY, WARMUP)
 
 
-def task_in_role(role: bytes, task: Task) -> TopicIdPartition:
+def tag_with_role(role: bytes, task: Task) -> TopicIdPartition:
     return TopicId(role + task[0].encode()), task[1]
 
 
@@ -56,7 +56,7 @@ def decode_tasks(*lists: Iterable[wire.TaskIds]) -> frozenset[TopicIdPartition]:
     """Merge the lists of active, standby and warm-up tasks of a message or a record into one set,
     in which each task is tagged with its role."""
     return frozenset(
-        task_in_role(role, (ids.subtopology_id, index))
+        tag_with_role(role, (ids.subtopology_id, index))
         for role, listed in zip(ROLES, lists, strict=True)
         for ids in listed
         for index in ids.partitions
@@ -75,7 +75,7 @@ def _with_role(role: bytes, part: TopicIdPartition) -> TopicIdPartition:
     return TopicId(role + part[0][1:]), part[1]
 
 
-class AssignmentInputs(msgspec.Struct, frozen=True):
+class AssignmentConfig(msgspec.Struct, frozen=True):
     """What the target assignment depends on, besides members and topics."""
 
     validated_epoch: int = -1
@@ -84,7 +84,7 @@ class AssignmentInputs(msgspec.Struct, frozen=True):
 
 
 class StoredStreamsState(StoredGroupState):
-    basis: AssignmentInputs = AssignmentInputs()
+    basis: AssignmentConfig = AssignmentConfig()
     topology: wire.Topology = msgspec.field(default_factory=wire.Topology)
     inputs: dict[str, list[str]] = msgspec.field(default_factory=dict)
     """{subtopology id: its source and repartition source topics}"""
@@ -146,7 +146,7 @@ class StreamsGroup(ConsumerGroup):
             self._configured = topology.configure_topology(subtopologies, counts)
         return self._configured
 
-    def assignment_inputs(self, settings: GroupSettings, image: ClusterImage) -> AssignmentInputs:
+    def assignment_config(self, settings: GroupSettings, image: ClusterImage) -> AssignmentConfig:
         """Return the validated topology epoch and the settings with which a new group epoch would
         be assigned."""
         own = settings.streams_of(self.id)
@@ -154,9 +154,9 @@ class StreamsGroup(ConsumerGroup):
         if own.rack_tags:
             configs.append(wire.KeyValue("rack.aware.assignment.tags", ",".join(own.rack_tags)))
         is_ready = self.configured_topology(image).status is None
-        return AssignmentInputs(self.facts.topology.epoch if is_ready else -1, configs)
+        return AssignmentConfig(self.facts.topology.epoch if is_ready else -1, configs)
 
-    def partitions_of(
+    def named_partitions(
         self, parts: Iterable[TopicIdPartition], image: ClusterImage, role: bytes = ACTIVE
     ) -> list[TopicPartition]:
         """Return the input partitions of the tasks in one role."""
@@ -175,7 +175,7 @@ class StreamsGroup(ConsumerGroup):
 
         def partitions_in_role(member: ConsumerMember, role: bytes) -> list[wire.TopicPartition]:
             topics: dict[str, list[int]] = {}
-            for name, index in self.partitions_of(member.assigned, image, role):
+            for name, index in self.named_partitions(member.assigned, image, role):
                 topics.setdefault(name, []).append(index)
             return [wire.TopicPartition(*item) for item in topics.items()]
 
@@ -234,8 +234,8 @@ class StreamsGroup(ConsumerGroup):
                 assigned[standby] = moved.epoch
         return msgspec.structs.replace(moved, assigned=assigned)
 
-    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
-        return [part for part in super()._exclusive_parts(member) if part[0][:1] == ACTIVE]
+    def _exclusively_owned(self, member: ConsumerMember) -> Iterable[TopicIdPartition]:
+        return [part for part in super()._exclusively_owned(member) if part[0][:1] == ACTIVE]
 
     def drop_member(self, member_id: str) -> None:
         super().drop_member(member_id)

@@ -36,7 +36,7 @@ from kcluster.core.coordinators.groups.streams.group import (
     StreamsGroup,
     decode_tasks,
     encode_tasks,
-    task_in_role,
+    tag_with_role,
     tasks_with_role,
 )
 from kcluster.errors import ApiError, ErrorCode
@@ -144,9 +144,9 @@ def handle_heartbeat(
             owned = decode_tasks(request.active_tasks, standby, warmup)
         known_id = group.facts.static.get(request.instance_id or "", member_id)
         transitions.check_group_size(shard, group, known_id)
-        before = transitions.find_member(draft, member_id, request.instance_id, epoch, owned)
+        before = transitions.resolve_member(draft, member_id, request.instance_id, epoch, owned)
         updated = _updated_member(before, request, client_id, client_host)
-        member = _advance_group(draft, group, request, before, updated, owned, turn)
+        member = _update_and_reconcile(draft, group, request, before, updated, owned, turn)
         if request.shutdown_application:
             group.shutdown_by = member_id
         draft.then.append(lambda later: transitions.renew_session(shard, group, member, later))
@@ -188,7 +188,7 @@ def _updated_member(
     )
 
 
-def _advance_group(
+def _update_and_reconcile(
     draft: GroupUpdate,
     group: StreamsGroup,
     request: StreamsGroupHeartbeatRequest,
@@ -201,9 +201,9 @@ def _advance_group(
     move the member one step towards it. Returns the member's new state."""
     shard, is_new, cause = draft.shard, updated.id not in group.members, ""
     if request.topology is not None:
-        _accept_topology(draft, group, request.topology)
+        _store_or_check_topology(draft, group, request.topology)
     if is_new or updated != before:
-        draft.add(records.member_entry(group.id, updated))
+        draft.add_records(records.member_entry(group.id, updated))
     if is_new:
         cause = f"{updated.id} joined"
         draft.then.append(partial(tracing.trace_subscription, group, updated, is_new=True))
@@ -212,7 +212,7 @@ def _advance_group(
     configured = group.configured_topology(shard.image())
     unassigned = [task for task in owned or () if task not in before.assigned]
     _record_task_offsets(group, configured, request, unassigned)
-    basis = group.assignment_inputs(shard.settings, shard.image())
+    basis = group.assignment_config(shard.settings, shard.image())
     if basis != group.facts.basis and not cause:
         is_setting = basis.configs != group.facts.basis.configs
         cause = "its settings have changed" if is_setting else traces.TOPICS_CHANGED
@@ -229,15 +229,15 @@ def _assignor_inputs(member: ConsumerMember) -> tuple[object, ...]:
     return member.rack_id, msgspec.structs.replace(member.streams, endpoint=None)
 
 
-def _accept_topology(draft: GroupUpdate, group: StreamsGroup, sent: Topology) -> None:
+def _store_or_check_topology(draft: GroupUpdate, group: StreamsGroup, sent: Topology) -> None:
     """Store the topology of a joining member if the group has none yet. Raises ApiError if it
     differs from the stored one, unless its epoch is older."""
     sent = Topology(sent.epoch, sorted(sent.subtopologies, key=lambda sub: sub.subtopology_id))
     if group.assignment_epoch == NO_EPOCH:
-        draft.add(records.topology_entry(group.id, sent))
+        draft.add_records(records.topology_entry(group.id, sent))
         # Members that wait for the first assignment need an epoch, and 0 would mean that they join.
         first = max(group.epoch, 1)
-        draft.add(
+        draft.add_records(
             records.epoch_entry(draft.shard, group, first, 0),
             records.target_epoch_entry(group.id, first, 0),
         )
@@ -294,8 +294,8 @@ def _compute_target(
         group.task_offsets,
     )
     target = {
-        id: frozenset(task_in_role(ACTIVE, task) for task in tasks.active)
-        | {task_in_role(STANDBY, task) for task in tasks.standby}
+        id: frozenset(tag_with_role(ACTIVE, task) for task in tasks.active)
+        | {tag_with_role(STANDBY, task) for task in tasks.standby}
         for id, tasks in assigned.items()
     }
     transitions.set_target(draft, target, assignor.STICKY, turn)

@@ -20,11 +20,11 @@ from kcluster.core.coordinators.groups.consumer.member import (
 from kcluster.core.coordinators.groups.consumer.records import Entry, existing_or_new_member
 from kcluster.core.coordinators.groups.streams.group import (
     ACTIVE,
-    AssignmentInputs,
+    AssignmentConfig,
     StreamsGroup,
     decode_tasks,
     encode_tasks,
-    task_in_role,
+    tag_with_role,
 )
 from kcluster.core.coordinators.groups.streams.topology import input_topics
 from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, Topology
@@ -52,7 +52,7 @@ def topology_entry(group_id: str, topology: Topology) -> Entry:
 
 
 def epoch_entry(shard: GroupTable, group: StreamsGroup, epoch: int, metadata_hash: int) -> Entry:
-    basis = group.assignment_inputs(shard.settings, shard.image())
+    basis = group.assignment_config(shard.settings, shard.image())
     value = wire.StreamsGroupMetadataValue(
         epoch, metadata_hash, basis.validated_epoch, basis.configs
     )
@@ -101,7 +101,7 @@ def _encode_assignment(assignment: AssignmentEpochs) -> list[list[wire.HeldTaskI
     ]
     for active in lists[0]:
         tasks = ((active.subtopology_id, index) for index in active.partitions)
-        active.assignment_epochs = [assignment[task_in_role(ACTIVE, task)] for task in tasks]
+        active.assignment_epochs = [assignment[tag_with_role(ACTIVE, task)] for task in tasks]
     return lists
 
 
@@ -138,7 +138,7 @@ def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
             group.is_stale = True
         case wire.StreamsGroupMetadataValue(epoch, hashed, validated_epoch, configs):
             facts.epoch, facts.metadata_hash = epoch, hashed
-            facts.basis = AssignmentInputs(validated_epoch, configs)
+            facts.basis = AssignmentConfig(validated_epoch, configs)
         case wire.StreamsGroupTargetAssignmentMetadataValue(epoch):
             facts.assignment_epoch = epoch
         case wire.StreamsGroupTargetAssignmentMemberValue(active, standby, warmup):
@@ -184,7 +184,7 @@ def _with_assignment(
         epochs = dict.fromkeys(sorted(decode_tasks(*lists)), value.member_epoch)
         for ids in lists[0]:
             for index, since in zip(ids.partitions, ids.assignment_epochs or (), strict=False):
-                epochs[task_in_role(ACTIVE, (ids.subtopology_id, index))] = since
+                epochs[tag_with_role(ACTIVE, (ids.subtopology_id, index))] = since
         return epochs
 
     return msgspec.structs.replace(

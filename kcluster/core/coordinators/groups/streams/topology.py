@@ -46,7 +46,7 @@ class ConfiguredTopology(msgspec.Struct, frozen=True):
     """Why the tasks cannot be assigned yet; None when they can."""
 
 
-class _MispartitionedError(Exception):
+class _PartitionCountError(Exception):
     """The partition counts of topics do not fit together."""
 
 
@@ -91,7 +91,7 @@ def configure_topology(
         return ConfiguredTopology(status=Status(StatusCode.MISSING_SOURCE_TOPICS, text))
     try:
         tasks, partitions = _count_tasks_and_partitions(subtopologies, counts)
-    except _MispartitionedError as error:
+    except _PartitionCountError as error:
         text = str(error)
         return ConfiguredTopology(status=Status(StatusCode.INCORRECTLY_PARTITIONED_TOPICS, text))
     missing = []
@@ -122,13 +122,13 @@ def _count_tasks_and_partitions(
             wanted = set(external.values()) or fixed_counts or {max(group.values())}
             if len(wanted) > 1:
                 listed = ", ".join(f"{name}={n}" for name, n in (external or group).items())
-                raise _MispartitionedError(
+                raise _PartitionCountError(
                     f"Following topics do not have the same number of partitions: [{{{listed}}}]"
                 )
             [count] = wanted
             for name in names:
                 if name in fixed and group[name] != count:
-                    raise _MispartitionedError(
+                    raise _PartitionCountError(
                         f"Number of partitions [{group[name]}] of repartition topic [{name}] "
                         f"doesn't match number of partitions [{count}] of the source topic."
                     )
@@ -143,12 +143,12 @@ def _count_tasks_and_partitions(
     partitions = {name: fixed.get(name) or decided[name] for name in internal}
     for name, count in sorted(partitions.items()):
         if counts.get(name, count) != count:
-            raise _MispartitionedError(
+            raise _PartitionCountError(
                 f"Existing topic {name} has different number of partitions: "
                 f"expected {count}, found {counts[name]}"
             )
     if sum(tasks.values()) > MOST_TASKS:
-        raise _MispartitionedError(f"The topology has more than {MOST_TASKS} tasks.")
+        raise _PartitionCountError(f"The topology has more than {MOST_TASKS} tasks.")
     return tasks, partitions
 
 

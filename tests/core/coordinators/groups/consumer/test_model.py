@@ -56,7 +56,7 @@ def loaded_facts(records: list[Record]) -> Iterator[Any]:
         [record for record in compacted(records) if record.value is not None],
         compacted(records[:half]) + records[half:],
     ):
-        group = ConsumerStory(log=FakeShardLog(kept)).shard.find_consumer("g")
+        group = ConsumerStory(log=FakeShardLog(kept)).shard.find_consumer_group("g")
         assert group is not None
         yield group.facts
 
@@ -136,7 +136,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
         metadata = encode_subscription(Subscription(["orders"], owned))
         response = self.say(Join(name, protocols=["cooperative-sticky"], metadata=metadata))
         if isinstance(response, Joined):
-            if self.story.shard.find_consumer("g") is None:
+            if self.story.shard.find_consumer_group("g") is None:
                 return
             synced = self.say(Sync(name))
             if isinstance(synced, Synced):
@@ -147,7 +147,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(CLASSIC))
     def classic_beats(self, name: str) -> None:
-        if self.story.shard.find_consumer("g") is None:
+        if self.story.shard.find_consumer_group("g") is None:
             self.kept.pop(name, None)
             return
         response = self.say(Beat(name))
@@ -182,7 +182,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
     def lose_who_is_out(self) -> None:
         """Treat the member as if it had noticed. A member that stands still continues to read,
         and is fenced when it commits."""
-        group = self.story.shard.find_consumer("g")
+        group = self.story.shard.find_consumer_group("g")
         members = group.members if group is not None else {}
         for name in list(self.kept):
             if self.story.ids.get(name) not in members:
@@ -191,7 +191,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
     @invariant()
     def partitions_have_one_owner(self) -> None:
         self.lose_who_is_out()
-        group = self.story.shard.find_consumer("g")
+        group = self.story.shard.find_consumer_group("g")
         if group is None:
             return
         self.story.check_owners()
@@ -203,7 +203,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
 
     @invariant()
     def the_log_holds_all_of_it(self) -> None:
-        group = self.story.shard.find_consumer("g")
+        group = self.story.shard.find_consumer_group("g")
         if group is None:
             return
         records = self.story.log.records
@@ -224,7 +224,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
                 event = Heart(name, topics, "" if joins else None, owned=owned)
                 self.heard(name, self.say(event), is_slow=False)
             self.say(Wait(20_000))
-        group = self.story.shard.find_consumer("g")
+        group = self.story.shard.find_consumer_group("g")
         if group is not None and not group.classic_members:
             assert self.story.state == "Stable", group.facts
 

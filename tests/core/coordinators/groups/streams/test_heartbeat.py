@@ -268,7 +268,7 @@ def test_traces_name_the_partitions_of_active_tasks_and_an_eviction() -> None:
     (story >> Thread("a", epoch=-1, rack_id=f"{BY_AN_ADMIN}: stuck")).forget().settle("b")
     by_type = {type(each): each for each in story.traces}
     changed, moved = by_type[traces.MemberChanged], by_type[traces.PartitionsMoved]
-    assert (changed.change, changed.detail) == (traces.MemberChange.EVICTED, "stuck")
+    assert (changed.change, changed.detail) == (traces.MemberChangeKind.EVICTED, "stuck")
     assert (moved.of_topic, moved.partitions) == ("orders", [0])
     assert by_type[traces.GroupSettled].partitions == 2
 
@@ -293,10 +293,10 @@ def test_offsets_of_source_topics_stay_while_the_group_has_members() -> None:
     story >> Commit("a", 5) << Ok("a")
     story >> Delete([("orders", 0)]) << Refused("", ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC)
     story.turn.wall_ms += story.settings.retention_ms + 1
-    story.shard.expire(story.turn)
+    story.shard.expire_offsets_and_groups(story.turn)
     assert story.offset() == 5
     story >> Thread("a", epoch=-1) << Given("a", -1)
-    story.shard.expire(story.turn)
+    story.shard.expire_offsets_and_groups(story.turn)
     story >> Wait(0) >> FailOver()
     assert not story.shard.groups
 

@@ -214,7 +214,7 @@ class Story:
         return shard
 
     def load(self, shard: GroupShard) -> None:
-        while shard.load(self.turn):
+        while shard.load_next_part(self.turn):
             pass
         if self.replicates:
             self.log.reach(self.turn, self.log.log_end_offset)

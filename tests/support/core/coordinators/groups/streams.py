@@ -69,7 +69,7 @@ class StreamsStory(ConsumerStory):
 
     @property
     def streams_group(self) -> StreamsGroup:
-        group = self.shard.find_any(self.id)
+        group = self.shard.find_group(self.id)
         assert isinstance(group, StreamsGroup)
         return group
 

@@ -121,7 +121,7 @@ class Coordinator:
             lambda turn, leader, request, done: self.markers.append(Marker(leader, request, done)),
             lambda turn, *end: self.ended.append(end),
         )
-        while self.shard.load(self.turn):
+        while self.shard.load_next_part(self.turn):
             pass
         self._again = slice(0, 0)
         """Where a decision among `transactions` was stored again."""
@@ -190,7 +190,7 @@ class Coordinator:
         self.told.append(error)
 
     def _serve(self, act: Any) -> list[Any]:
-        self.shard.serve(self.turn, act, lambda _, error: self.told.append(error))
+        self.shard.serve_when_loaded(self.turn, act, lambda _, error: self.told.append(error))
         return self.answers()
 
     def answers(self) -> list[Any]:

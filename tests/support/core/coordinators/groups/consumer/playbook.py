@@ -93,13 +93,13 @@ class ConsumerStory(playbook.Story):
 
     @property
     def consumer_group(self) -> ConsumerGroup:
-        group = self.shard.find_consumer(self.id)
+        group = self.shard.find_consumer_group(self.id)
         assert group is not None
         return group
 
     @property
     def state(self) -> str:
-        group = self.shard.find_any(self.id)
+        group = self.shard.find_group(self.id)
         assert group is not None
         return group.state.value
 
@@ -179,7 +179,7 @@ class ConsumerStory(playbook.Story):
     # ---------------------------------------
 
     def _sync(self, event: Sync) -> None:
-        group = self.shard.find_consumer(self.id)
+        group = self.shard.find_consumer_group(self.id)
         if group is None:
             super()._sync(event)
             return
@@ -201,7 +201,7 @@ class ConsumerStory(playbook.Story):
         )
 
     def _beat(self, event: Beat) -> None:
-        group = self.shard.find_consumer(self.id)
+        group = self.shard.find_consumer_group(self.id)
         if group is None:
             super()._beat(event)
             return
@@ -217,7 +217,7 @@ class ConsumerStory(playbook.Story):
         self._try(event.name, act)
 
     def _leave(self, event: Leave) -> None:
-        group = self.shard.find_consumer(self.id)
+        group = self.shard.find_consumer_group(self.id)
         if group is None:
             rebalance.handle_leave(
                 self.shard, self.id, self._id(event), event.instance, event.reason, self.turn

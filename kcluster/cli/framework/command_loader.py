@@ -1,0 +1,84 @@
+"""Finds the module of a command, and makes the command from it.
+
+Each module has a Typer `app`. When the app has a name, its commands form a group, such as
+`kcluster topic create`; otherwise they are commands of kcluster itself.
+"""
+
+from __future__ import annotations
+
+import importlib
+from collections.abc import Callable, Iterator
+from functools import cache, partial
+from typing import Any
+
+import typer
+
+from kcluster.basics.command_hints import COMMANDS, SECTIONS
+from kcluster.cli.framework import (
+    connection_options,
+    option_precedence,
+    parameters,
+    read_only_guard,
+)
+from kcluster.cli.framework.output import be_quiet_if
+from kcluster.cli.framework.parameters import flag
+from kcluster.cli.framework.traits import traits_of
+
+
+def load_commands(name: str = "") -> Any:
+    """Build and return the root command `kcluster`. If `name` is a command, only its module is
+    imported, because importing all modules takes long. Otherwise the root has all commands.
+
+    All commands also have the option --quiet, and those that take addresses have the
+    `connection_options`. Before a command runs, `option_precedence` chooses its cluster, and
+    `read_only_guard` may refuse it.
+    """
+    app = typer.Typer(
+        name="kcluster",
+        help="A real, replicated, Kafka-compatible log cluster on this machine.",
+        add_completion=False,
+        no_args_is_help=True,
+        rich_markup_mode=None,
+        pretty_exceptions_enable=False,
+        context_settings={"help_option_names": ["-h", "--help"]},
+    )
+    app.callback()(lambda: None)  # without it, Typer makes no group of a single command
+    wanted = [name] if name in COMMANDS else COMMANDS
+    for module in dict.fromkeys(COMMANDS[command].module or command for command in wanted):
+        app.add_typer(importlib.import_module(f"kcluster.cli.commands.{module}").app)
+    root = parameters.build_command(app, _added_options)
+    parameters.set_help_sections(root, SECTIONS)
+    for path, command in parameters.commands_in(root):
+        parameters.ignore_config_values(command, partial(option_precedence.overridden_params, path))
+        parameters.before_invoke(command, partial(_run_pre_command_checks, path))
+    return root
+
+
+@cache
+def cached_commands(name: str = "") -> Any:
+    """Return the root command of `load_commands` from a cache. Use it only to look up commands and
+    options, because running a command changes its options."""
+    return load_commands(name)
+
+
+def _added_options(command: Any) -> Iterator[Callable[..., None]]:
+    """Yield the functions that declare the options which `command` has besides its own."""
+    names = {param.name for param in command.params}
+    if traits_of(command).question:
+        yield read_only_guard.declare_yes_option
+    if "bootstrap" in names or traits_of(command).cluster_params:
+        yield connection_options.declare_security_options
+    if "registry" in names:
+        yield connection_options.declare_registry_options
+    yield _declare_common_options
+
+
+def _run_pre_command_checks(command: str, context: Any) -> None:
+    option_precedence.note_ignored_settings(context)
+    read_only_guard.check_change_allowed(command, context)
+
+
+def _declare_common_options(
+    quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=be_quiet_if),
+) -> None:
+    """Declare the options that all commands have."""

@@ -1,0 +1,327 @@
+"""Checks and converts the arguments of the client's public methods.
+
+    @checked
+    def assign(self, topic: str, partitions: list[int] | None = None) -> None
+
+The expected types are read from the method's annotations at its first call. A value whose meaning
+is clear is converted: text to bytes (UTF-8), one name to a list of one, a tuple to a
+TopicPartition. Any other value raises ArgumentError, which names the argument, instead of failing
+later in the encoder.
+"""
+
+from __future__ import annotations
+
+import collections.abc
+import enum
+import functools
+import inspect
+import operator
+import types
+import typing
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
+
+from msgspec.structs import asdict
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
+from kcluster.client_core.old_names import rename_old_arguments
+from kcluster.client_core.results import NewTopic
+from kcluster.errors import ArgumentError
+from kcluster.wire import acl
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class _WrongType(Exception):
+    """The value is not accepted, and cannot be converted."""
+
+
+class _TypeConverter(NamedTuple):
+    """Checks and converts the values of one type annotation."""
+
+    words: str
+    """The name of the accepted type in error messages."""
+    convert: Callable[[Any], Any]
+    """Returns a value, converted if necessary. Raises _WrongType if it is not accepted."""
+    plain: frozenset[type] = frozenset()
+    """Values of exactly these types are accepted without calling `convert`."""
+
+    def coerce(self, value: Any) -> Any:
+        return value if type(value) in self.plain else self.convert(value)
+
+
+# --- single values ----------------------------------------------------------------------------
+
+
+def _require_instance(expected: Any, value: Any) -> Any:
+    if isinstance(value, expected):
+        return value
+    raise _WrongType
+
+
+def _to_int(value: Any) -> int:
+    if isinstance(value, float) and value.is_integer():
+        return int(value)
+    if isinstance(value, bool) or not hasattr(value, "__index__"):
+        raise _WrongType
+    return operator.index(value)
+
+
+def _to_float(value: Any) -> float:
+    if isinstance(value, bool) or not hasattr(value, "__float__"):
+        raise _WrongType
+    return float(value)
+
+
+def _to_bytes(value: Any) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
+    return bytes(_require_instance(bytes | bytearray | memoryview, value))
+
+
+def _to_config_value(value: Any) -> str:
+    """Convert a string, a number or a bool to a config value. A bool becomes `true` or `false`."""
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, str | int | float) and not isinstance(value, enum.Enum):
+        return str(value)
+    raise _WrongType
+
+
+def _to_partition(value: Any) -> TopicPartition:
+    if isinstance(value, tuple) and [type(part) for part in value] == [str, int]:
+        return TopicPartition(*value)
+    raise _WrongType
+
+
+def _to_offset_spec(value: Any) -> Any:
+    if value in ("start", "end"):
+        return OffsetSpec(OffsetSpecType(value))
+    if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
+        return OffsetSpec(OffsetSpecType.OFFSET, value)
+    return _require_instance(OffsetSpec, value)
+
+
+def _to_enum(codes: type[enum.IntEnum], value: Any) -> Any:
+    """Convert a member of this enum, or its number, to the member. Members of other enums are
+    refused."""
+    if type(value) in (int, codes) and value in list(codes):
+        return codes(value)
+    raise _WrongType
+
+
+_SIMPLE: Final = {
+    int: _TypeConverter("int", _to_int, frozenset({int})),
+    float: _TypeConverter("a number", _to_float, frozenset({int, float})),
+    bytes: _TypeConverter("bytes or str", _to_bytes, frozenset({bytes})),
+    TopicPartition: _TypeConverter("TopicPartition", _to_partition, frozenset({TopicPartition})),
+    OffsetSpec: _TypeConverter(
+        'OffsetSpec, "start", "end" or an offset', _to_offset_spec, frozenset({OffsetSpec})
+    ),
+    acl.Resource: _TypeConverter("ResourceType", partial(_to_enum, acl.Resource)),
+    acl.Pattern: _TypeConverter("PatternType", partial(_to_enum, acl.Pattern)),
+    acl.Operation: _TypeConverter("AclOperation", partial(_to_enum, acl.Operation)),
+    acl.Permission: _TypeConverter("AclPermissionType", partial(_to_enum, acl.Permission)),
+}
+
+_NAMES: Final = {types.NoneType: "None", collections.abc.Callable: "a function"}
+"""How error messages name these types. Other types are shown by their class name."""
+
+
+# --- values that consist of others ------------------------------------------------------------
+
+
+def _convert_union(converters: list[_TypeConverter], value: Any) -> Any:
+    for kind in converters:
+        try:
+            return kind.coerce(value)
+        except _WrongType:
+            continue
+    raise _WrongType
+
+
+def _convert_tuple(items: list[_TypeConverter], value: Any) -> tuple[Any, ...]:
+    """Convert a tuple, such as a header, with one converter for each position."""
+    if not isinstance(value, tuple | list) or len(value) != len(items):
+        raise _WrongType
+    return tuple([item.coerce(part) for item, part in zip(items, value, strict=True)])
+
+
+def _convert_mapping(key: _TypeConverter, item: _TypeConverter, value: Any) -> dict[Any, Any]:
+    pairs = _require_instance(Mapping, value).items()
+    return {key.coerce(name): item.coerce(entry) for name, entry in pairs}
+
+
+def _convert_iterable(item: _TypeConverter, kept_types: tuple[type, ...], value: Any) -> Any:
+    """Convert each item of an iterable. A single value is treated as a list of one. An iterable
+    whose type is not in `kept_types` becomes a list."""
+    if type(value) in item.plain:
+        return [value]
+    if isinstance(value, str | bytes | Mapping) or not isinstance(value, Iterable):
+        return [item.convert(value)]
+    if type(value) not in kept_types:
+        value = list(value)
+    if set(map(type, value)) <= item.plain:
+        return value
+    if isinstance(value, tuple):
+        try:
+            return [item.convert(value)]  # a partition, written as a tuple
+        except _WrongType:
+            pass
+    return [item.coerce(entry) for entry in value]
+
+
+def _convert_headers(item: _TypeConverter, value: Any) -> Any:
+    """Convert record headers, given as a list of pairs or as a dict."""
+    pairs = value.items() if isinstance(value, Mapping) else value
+    return _convert_iterable(item, (list, tuple), pairs)
+
+
+def _convert_nested_list(item: _TypeConverter, value: Any) -> list[Any]:
+    """Convert a list of lists. A flat list is refused, because it could mean one list or
+    several."""
+    lists = _require_instance(Iterable, value)
+    return [item.coerce(_require_instance(Iterable, inner)) for inner in lists]
+
+
+def _convert_struct(struct: type, fields: ArgumentChecker, value: Any) -> Any:
+    """Check and convert the fields of a struct, because its constructor does not. Raises
+    ArgumentError for a wrong field."""
+    return struct(**fields.convert_all((), asdict(_require_instance(struct, value)))[1])
+
+
+def _converter_for(hint: Any) -> _TypeConverter:
+    origin, args = get_origin(hint), get_args(hint)
+    if hint in _SIMPLE:
+        return _SIMPLE[hint]
+    if hint in (NewTopic, acl.Acl, acl.AclFilter):
+        fields = ArgumentChecker(hint, hint.__name__, has_self=False)
+        return _TypeConverter(hint.__name__, partial(_convert_struct, hint, fields))
+    if origin in (Union, types.UnionType):
+        # For `bytes | str`, leave out `str`: `_to_bytes` encodes strings.
+        kinds = [_converter_for(arg) for arg in args if arg is not str or bytes not in args]
+        plain = frozenset[type]().union(*(kind.plain for kind in kinds))
+        # Lists and dicts come last, or "or None" would seem to be about their items.
+        *others, last = sorted((kind.words for kind in kinds), key=lambda words: " of " in words)
+        return _TypeConverter(
+            f"{', '.join(others)} or {last}", partial(_convert_union, kinds), plain
+        )
+    if origin is tuple:
+        items = [_converter_for(arg) for arg in args]
+        words = f"a pair ({', '.join(item.words for item in items)})"
+        return _TypeConverter(words, partial(_convert_tuple, items))
+    if origin is collections.abc.Mapping:
+        key, value = [_converter_for(arg) for arg in args]
+        if args[1] is str:
+            value = value._replace(convert=_to_config_value)
+        words = f"a dict of {key.words} to {value.words}"
+        return _TypeConverter(words, partial(_convert_mapping, key, value))
+    if origin in (list, collections.abc.Sequence, collections.abc.Iterable):
+        item = _converter_for(args[0])
+        if get_origin(args[0]) is tuple:
+            return _TypeConverter(
+                f"a list of {item.words}, or a dict", partial(_convert_headers, item)
+            )
+        if get_origin(args[0]) is list:
+            words = f"a list in which each item is {item.words}"
+            return _TypeConverter(words, partial(_convert_nested_list, item))
+        kept = (list,) if origin is list else (list, tuple, set, frozenset)
+        return _TypeConverter(f"a list of {item.words}", partial(_convert_iterable, item, kept))
+    expected = object if hint is Any or isinstance(hint, TypeVar) else origin or hint
+    words = _NAMES.get(expected, expected.__name__)
+    return _TypeConverter(words, partial(_require_instance, expected), frozenset({expected}))
+
+
+# --- functions --------------------------------------------------------------------------------
+
+
+class ArgumentChecker:
+    """Checks and converts the arguments of one function (without `self`), based on its
+    annotations."""
+
+    def __init__(self, function: Callable[..., Any], name: str, *, has_self: bool) -> None:
+        """Prepare to check the arguments of `function`, which error messages call `name`."""
+        self.name = name
+        self._function = function
+        self._has_self = has_self
+        self._kinds: dict[str, _TypeConverter] = {}
+        self._positional: list[str] = []
+        """Names of the parameters that can be given by position."""
+        self._rest = ""
+        """The name of the parameter that takes any number of values (`*names`), or ""."""
+
+    def convert_all(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        """Return the converted positional and keyword arguments of a call. Raises ArgumentError."""
+        if not self._kinds:
+            self._read_signature()
+        if kwargs and not kwargs.keys() <= self._kinds.keys():
+            kwargs = rename_old_arguments(
+                self.name, kwargs, self._kinds, self._positional[: len(args)]
+            )
+        count = len(self._positional)
+        if len(args) > count and not self._rest:
+            what = f"{self.name} takes {count} arguments by position, not {len(args)}"
+            raise ArgumentError(f"{what}: {', '.join(self._positional)}")
+        converted = tuple(map(self._convert_argument, self._positional, args))
+        if len(args) > count:
+            # The only value may be a list of them.
+            rest = args[count] if len(args) == count + 1 else args[count:]
+            converted += tuple(self._convert_argument(self._rest, rest))
+        keywords = {name: self._convert_argument(name, value) for name, value in kwargs.items()}
+        return converted, keywords
+
+    def _convert_argument(self, name: str, value: Any) -> Any:
+        """Convert the value of the parameter `name`. Raises ArgumentError."""
+        kind = self._kinds.get(name)
+        if kind is None:
+            known = ", ".join(self._kinds)
+            raise ArgumentError(f"{self.name} has no argument {name}; it has {known}")
+        if type(value) in kind.plain:
+            return value
+        try:
+            return kind.convert(value)
+        except _WrongType:
+            text = repr(value)
+            text = text if len(text) <= 60 else f"{text[:57]}..."
+            raise ArgumentError(
+                f"{self.name}: {name} must be {kind.words}, not {type(value).__name__} {text}"
+            ) from None
+
+    def _read_signature(self) -> None:
+        """Build a converter for each parameter. Several threads may do this at the same time, so
+        the attributes are only set at the end, and all threads set the same values."""
+        kinds: dict[str, _TypeConverter] = {}
+        positional: list[str] = []
+        hints = get_type_hints(self._function)
+        parameters = list(inspect.signature(self._function).parameters.values())
+        for parameter in parameters[self._has_self :]:
+            hint = hints.get(parameter.name, Any)
+            if parameter.kind is parameter.VAR_KEYWORD:
+                continue  # It declares the old names of other parameters.
+            if parameter.kind is parameter.VAR_POSITIONAL:
+                self._rest = parameter.name
+                hint = types.GenericAlias(Iterable, (hint,))
+            elif parameter.kind is not parameter.KEYWORD_ONLY:
+                positional.append(parameter.name)
+            kinds[parameter.name] = _converter_for(hint)
+        self._positional = positional
+        self._kinds = kinds
+
+
+def checks_arguments(method: F) -> F:
+    """Decorate a method, so that its arguments are checked and converted before it runs."""
+    name = method.__name__
+    # Several classes may inherit one constructor, and its errors name the class that was called.
+    arguments_of = functools.cache(partial(ArgumentChecker, method, has_self=True))
+
+    @functools.wraps(method)
+    def check_and_call(self: Any, *args: Any, **given: Any) -> Any:
+        arguments = arguments_of(type(self).__name__ if name == "__init__" else name)
+        args, given = arguments.convert_all(args, given)
+        return method(self, *args, **given)
+
+    return typing.cast("F", check_and_call)

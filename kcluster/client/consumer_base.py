@@ -1,0 +1,549 @@
+"""The constructor and the methods that Consumer and AsyncConsumer share.
+
+Methods that wait are generators; see `runners/runner.py`. The others use the state machine inside
+`_lock_core`, because another thread may run it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Any, Final, TypeVar, Unpack
+
+from kcluster.basics import clock
+from kcluster.basics.model import TopicPartition
+from kcluster.client.argument_checks import checks_arguments
+from kcluster.client.consumer_machines import (
+    ConsumerStateMachines,
+    normalize_subscription,
+    with_group_protocol,
+)
+from kcluster.client.runners.interrupts import (
+    checked_and_shielded,
+    defers_interrupts,
+    run_user_callbacks,
+)
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Waiting
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
+from kcluster.client_core import group_operations, operations
+from kcluster.client_core.admin import OPERATION_MS, Operation
+from kcluster.client_core.classic_membership import CLASSIC, MembershipSettings
+from kcluster.client_core.consumer import ConsumerSettings, OffsetSpec
+from kcluster.client_core.consumer_settings import with_isolation_level
+from kcluster.client_core.consumer_types import ConsumerRecord, ReadProgress
+from kcluster.client_core.group_consumer import (
+    GroupConsumerCore,
+    PartitionsAssigned,
+    PartitionsRevoked,
+)
+from kcluster.client_core.old_names import OldArgumentNames
+from kcluster.client_core.pending_requests import Timeouts
+from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
+from kcluster.wire.records.batches import Record
+from kcluster.wire.records.search import RecordSearch
+
+BEGINNING: Final = OffsetSpec()
+
+COMMIT_S: Final = 30.0
+"""Default timeout of `commit`."""
+
+LOOP_RECORDS: Final = 500
+"""How many records a loop over a consumer takes at a time."""
+
+Callback = Callable[[list[TopicPartition]], None]
+
+T = TypeVar("T")
+
+
+class ConsumerBase(ClientRunner):
+    """The constructor and the methods that Consumer and AsyncConsumer share."""
+
+    _core: ConsumerStateMachines
+    _is_calling_back = False
+    _taken_s: tuple[float, float] | None = None
+    """The monotonic times of the first and the last `poll` that returned records which no
+    transaction has committed yet."""
+    _looped: Sequence[ConsumerRecord] = ()
+    """The records of the last `poll` of a loop over this consumer."""
+    _rest: Iterable[ConsumerRecord] = ()
+    """The records of `_looped` that the loop has not yielded yet."""
+
+    @checks_arguments
+    def __init__(
+        self,
+        bootstrap_servers: BootstrapServers | None = None,
+        topics: str | re.Pattern[str] | Iterable[str] = (),
+        settings: ConsumerSettings | None = None,
+        *,
+        cluster: str | None = None,
+        user: str | None = None,
+        security: ClientSecurity | str | None = None,
+        group: str | None = None,
+        start: OffsetSpec = BEGINNING,
+        auto_commit: bool = True,
+        commit_ms: int = 1_000,
+        on_assigned: Callback | None = None,
+        on_revoked: Callback | None = None,
+        on_lost: Callback | None = None,
+        group_protocol: str = CLASSIC,
+        isolation_level: str = "read_uncommitted",
+        membership: MembershipSettings | None = None,
+        timeouts: Timeouts | None = None,
+        **old_names: Unpack[OldArgumentNames],
+    ) -> None:
+        """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
+        local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
+        the settings for TLS and authentication at any other cluster, or names a properties file.
+
+        `topics`: names, or a pattern such as `re.compile("orders-.*")`, which has to match a whole
+        name. Matching topics that are created later are found within seconds, and read from their
+        start.
+
+        `start`: where to begin. A group member begins there only in partitions for which its group
+        has no committed offset.
+
+        `auto_commit`: each `poll` marks the records of the previous one as processed. Without it,
+        call `done` or `commit`. Offsets of processed records are committed every `commit_ms`.
+
+        `on_assigned` is called with new partitions. `on_revoked` is called before partitions are
+        handed over, while their offsets can still be committed. `on_lost` is called when they were
+        taken away, and other members may read them already.
+
+        `group_protocol="consumer"` is the protocol of KIP-848: the group coordinator assigns
+        partitions, and only those that move are revoked. Use the same for all members of a group.
+
+        `isolation_level="read_committed"` returns no records of aborted or open transactions."""
+        names = normalize_subscription(topics)
+
+        def make_state_machine(brokers: list[int]) -> ConsumerStateMachines:
+            reading = with_isolation_level(settings, isolation_level)
+            member = with_group_protocol(group_protocol, membership)
+            return ConsumerStateMachines(
+                brokers, names, group, start, reading, member, timeouts, commit_ms
+            )
+
+        super().__init__(
+            ConnectionTarget(bootstrap_servers, cluster, security, user), make_state_machine
+        )
+        self._on_assigned, self._on_revoked, self._on_lost = on_assigned, on_revoked, on_lost
+        self._auto_commit = auto_commit
+        self._events: list[PartitionsAssigned | PartitionsRevoked] = []
+        if self._core.group is not None:
+            # The program may still process records of the partitions that move to another member.
+            self._core.group.asks_before_revoking = True
+            self._core.group.join(self._now_ms())
+        elif isinstance(names, re.Pattern):
+            self._core.reader.assign_matching(names, start, self._now_ms())
+        else:
+            for topic in names:
+                self._core.reader.assign(topic, None, start, self._now_ms())
+
+    def _lock_core(self) -> AbstractContextManager[Any]:
+        """Return the context manager in which a method that does not wait may use the state
+        machine."""
+        return self._lock
+
+    # --- partitions and positions
+
+    @checked_and_shielded
+    def assign(
+        self, topic: str, partitions: list[int] | None = None, start: OffsetSpec = BEGINNING
+    ) -> None:
+        """Read these partitions of a topic, or all of them, beginning at `start`.
+
+        Raises UsageError for a member of a group, whose partitions are assigned by the group."""
+        if self._core.group is not None:
+            raise InvalidInput(
+                "this consumer's partitions are assigned by its group",
+                "it was created with topics and a group",
+                "without topics, Consumer(bootstrap_servers, group=...) reads what you assign and"
+                " can commit for the group",
+            )  # fmt: skip
+        with self._lock_core():
+            self._core.reader.assign(topic, partitions, start, self._now_ms())
+            self._send_soon()
+
+    @checked_and_shielded
+    def seek(self, tp: TopicPartition, start: OffsetSpec) -> None:
+        """Continue reading a partition at `start`. Records that were fetched and not returned by
+        `poll` yet are dropped."""
+        with self._lock_core():
+            self._require_assigned(tp)
+            self._put_back_unread_records()
+            (self._core.group or self._core.reader).seek(tp, start)
+            self._send_soon()
+
+    @defers_interrupts
+    def rewind(self) -> None:
+        """Seek back, so that `poll` repeats all records since the last committed transaction.
+        Call this after a transaction with `Producer.send_offsets` was aborted."""
+        with self._lock_core():
+            self._taken_s = None
+            self._put_back_unread_records()
+            self._core.rewind_to_committed()
+            self._send_soon()
+
+    @checked_and_shielded
+    def pause(self, *partitions: TopicPartition) -> None:
+        """Stop returning records of these partitions from `poll`, until `resume` is called."""
+        self._set_paused(partitions, is_paused=True)
+
+    @checked_and_shielded
+    def resume(self, *partitions: TopicPartition) -> None:
+        """Return records of these paused partitions again."""
+        self._set_paused(partitions, is_paused=False)
+
+    def _set_paused(self, partitions: tuple[TopicPartition, ...], *, is_paused: bool) -> None:
+        with self._lock_core():
+            for tp in partitions:
+                self._require_assigned(tp)
+            self._core.reader.set_paused(partitions, is_paused=is_paused)
+            self._send_soon()
+
+    @property
+    @defers_interrupts
+    def paused(self) -> set[TopicPartition]:
+        """The partitions for which `pause` was called, and `resume` not yet."""
+        with self._lock_core():
+            return self._core.reader.paused
+
+    def _require_assigned(self, tp: TopicPartition) -> None:
+        if tp not in self._core.reader.assignment:
+            raise InvalidInput(
+                f"{tp} is not read by this consumer",
+                "it is not assigned, or its topic's metadata has not arrived yet",
+                "consumer.positions() lists the partitions that it reads",
+            )
+
+    @defers_interrupts
+    def positions(self) -> dict[TopicPartition, int]:
+        """The offset of the next record that `poll` returns, by partition; -1 while unknown."""
+        with self._lock_core():
+            return self._core.reader.next_offsets_to_return()
+
+    @property
+    @defers_interrupts
+    def assignment(self) -> list[TopicPartition]:
+        """The partitions that this consumer reads, sorted."""
+        group = self._core.group
+        with self._lock_core():
+            held = group.membership.owned if group is not None else self._core.reader.assignment
+            return sorted(held)
+
+    @property
+    @defers_interrupts
+    def is_at_end(self) -> bool:
+        """Whether `poll` has returned all records that existed when the partitions were
+        assigned."""
+        with self._lock_core():
+            if self._core.group is not None:
+                return self._core.group.is_at_end()
+            return not self._core.reader.has_records and self._core.reader.is_at_end()
+
+    @defers_interrupts
+    def progress(self) -> dict[TopicPartition, ReadProgress]:
+        """The reading progress of each partition that this consumer has begun to read."""
+        with self._lock_core():
+            return self._core.reader.progress()
+
+    @checked_and_shielded
+    def search(
+        self,
+        text: str,
+        *,
+        ignores_case: bool = False,
+        decode: Callable[[Record], list[bytes]] | None = None,
+    ) -> None:
+        """Let `poll` return only records that have this text in their key, their value or a header.
+        Most of the others are not decoded. Call this before the first `poll`.
+
+        `decode` returns further contents to search, such as the JSON of an Avro value. It is called
+        at least for the records that name a schema and lack the text in their stored bytes."""
+        search = RecordSearch([text], ignores_case=ignores_case, decode=decode) if text else None
+        with self._lock_core():
+            self._core.reader.buffer.search = search
+
+    @defers_interrupts
+    def take_deleted(self) -> dict[TopicPartition, int]:
+        """How many records of each partition were skipped since the last call, because they were
+        deleted before this consumer or its group had read them. Gaps between offsets count, too."""
+        with self._lock_core():
+            reader = self._core.reader
+            deleted, reader.deleted = reader.deleted, {}
+            return deleted
+
+    def _on_interrupted_take_deleted(self, deleted: dict[TopicPartition, int]) -> None:
+        with self._lock:
+            reader = self._core.reader
+            reader.deleted = dict(Counter(reader.deleted) + Counter(deleted))
+
+    # --- progress, rebalances
+
+    @checked_and_shielded
+    def done(self, taken: Iterable[ConsumerRecord]) -> None:
+        """Mark these records, and all before them in their partitions, as processed.
+
+        A later `poll` commits their offsets within `commit_ms`, and `close` commits the rest. With
+        `auto_commit` you need not call this: each `poll` marks the records of the previous one."""
+        if self._core.group is not None:
+            with self._lock_core():
+                self._core.group.mark_processed(taken)
+
+    @defers_interrupts
+    def take_events(self) -> list[PartitionsAssigned | PartitionsRevoked]:
+        """Return the assignments and revocations of partitions since the last call."""
+        group = self._core.group
+        with self._lock_core():
+            if group is not None:
+                self._events += group.events
+                group.events = []
+            events, self._events = self._events, []
+            return events
+
+    def _on_interrupted_take_events(
+        self, events: list[PartitionsAssigned | PartitionsRevoked]
+    ) -> None:
+        self._events[:0] = events
+
+    def _run_callbacks(self) -> None:
+        """Call `on_revoked`, `on_assigned` and `on_lost`, and give up revoked partitions. The
+        callbacks may call methods of this consumer."""
+        group = self._core.group
+        if group is None or self._is_calling_back:
+            return
+        self._is_calling_back = True
+        try:
+            self._run_rebalance_callbacks(group)
+        finally:
+            self._is_calling_back = False
+
+    def _run_rebalance_callbacks(self, group: GroupConsumerCore) -> None:
+        if revoking := group.partitions_to_revoke:
+            if self._auto_commit:
+                with self._lock_core():
+                    group.mark_all_processed()
+            if self._on_revoked is not None:
+                run_user_callbacks([(self._on_revoked, list(revoking))])
+            with self._lock_core():
+                group.revoke_now(self._now_ms(), revoking)
+        while group.events:
+            event = group.events.pop(0)
+            self._events = [*self._events[-EVENTS_MAX:], event]
+            if isinstance(event, PartitionsAssigned):
+                if self._on_assigned is not None and event.partitions:
+                    run_user_callbacks([(self._on_assigned, list(event.partitions))])
+            elif event.is_lost and self._on_lost is not None:
+                run_user_callbacks([(self._on_lost, list(event.partitions))])
+
+    # --- waiting
+
+    def _impl_poll(
+        self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False
+    ) -> Waiting[list[ConsumerRecord]]:
+        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`. With
+        `stops_at_end`, it also returns [] as soon as `is_at_end` is true.
+
+        Raises ApiError when the group refuses this member, and once for each topic or partition
+        that cannot be read. The other partitions go on, and `seek` continues after damaged
+        records."""
+        deadline = CallTimeout(timeout_ms)
+        core = self._core
+        group, reader = core.group, core.reader
+        if self._rest:
+            self._put_back_unread_records()
+        if group is not None:
+            if self._auto_commit:
+                group.mark_all_processed()
+            group.reset_poll_timer(self._now_ms())
+            yield CALLBACKS
+            # One step in each call, so that heartbeats and rebalances are handled even when
+            # fetched records are always waiting.
+            yield 0 if reader.has_records else deadline.begin_wait_ms()
+            yield CALLBACKS
+        while True:
+            records = group.take_records(limit) if group is not None else reader.take_records(limit)
+            if records:
+                now_s = clock.monotonic()
+                self._taken_s = (self._taken_s or (now_s,))[0], now_s
+                return records
+            if (error := core.take_error()) is not None:
+                raise error
+            if deadline.is_over or (stops_at_end and self.is_at_end):
+                return []
+            if group is not None:
+                group.reset_poll_timer(self._now_ms())
+            yield deadline.begin_wait_ms()
+            yield CALLBACKS
+
+    def _on_interrupted_poll(self, taken: list[ConsumerRecord]) -> None:
+        """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""
+        with self._lock:
+            (self._core.group or self._core.reader).put_back_records(taken)
+
+    @defers_interrupts
+    def _put_back_unread_records(self) -> None:
+        """Put back the records that a `for` loop over the consumer has not reached, so that they
+        are neither skipped nor committed. If the loop is still running, it polls again."""
+        rest, self._rest = list(self._rest), ()
+        self._on_interrupted_poll(rest)
+
+    def _keep_unprocessed_uncommitted(self) -> None:
+        """Keep `close` from committing the records that the program was processing when an
+        exception left the `with` block: the current record of a loop, or else the records of the
+        last `poll`."""
+        if self._rest:
+            self._rest = self._looped[-len(list(self._rest)) - 1 :]
+        else:
+            self._auto_commit = False
+
+    def _run_operation(self, operation: Operation[T]) -> Waiting[T]:
+        return self._wait_for_operation(self._core.admin, operation, OPERATION_MS)
+
+    def _impl_commit(
+        self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
+    ) -> Waiting[None]:
+        """Commit offsets for the group, and return when they are committed.
+
+        `offsets` has the next offset to read of each partition. Without it, the positions after all
+        records that `poll` has returned are committed. Raises ApiError when the group refuses, for
+        example because a partition now belongs to another member."""
+        group_id, group = self._require_group_id(), self._core.group
+        self._put_back_unread_records()
+        if group is None:
+            wanted = dict(self.positions() if offsets is None else offsets)
+            known = {tp: offset for tp, offset in wanted.items() if offset >= 0}
+            yield from self._run_operation(group_operations.commit(group_id, known, share=False))
+            return
+        deadline = CallTimeout(timeout_s * 1000)
+        if offsets is None:
+            group.mark_all_processed()
+        group.commit(offsets, self._now_ms())
+        wanted = dict(group.offsets.uncommitted if offsets is None else offsets)
+        while not deadline.is_over:
+            if lost := wanted.keys() - group.membership.owned:
+                message = f"{min(lost)} is no longer assigned to this member"
+                raise ApiError(ErrorCode.ILLEGAL_GENERATION, message)
+            if group.fatal_error is not None:
+                raise group.fatal_error
+            if all(group.offsets.has_committed(tp, offset) for tp, offset in wanted.items()):
+                return
+            yield deadline.begin_wait_ms()
+            group.commit(None, self._now_ms())
+        message = f"the offsets were not committed within {timeout_s:g} s"
+        raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
+
+    def _ensure_ready_for_txn_commit(self, aborted_s: float) -> Waiting[None]:
+        """Make sure that a transaction can commit the offsets of this consumer. `aborted_s` is the
+        time at which the last transaction of its producer was aborted."""
+        self._require_group_id()
+        self._put_back_unread_records()
+        group, taken_s = self._core.group, self._taken_s
+        if taken_s is not None and taken_s[0] < aborted_s < taken_s[1]:
+            raise InvalidInput(
+                "the records of an aborted transaction would be lost",
+                "`poll` has returned further records since, whose offsets would be committed now",
+                "call consumer.rewind() after an aborted transaction, before the next poll",
+            )  # fmt: skip
+        if group is None:
+            return
+        if self._auto_commit:
+            raise InvalidInput(
+                "this consumer commits its offsets itself", "it was created with auto_commit=True",
+                "Consumer(..., auto_commit=False)",
+            )  # fmt: skip
+        group.is_transactional = True
+        deadline = CallTimeout(COMMIT_S * 1000)
+        while not group.offsets.is_committed(group.membership.owned):
+            if group.fatal_error is not None:
+                raise group.fatal_error
+            if deadline.is_over:
+                message = "the group coordinator has not responded in time"
+                raise TransactionAborted(ErrorCode.REQUEST_TIMED_OUT, message)
+            yield deadline.begin_wait_ms()
+        if group.taken_away:
+            raise TransactionAborted(
+                ErrorCode.ILLEGAL_GENERATION,
+                f"{min(group.taken_away)} was taken away from this consumer before the offsets of"
+                " its records were committed: the next owner reads them again",
+            )
+
+    def _on_txn_offsets_committed(self, offsets: dict[TopicPartition, int]) -> None:
+        """Record that a transaction has committed these offsets."""
+        self._taken_s = None
+        self._core.mark_committed(offsets)
+
+    def _impl_committed(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> Waiting[dict[TopicPartition, int]]:
+        """The offsets that the group has committed, for these partitions or for all.
+
+        Each is the next offset to read. Partitions without a committed offset are left out."""
+        group_id = self._require_group_id()
+        operation = group_operations.committed(group_id, partitions, require_stable=True)
+        return (yield from self._run_operation(operation))
+
+    def _require_group_id(self) -> str:
+        if self._core.group_id is None:
+            raise InvalidInput(
+                "this consumer belongs to no group", "offsets are committed for a group",
+                'Consumer(bootstrap_servers, topic, group="...")',
+            )  # fmt: skip
+        return self._core.group_id
+
+    def _impl_topics(self) -> Waiting[list[str]]:
+        """The names of all topics of the cluster, including internal ones."""
+        topics = yield from self._run_operation(operations.topics(internal=True))
+        return [topic.name for topic in topics]
+
+    def _impl_offsets_for_time(
+        self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
+    ) -> Waiting[dict[TopicPartition, int]]:
+        """The offset of the first record with this timestamp or a later one, by partition.
+
+        `partitions`: None for the assigned ones. The offset is -1 where there is no such record."""
+        return (yield from self._list_offsets(timestamp_ms, partitions))
+
+    def _impl_beginning_offsets(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> Waiting[dict[TopicPartition, int]]:
+        """The log start offset of these partitions, or of the assigned ones."""
+        return (yield from self._list_offsets(operations.EARLIEST, partitions))
+
+    def _impl_end_offsets(
+        self, partitions: Iterable[TopicPartition] | None = None
+    ) -> Waiting[dict[TopicPartition, int]]:
+        """The end offset of these partitions, or of the assigned ones: one more than that of the
+        last record that consumers may read."""
+        return (yield from self._list_offsets(operations.LATEST, partitions))
+
+    def _list_offsets(
+        self, timestamp: int, partitions: Iterable[TopicPartition] | None
+    ) -> Waiting[dict[TopicPartition, int]]:
+        wanted = self.assignment if partitions is None else list(partitions)
+        isolation_level = self._core.reader.settings.isolation_level
+        operation = operations.offsets(wanted, timestamp, isolation_level)
+        offsets = yield from self._run_operation(operation)
+        return {tp: result.offset for tp, result in offsets.items()}
+
+    def _impl_leave(self) -> Waiting[None]:
+        """Commit the offsets of processed records and leave the group.
+
+        Returns when the coordinator has confirmed it, or after `leave_ms` without a response."""
+        group = self._core.group
+        if group is None:
+            return
+        self._put_back_unread_records()
+        if self._auto_commit:
+            group.mark_all_processed()
+        group.leave(self._now_ms())
+        while not group.is_out_of_group:
+            yield CALLBACKS
+            yield 500
+        yield CALLBACKS
+
+
+EVENTS_MAX: Final = 1000
+"""How many events `take_events` keeps. Beyond that the oldest are dropped."""

@@ -1,0 +1,127 @@
+"""Combines the state machines of one consumer, which share their requests and leader metadata."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import re
+import uuid
+from collections.abc import Iterable
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client_core.admin import AdminCore
+from kcluster.client_core.classic_membership import CLASSIC, CONSUMER, MembershipSettings
+from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, OffsetSpec, OffsetSpecType
+from kcluster.client_core.exchange import BrokerExchange
+from kcluster.client_core.group_consumer import GroupConsumerCore
+from kcluster.client_core.pending_requests import Timeouts
+from kcluster.client_core.transaction_offsets import ConsumerGroupMetadata
+from kcluster.errors import ApiError, ArgumentError, InvalidInput
+
+
+def with_group_protocol(protocol: str, settings: MembershipSettings | None) -> MembershipSettings:
+    """Return the membership settings with this group protocol. Raises UsageError for an unknown
+    one."""
+    if protocol not in (CLASSIC, CONSUMER):
+        raise InvalidInput(
+            f"group_protocol cannot be {protocol!r}", f"it must be {CLASSIC} or {CONSUMER}",
+            'group_protocol="consumer"',
+        )  # fmt: skip
+    settings = settings or MembershipSettings()
+    return settings if protocol == CLASSIC else dataclasses.replace(settings, protocol=protocol)
+
+
+def new_member_id() -> str:
+    """Return a random UUID in Kafka's format (URL-safe base64)."""
+    return base64.urlsafe_b64encode(uuid.uuid4().bytes).rstrip(b"=").decode()
+
+
+def normalize_subscription(
+    topics: str | re.Pattern[str] | Iterable[str],
+) -> list[str] | re.Pattern[str]:
+    """Convert a consumer's argument `topics` to a list of names or a pattern."""
+    if not isinstance(topics, re.Pattern):
+        return [topics] if isinstance(topics, str) else list(topics)
+    if not isinstance(topics.pattern, str):
+        raise ArgumentError(f"topics must be a pattern of str, not of bytes: {topics!r}")
+    return topics
+
+
+class ConsumerStateMachines:
+    """The state machines of one consumer: for fetching, for group membership and for admin
+    requests. They send their requests through one `BrokerExchange`, so one `Driver` runs them."""
+
+    def __init__(
+        self,
+        brokers: list[int],
+        topics: list[str] | re.Pattern[str],
+        group: str | None,
+        start: OffsetSpec,
+        settings: ConsumerSettings | None,
+        membership: MembershipSettings | None,
+        timeouts: Timeouts | None,
+        commit_ms: int,
+    ) -> None:
+        self.exchange = BrokerExchange(brokers, timeouts)
+        self.group_id = group
+        self.admin = AdminCore(self.exchange, uses_second_connection=True)
+        self.group: GroupConsumerCore | None = None
+        if group is not None and topics:
+            self.group = GroupConsumerCore(
+                self.exchange, group, topics, start,
+                membership=membership, consumer=settings, commit_ms=commit_ms,
+                member_id=new_member_id(),
+            )  # fmt: skip
+            self.reader = self.group.consumer
+        else:
+            self.reader = ConsumerCore(self.exchange, settings)
+
+    def tick(self, now_ms: int) -> None:
+        (self.group or self.reader).tick(now_ms)
+        self.admin.tick(now_ms)
+
+    def next_deadline(self) -> int | None:
+        deadlines = [(self.group or self.reader).next_deadline(), self.admin.next_deadline()]
+        return min((at for at in deadlines if at is not None), default=None)
+
+    def take_error(self) -> ApiError | None:
+        """Return the next error that `poll` has to raise, if any.
+
+        An error of the group is permanent, because the member has left the group. Each error of a
+        topic or partition is returned once."""
+        if self.group is not None and self.group.fatal_error is not None:
+            return self.group.fatal_error
+        return self.reader.problems.pop(0)[1] if self.reader.problems else None
+
+    # --- for transactions, see `transactions.send_offsets`
+
+    @property
+    def group_metadata(self) -> ConsumerGroupMetadata:
+        assert self.group_id is not None
+        if self.group is None:
+            return ConsumerGroupMetadata(self.group_id)
+        member = self.group.membership
+        group_id, instance_id = self.group_id, member.settings.instance_id
+        return ConsumerGroupMetadata(group_id, member.member_id, member.generation, instance_id)
+
+    def uncommitted_offsets(self) -> dict[TopicPartition, int]:
+        """Return the next offset of each partition from which `poll` has returned records since the
+        last commit of a transaction."""
+        return {
+            tp: offset
+            for tp, offset in self.reader.next_offsets_to_return().items()
+            if offset > self.reader.first_read_offset(tp) >= 0
+        }
+
+    def mark_committed(self, offsets: dict[TopicPartition, int]) -> None:
+        """Record that a transaction has committed these offsets."""
+        self.reader.set_first_read_offsets(offsets)
+        if self.group is not None:
+            self.group.on_transaction_commit(offsets)
+
+    def rewind_to_committed(self) -> None:
+        for tp in self.uncommitted_offsets():
+            start = OffsetSpec(OffsetSpecType.NEAREST, self.reader.first_read_offset(tp))
+            (self.group or self.reader).seek(tp, start)
+        if self.group is not None:
+            self.group.taken_away.clear()

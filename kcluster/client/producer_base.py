@@ -1,0 +1,233 @@
+"""The constructor and the methods that Producer and AsyncProducer share.
+
+Methods that wait are generators; see `runners/runner.py`.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import TYPE_CHECKING, Final, Unpack
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client.argument_checks import ArgumentChecker, checks_arguments
+from kcluster.client.runners.driver import Transport
+from kcluster.client.runners.interrupts import defers_interrupts, run_user_callbacks
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Waiting
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
+from kcluster.client_core.exchange import BrokerExchange
+from kcluster.client_core.old_names import OldProducerArgumentNames
+from kcluster.client_core.pending_requests import Timeouts
+from kcluster.client_core.producer import (
+    DeliveredBatch,
+    Delivery,
+    FailedBatch,
+    ProducerCore,
+    ProducerSettings,
+)
+from kcluster.errors import ApiError, ErrorCode, InvalidInput
+from kcluster.wire.records.batches import Header
+from kcluster.wire.records.compression import Compression
+
+if TYPE_CHECKING:
+    from kcluster.client.consumer_base import ConsumerBase
+
+CLOSE_S: Final = 60.0
+"""Default timeout of `flush` and `wait`."""
+
+DEFAULTS: Final = ProducerSettings()
+ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
+
+
+def _parse_acks(acks: int | str) -> int:
+    """Return Kafka's number for the argument `acks`. Raises UsageError for an unknown one."""
+    if str(acks) not in ACKS:
+        raise InvalidInput(f"acks cannot be {acks!r}", "it must be all, 1 or 0", 'acks="all"')
+    return ACKS[str(acks)]
+
+
+def _parse_compression(compression: str | Compression) -> Compression:
+    """Return the codec for the argument `compression`. Raises UsageError for an unknown name."""
+    if not isinstance(compression, str):
+        return compression
+    known = {codec.name.lower(): codec for codec in Compression}
+    if compression not in known:
+        why = f"it must be one of {', '.join(known)}"
+        raise InvalidInput(f"compression cannot be {compression!r}", why, 'compression="zstd"')
+    return known[compression]
+
+
+def _send_signature_stub(
+    topic: str,
+    value: bytes | None,
+    key: bytes | None,
+    headers: Sequence[Header],
+    partition: int | None,
+    timestamp_ms: int | None,
+    on_delivery: Callable[[Delivery], None] | None,
+) -> None:
+    """Declare the parameters of `send`, so that `SEND` can read their names and types."""
+
+
+SEND: Final = ArgumentChecker(_send_signature_stub, "send", has_self=False)
+
+
+class ProducerBase(ClientRunner):
+    """The constructor and the methods that Producer and AsyncProducer share."""
+
+    _core: ProducerCore
+    _aborted_s: float = 0.0
+    """The monotonic time at which the last transaction was aborted, or could not begin."""
+
+    @checks_arguments
+    def __init__(
+        self,
+        bootstrap_servers: BootstrapServers | None = None,
+        settings: ProducerSettings | None = None,
+        *,
+        cluster: str | None = None,
+        user: str | None = None,
+        security: ClientSecurity | str | None = None,
+        acks: int | str = "all",
+        compression: str | Compression = Compression.NONE,
+        linger_ms: int = DEFAULTS.linger_ms,
+        batch_bytes: int = DEFAULTS.batch_bytes,
+        enable_idempotence: bool = True,
+        delivery_timeout_ms: int = DEFAULTS.delivery_timeout_ms,
+        transactional_id: str | None = None,
+        transaction_timeout_ms: int = DEFAULTS.transaction_timeout_ms,
+        timeouts: Timeouts | None = None,
+        allow_auto_create_topics: bool = True,
+        **old_names: Unpack[OldProducerArgumentNames],
+    ) -> None:
+        """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
+        local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
+        the settings for TLS and authentication at any other cluster, or names a properties file.
+
+        `settings` replaces the arguments from `acks` to `transaction_timeout_ms`, and has more
+        fields. `allow_auto_create_topics` lets the broker create a topic that does not exist.
+
+        With a `transactional_id`, records are sent in transactions; see `transaction`. Each running
+        producer needs an id of its own. A program that starts again uses the same id as before: its
+        new producer aborts the transaction that the previous one has left open."""
+        settings = settings or ProducerSettings(
+            acks=_parse_acks(acks),
+            compression=_parse_compression(compression),
+            enable_idempotence=enable_idempotence,
+            linger_ms=linger_ms,
+            batch_bytes=batch_bytes,
+            delivery_timeout_ms=delivery_timeout_ms,
+            transactional_id=transactional_id,
+            transaction_timeout_ms=transaction_timeout_ms,
+        )
+
+        def make_state_machine(brokers: list[int]) -> ProducerCore:
+            exchange = BrokerExchange(brokers, timeouts, creates_topics=allow_auto_create_topics)
+            return ProducerCore(exchange, settings, Random())
+
+        super().__init__(
+            ConnectionTarget(bootstrap_servers, cluster, security, user), make_state_machine
+        )
+        self._sent_offsets: list[tuple[ConsumerBase, dict[TopicPartition, int]]] = []
+        """The offsets that the open transaction commits."""
+
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
+        self._calls_back = threading.Lock()
+        """The lock that a thread holds while it runs the program's delivery callbacks."""
+
+    def _run_callbacks(self) -> None:
+        """Run the pending delivery callbacks, in one thread at a time, so that the program gets the
+        results in order."""
+        core = self._core
+        while core.callbacks and self._calls_back.acquire(blocking=False):
+            with self._lock:
+                rest, core.callbacks = iter(core.callbacks), []
+            try:
+                run_user_callbacks(rest)
+            except BaseException:
+                with self._lock:
+                    core.callbacks[:0] = rest
+                raise
+            finally:
+                self._calls_back.release()
+
+    @defers_interrupts
+    def take(self) -> list[DeliveredBatch | FailedBatch]:
+        """Return the batches that were acknowledged or failed since the last call, oldest first."""
+        with self._lock:
+            events, self._core.events = self._core.events, []
+        return events
+
+    def _on_interrupted_take(self, events: list[DeliveredBatch | FailedBatch]) -> None:
+        with self._lock:
+            self._core.events[:0] = events
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether every record that was sent has been acknowledged or has failed."""
+        return self._core.is_idle
+
+    @defers_interrupts
+    def raise_failure(self) -> None:
+        """Raise ApiError for the first failed batch whose error has not been reported yet.
+
+        An error is reported by this method, by `Delivery.error` and by `wait`."""
+        with self._lock:
+            for event in self._core.events:
+                if isinstance(event, FailedBatch) and not event.is_told:
+                    event.is_told = True
+                    raise ApiError(event.code, event.message)
+
+    def _check_delivered(self, *, is_flushed: bool) -> None:
+        """Raise ApiError at the end of a `with` block if a record may not have been written.
+        `is_flushed` is the result of `flush`."""
+        if not is_flushed:
+            message = f"some records were not acknowledged within {CLOSE_S:g} s"
+            raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
+        self.raise_failure()
+
+    def _impl_flush(self, timeout_s: float = CLOSE_S) -> Waiting[bool]:
+        """Send all buffered records, and wait until each is acknowledged or has failed.
+
+        Returns False when `timeout_s` was over first."""
+        deadline = CallTimeout(timeout_s * 1000)
+        core = self._core
+        core.flush(self._now_ms())
+        unfinished = core.unfinished_deliveries()
+        while True:
+            # Other threads may go on to send, so this does not wait until the buffer is empty.
+            while unfinished and unfinished[-1].is_done:
+                unfinished.pop()
+            if not unfinished and (core.settings.acks != 0 or core.is_idle):
+                yield CALLBACKS
+                return True
+            if deadline.is_over:
+                return False
+            yield deadline.begin_wait_ms()
+            yield CALLBACKS
+
+    def _impl_wait(self, delivery: Delivery, timeout_s: float = CLOSE_S) -> Waiting[Delivery]:
+        """Wait until this record is acknowledged.
+
+        Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
+        have been written or not."""
+        deadline = CallTimeout(timeout_s * 1000)
+        self._core.flush(self._now_ms())
+        while not delivery.is_done:
+            if deadline.is_over:
+                message = f"the record was not acknowledged within {timeout_s:g} s"
+                raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
+            yield deadline.begin_wait_ms()
+        yield CALLBACKS
+        if (error := delivery.error) is not None:
+            raise error
+        return delivery
+
+    @defers_interrupts
+    def close(self) -> None:
+        """Close the connections. Records that are not acknowledged are dropped; use `flush` first
+        to deliver them."""
+        self._close()

@@ -1,0 +1,293 @@
+"""The constructor and the methods that ShareConsumer and AsyncShareConsumer share.
+
+Methods that wait are generators; see `runners/runner.py`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import Final, Unpack
+
+from kcluster.basics.forks import used_after_fork_error
+from kcluster.basics.model import TopicPartition
+from kcluster.client.argument_checks import checks_arguments
+from kcluster.client.consumer_machines import new_member_id, normalize_subscription
+from kcluster.client.runners.driver import STEP_MS_MAX
+from kcluster.client.runners.interrupts import (
+    HELD,
+    defers_interrupts,
+    end_interrupt_deferral,
+    mark_interrupt_shielded,
+    run_user_callbacks,
+)
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Waiting
+from kcluster.client.security.settings import ClientSecurity
+from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
+from kcluster.client_core.exchange import BrokerExchange
+from kcluster.client_core.old_names import OldArgumentNames
+from kcluster.client_core.pending_requests import Timeouts
+from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
+from kcluster.client_core.share_records import AcknowledgeResult, AcquiredRecord
+from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
+from kcluster.wire.messages.share_acknowledge import AcknowledgeType
+
+IMPLICIT: Final = "implicit"
+EXPLICIT: Final = "explicit"
+
+COMMIT_S: Final = 30.0
+"""Default timeout of `commit`."""
+
+
+class ShareConsumerBase(ClientRunner):
+    """The constructor and the methods that ShareConsumer and AsyncShareConsumer share."""
+
+    _core: ShareConsumerCore
+
+    @checks_arguments
+    def __init__(
+        self,
+        bootstrap_servers: BootstrapServers | None = None,
+        topics: str | re.Pattern[str] | Iterable[str] = (),
+        settings: ShareSettings | None = None,
+        *,
+        group: str = "",
+        cluster: str | None = None,
+        user: str | None = None,
+        security: ClientSecurity | str | None = None,
+        acknowledgement: str = IMPLICIT,
+        max_records: int | None = None,
+        on_acknowledged: Callable[[AcknowledgeResult], None] | None = None,
+        timeouts: Timeouts | None = None,
+        **old_names: Unpack[OldArgumentNames],
+    ) -> None:
+        """Join the share group `group`, and read `topics`. These and `bootstrap_servers`,
+        `cluster`, `user` and `security` are as for `Consumer`. The setting
+        `share.auto.offset.reset` of the group says where a new group begins; by default, at the
+        end.
+
+        `acknowledgement="implicit"`: the next `poll` or `commit` accepts the records of the last
+        `poll`, and so does the end of a `with` block without an exception. `"explicit"`: each
+        record needs `accept`, `release`, `reject` or `renew` before the next `poll`.
+
+        `max_records`: acquire at most this many records at a time. Without it, brokers lock about
+        500 records each, in whole batches. Set it if a record takes long to process: each record
+        that is locked and not processed uses up one of its deliveries.
+
+        `on_acknowledged` is called with the result of each range of acknowledged offsets, during
+        `poll`, `commit` and `close`."""
+        names = normalize_subscription(topics)
+        if not (group and names):
+            kind = type(self).__name__
+            hint = f'{kind}("localhost:19092", "jobs", group="workers")'
+            raise ArgumentError(f"{kind} needs {'topics' if group else 'a group'}", "", hint)
+        if acknowledgement not in (IMPLICIT, EXPLICIT):
+            raise InvalidInput(
+                f"acknowledgement cannot be {acknowledgement!r}",
+                f"it must be {IMPLICIT} or {EXPLICIT}", f'acknowledgement="{EXPLICIT}"',
+            )  # fmt: skip
+        chosen = settings or ShareSettings()
+        if max_records is not None:
+            chosen = dataclasses.replace(chosen, max_records=max_records, is_strict=True)
+        self._is_implicit = acknowledgement == IMPLICIT
+        self._on_acknowledged = on_acknowledged
+        self._results: deque[AcknowledgeResult] = deque()
+        """The results for which `on_acknowledged` was not called yet."""
+        self._errors: dict[TopicPartition, ApiError | None] = {}
+        """The first acknowledgement error of each partition, or None if it had none. The next
+        `commit` returns this."""
+        self._is_in_loop = False
+        """Whether a loop over this consumer has got a record, and has not asked for the next."""
+
+        def make_state_machine(brokers: list[int]) -> ShareConsumerCore:
+            exchange = BrokerExchange(brokers, timeouts)
+            return ShareConsumerCore(exchange, group, names, new_member_id(), chosen)
+
+        super().__init__(
+            ConnectionTarget(bootstrap_servers, cluster, security, user), make_state_machine
+        )
+        self._core.join(self._now_ms())
+
+    @property
+    @defers_interrupts
+    def assignment(self) -> list[TopicPartition]:
+        """The partitions that this consumer reads, sorted. Other members may read them, too."""
+        with self._lock:
+            return sorted(self._core.membership.owned)
+
+    @property
+    def lock_ms(self) -> int | None:
+        """For how long a record is locked after its fetch or renewal; None before the first
+        response."""
+        return self._core.lock_ms
+
+    # --- acknowledgements
+
+    def accept(self, record: AcquiredRecord) -> None:
+        """Acknowledge this record as processed. Like the other acknowledgements, this is sent with
+        the next `poll` or `commit`, or after 100 ms."""
+        self._acknowledge(record, AcknowledgeType.ACCEPT)
+
+    def release(self, record: AcquiredRecord) -> None:
+        """Have the group deliver this record again, unless it has reached the delivery limit."""
+        self._acknowledge(record, AcknowledgeType.RELEASE)
+
+    def reject(self, record: AcquiredRecord) -> None:
+        """Acknowledge this record as impossible to process. The group does not deliver it again."""
+        self._acknowledge(record, AcknowledgeType.REJECT)
+
+    def renew(self, record: AcquiredRecord) -> None:
+        """Start the lock of this record again (KIP-1222). Until the record is accepted, released or
+        rejected, each `poll` returns it again, and no new records. A record whose renewal has
+        failed is not returned again."""
+        self._acknowledge(record, AcknowledgeType.RENEW)
+
+    @mark_interrupt_shielded
+    def _acknowledge(self, record: AcquiredRecord, kind: AcknowledgeType) -> None:
+        try:
+            # `public` would take longer than the acknowledgement.
+            if not isinstance(record, AcquiredRecord):
+                name, actual = kind.name.lower(), type(record).__name__
+                raise ArgumentError(f"{name}: record must be a record of `poll`, not {actual}")
+            with self._lock:
+                core = self._require_open_core()
+                had_unsent = core.has_unsent_acks
+                core.acknowledge(record, kind, self._now_ms())
+                if not had_unsent:
+                    self._send_soon()
+        finally:
+            if HELD:
+                end_interrupt_deferral(None)
+
+    def _require_open_core(self) -> ShareConsumerCore:
+        if self._is_forked_copy:
+            raise used_after_fork_error(self)
+        if self._core.is_closing:
+            kind = type(self).__name__
+            why = "its records were released"
+            raise UsageError(f"this {kind} is closed", why, f"create a new {kind}")
+        return self._core
+
+    def _acknowledge_implicitly(self) -> None:
+        """In implicit mode, accept the records that were returned last. The record at which a loop
+        was left is released instead, because the program may not have processed it."""
+        if self._is_implicit:
+            kind = AcknowledgeType.RELEASE if self._is_in_loop else AcknowledgeType.ACCEPT
+            self._core.acknowledge_remaining(kind, self._now_ms())
+        self._is_in_loop = False
+
+    def _collect_acknowledge_results(self) -> None:
+        results = self._core.results
+        for result in results:
+            self._errors[result.tp] = self._errors.get(result.tp) or result.error
+        if self._on_acknowledged is not None:
+            self._results += results
+        results.clear()
+
+    def _run_callbacks(self) -> None:
+        while self._results and self._on_acknowledged is not None:
+            run_user_callbacks([(self._on_acknowledged, self._results.popleft())])
+
+    # --- waiting
+
+    def _impl_poll(
+        self, timeout_ms: float = 500, limit: int | None = None
+    ) -> Waiting[list[AcquiredRecord]]:
+        """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.
+
+        Raises ApiError when the group refuses this member, and once for each topic or partition
+        that cannot be read and for each damaged batch, which is rejected. In explicit mode, it
+        raises UsageError while a record of the last `poll` has no acknowledgement."""
+        if limit is not None and limit < 0:
+            raise ArgumentError(f"poll: limit must be at least 0, not {limit}")
+        return (yield from self._poll(CallTimeout(timeout_ms), limit))
+
+    def _on_interrupted_poll(self, taken: list[AcquiredRecord]) -> None:
+        """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""
+        with self._lock:
+            self._core.put_back_records(taken)
+
+    def _poll(
+        self, deadline: CallTimeout, limit: int | None, *, for_loop: bool = False
+    ) -> Waiting[list[AcquiredRecord]]:
+        core = self._require_open_core()
+        self._acknowledge_implicitly()
+        while True:
+            # Callbacks and errors come first. After an exception, the next call would accept
+            # records that the program has never seen.
+            self._collect_acknowledge_results()
+            yield CALLBACKS
+            if core.problems:
+                raise core.problems.pop(0)
+            if core.fatal_error is not None:
+                raise core.fatal_error
+            if is_over := deadline.is_over:
+                records = core.take_records(
+                    self._now_ms(), limit
+                )  # Nobody would wait for another fetch.
+            else:
+                records = core.poll(self._now_ms(), limit, wants_more=for_loop)
+            if records or is_over:
+                self._is_in_loop = for_loop and bool(records)
+                self._send_soon()
+                return records
+            yield min(deadline.begin_wait_ms(), STEP_MS_MAX)
+
+    @mark_interrupt_shielded
+    def _acknowledge_and_take_next(self) -> list[AcquiredRecord]:
+        """Finish the current record of a `for` loop, and return the next one if one is buffered."""
+        try:
+            with self._lock:
+                core = self._require_open_core()
+                had_unsent, self._is_in_loop = core.has_unsent_acks, False
+                self._acknowledge_implicitly()
+                records = core.take_records(self._now_ms(), 1)
+                self._is_in_loop = bool(records)
+                if records and not had_unsent:
+                    self._send_soon()
+        except BaseException:
+            if HELD:
+                end_interrupt_deferral(None)
+            raise
+        return end_interrupt_deferral(records, self._on_interrupted_poll) if HELD else records
+
+    def _impl_commit(
+        self, timeout_s: float = COMMIT_S
+    ) -> Waiting[dict[TopicPartition, ApiError | None]]:
+        """Send the acknowledgements, and wait for the brokers. In implicit mode, this first accepts
+        the records that were returned last.
+
+        The result has each partition with acknowledgements since the last `commit`: None if all are
+        confirmed, otherwise the first error. Records with an error may be delivered again."""
+        deadline, core = CallTimeout(timeout_s * 1000), self._require_open_core()
+        self._is_in_loop = False
+        self._acknowledge_implicitly()
+        core.commit(self._now_ms())
+        while core.partitions_with_pending_acks and not deadline.is_over:
+            yield deadline.begin_wait_ms()
+        self._collect_acknowledge_results()
+        late = {
+            tp: ApiError(ErrorCode.REQUEST_TIMED_OUT, f"{tp}: no response within {timeout_s:g} s")
+            for tp in core.partitions_with_pending_acks
+        }
+        yield CALLBACKS
+        errors, self._errors = self._errors, {}
+        return errors | {tp: errors.get(tp) or error for tp, error in late.items()}
+
+    def _on_interrupted_commit(self, errors: dict[TopicPartition, ApiError | None]) -> None:
+        self._errors = errors
+
+    def _leave_group(self, *, has_finished: bool) -> Waiting[None]:
+        """Send the last acknowledgements, leave the share group, and wait until that is done.
+        `has_finished` says that the program has processed the last records, so that implicit mode
+        accepts them."""
+        core = self._core
+        if has_finished:
+            self._acknowledge_implicitly()
+        core.close(self._now_ms())
+        while not core.is_closed:
+            yield STEP_MS_MAX
+        self._collect_acknowledge_results()
+        yield CALLBACKS

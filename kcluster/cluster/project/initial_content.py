@@ -1,0 +1,200 @@
+"""Chooses the project files and options that a start or a reset applies to a cluster.
+
+Several projects may share a cluster. Its `ClusterOrigin` remembers their files, so that no project
+changes what another one describes, and a reset applies all of them.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+from msgspec.structs import replace
+
+from kcluster.cluster.project import broker_configs
+from kcluster.cluster.project.file import Project
+from kcluster.cluster.project.origin import ClusterOrigin
+from kcluster.cluster.project.plan import OnNote, ProjectPlan
+from kcluster.cluster.project.seed_records import fingerprint
+from kcluster.config.startup_settings import parse_settings
+from kcluster.errors import Unhealthy, UsageError
+from kcluster.observe.files.encodings import read_toml
+from kcluster.supervisor_client.find import ClusterFile
+
+if TYPE_CHECKING:
+    from kcluster.cluster.clients import ClientMethods
+
+
+class InitialContent(msgspec.Struct):
+    """The topics, users, schemas and so on that a cluster gets at a start or a reset."""
+
+    projects: list[Project]
+    """The first project has the options --topic and --schemas, and each other one is a file."""
+    origin: ClusterOrigin
+    """The files and options that the cluster stores afterwards, for later resets."""
+    conflict: Unhealthy | None = None
+    """The error to raise at the end if settings were not applied, because they conflict with an
+    earlier project's file or an earlier start."""
+
+    @classmethod
+    def for_start(
+        cls, cluster: str, previous_origin: ClusterOrigin, file: Path | None,
+        topics: Sequence[tuple[str, int, int]], schemas: Path | None, *, is_file_named: bool,
+    ) -> InitialContent:  # fmt: skip
+        """Return the content for starting a cluster, from the project's `file` and the options
+        --topic and --schemas. Unless the user has named the file explicitly, its tables that
+        conflict with another project of the same cluster are left out."""
+        files = [
+            other
+            for other in previous_origin.files_for_reset(file)
+            if other == file or (other.is_file() and cluster_named_in(other) in (None, cluster))
+        ]
+        if is_file_named:
+            files.sort(key=lambda other: other != file)
+        others = [other for other in files if other != file]
+        # The options of the other projects stay.
+        kept = previous_origin if others else ClusterOrigin()
+        origin = replace(
+            previous_origin.with_files(files),
+            topics=[*{topic[0]: topic for topic in (*kept.topics, *topics)}.values()],
+            schemas=str(schemas or kept.schemas),
+        )
+        content = cls([Project.from_options(topics, schemas)], origin)
+        if file is None:
+            return content
+        content.projects.append(project := Project(file, topics))
+        if previous_origin.seeds is None and previous_origin.file:
+            # An earlier release has kept no fingerprints.
+            seeds = {name: fingerprint(records) for name, records in project.records.items()}
+            content.origin = replace(origin, seeds=seeds)
+        conflicts, fix = [], f'cluster = "{file.parent.name}" in the first line of {file}'
+        for other in [] if is_file_named else others:
+            shared = f"cluster {cluster} also has the project of {other}"
+            project.warnings.append(f"{shared}; to separate them, set {fix}")
+            with suppress(UsageError):  # A file with a mistake describes nothing.
+                if files.index(other) < files.index(file):
+                    conflicts += project.drop_conflicts_with(Project(other))
+                else:  # The user may have applied the later file with --file.
+                    _drop_conflicts_and_warn(project, Project(other), is_earlier=False)
+        if conflicts:
+            what = f"cluster {cluster} keeps what another project describes"
+            hint = f"{fix}, or --file {file} to apply it anyway"
+            content.conflict = Unhealthy(what, "\n".join(conflicts), hint)
+        return content
+
+    def merge_broker_configs(
+        self, cluster: str, given: dict[str, str] | None, stored: dict[str, str] | None
+    ) -> dict[str, str] | None:
+        """Return the broker configs for a start, as `broker_configs.merge_configs` does, and
+        remember which of them the file has set."""
+        project, earlier = self.projects[-1], self.origin.broker_configs
+        if not (project.brokers.config or earlier):
+            return given
+        of_same_file = earlier if self.origin.project_files == [project.path] else {}
+        configs, differences = broker_configs.merge_configs(project, given, stored, of_same_file)
+        of_file = {**earlier, **parse_settings(project.brokers.config).options}
+        typed = parse_settings(given or {}).options
+        remembered = {name: value for name, value in of_file.items() if name not in typed}
+        self.origin = replace(self.origin, broker_configs=remembered)
+        if differences and not self.conflict:
+            what = f"cluster {cluster} differs from {project.path}"
+            hint = f"kcluster up -c {cluster} --fresh, which deletes its data"
+            self.conflict = Unhealthy(what, "\n".join(differences), hint)
+        return configs
+
+    @classmethod
+    def for_reset(
+        cls, origin: ClusterOrigin, added_file: Path | None, loaded_projects: Sequence[Project] = ()
+    ) -> InitialContent:
+        """Return the content that a reset applies, from the files in `origin` and `added_file`.
+        The projects in `loaded_projects` are not read again. If two files describe the same
+        thing differently, the earlier file wins."""
+        known = {project.path: project for project in loaded_projects}
+        is_all_loaded = loaded_projects and not added_file
+        files = origin.project_files if is_all_loaded else origin.files_for_reset(added_file)
+        projects = [
+            known[file] if file in known else Project(file, origin.topics) for file in files
+        ]
+        for earlier, later in itertools.combinations(projects, 2):
+            _drop_conflicts_and_warn(later, earlier)
+        schemas = Path(origin.schemas) if origin.schemas else None
+        options = Project.from_options(origin.topics, schemas)
+        options.warnings += [
+            f"{file} no longer exists, so the cluster does not get its topics again"
+            for file in origin.project_files
+            if not file.is_file()
+        ]
+        return cls([options, *projects], origin.with_files(files))
+
+    def warn_of_changed_brokers(self, cluster_file: ClusterFile, directory: Path) -> None:
+        """Add a warning for a table [brokers] that was changed while the cluster was running."""
+        for project in self.projects:
+            table = project.brokers
+            is_met = (
+                table.count in (None, len(cluster_file.brokers))
+                and table.like_kafka in (None, cluster_file.like_kafka)
+                and parse_settings(table.config).options.items() <= cluster_file.options.items()
+            )
+            started_s = (directory / "cluster.json").stat().st_mtime
+            if not is_met and project.path and project.path.stat().st_mtime > started_s:
+                place = project.location_of("brokers")
+                project.warnings.append(f"{place}: this table takes effect at the next start")
+
+    def plan_for_empty_cluster(
+        self, cluster_file: ClusterFile, warn: OnNote = lambda _: None
+    ) -> ProjectPlan:
+        """Return the changes that an empty cluster with the brokers and settings of `cluster_file`
+        would need. Raises UsageError for what the cluster would refuse."""
+        return ProjectPlan(self.projects, cluster_file, {}, warn)
+
+    @contextmanager
+    def plan_for_running_cluster(
+        self, cluster: ClientMethods, warn: OnNote
+    ) -> Iterator[ProjectPlan]:
+        """Yield the changes that a running cluster needs to match this content. They can be applied
+        in the `with` block. Afterwards, raise Unhealthy if a difference remains."""
+        recorded = cluster._read_cluster_file()
+        fingerprints = dict(self.origin.seeds or {})
+        self.origin = replace(self.origin, seeds=fingerprints)
+        registry = None
+        if recorded.registry_port:
+            from kcluster.registry.client import local_registry_client  # noqa: PLC0415 - rarely needed
+
+            registry = local_registry_client(cluster.name)
+        with registry or nullcontext():
+            plan = ProjectPlan(self.projects, recorded, fingerprints, warn, cluster, registry)
+            yield plan
+        plan.raise_if_differences_remain()
+
+    def apply(
+        self, cluster: ClientMethods, warn: OnNote, on_change: OnNote = lambda _: None
+    ) -> None:
+        """Create what the cluster lacks, and store its origin. Raises UsageError when the
+        cluster refuses a change, and Unhealthy, after all else is done, if a difference remains."""
+        try:
+            if any(self.projects):
+                with self.plan_for_running_cluster(cluster, warn) as plan:
+                    plan.apply_changes(on_change)
+            else:
+                self.plan_for_empty_cluster(cluster._read_cluster_file(), warn)
+        finally:
+            self.origin.save(cluster.directory)
+        if self.conflict:
+            raise self.conflict
+
+
+def _drop_conflicts_and_warn(project: Project, other: Project, *, is_earlier: bool = True) -> None:
+    left = project.drop_conflicts_with(other, is_earlier=is_earlier)
+    project.warnings += [f"{why}, so this table is not applied" for why in left]
+
+
+def cluster_named_in(file: Path) -> str | None:
+    """Return the name of the cluster that a file has for `kcluster up`."""
+    with suppress(UsageError, AttributeError):
+        content = read_toml(file)
+        return str(content.get("up", {}).get("cluster", content.get("cluster", ""))) or None
+    return None

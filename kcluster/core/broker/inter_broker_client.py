@@ -1,0 +1,131 @@
+"""Sends requests to other brokers, over ZeroMQ.
+
+    InterBrokerClient.send --KafkaRequest--> RequestAdmission --> handler of the API
+              done <-----KafkaResponse-------------------- response
+
+The transaction coordinator sends WriteTxnMarkers in this way to the leaders of partitions. Dead
+letters of share groups go there with Produce. A broker also sends such requests to itself, so there
+is one way for all leaders. Commands for the share coordinator have a message of their own, and wait
+for their response in the same way.
+
+Messages may be lost, so a request without a response ends after `RESPONSE_MS`, or when the broker's
+process has exited. The sender may then repeat it. When it has got a response, no earlier request
+may have an effect any more: a late marker would end the next transaction of the same producer. So a
+broker serves the Kafka requests of another one at once and in order, or never.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from kcluster.core.purgatory import Deadlines, Waiter
+from kcluster.core.turn import MessageReceived, Turn
+from kcluster.wire.apis import api_of
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import SIZE, parse_response_header, request_frame
+from kcluster.wire.codec.message import Message, decode
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.state import BrokerState
+
+RESPONSE_MS: Final = 3_000
+"""How long a broker waits for a response from another broker."""
+
+OnResponse = Callable[[Turn, Any], None]
+"""(turn, response). The response is None when none has arrived."""
+OnPayload = Callable[[Turn, memoryview | None], None]
+"""Called with the turn and the bytes of the response, or None when none has arrived."""
+
+
+class OpenBusRequest(Waiter):
+    requests: InterBrokerClient
+    correlation: int
+    broker_id: int
+    done: OnPayload
+
+    def expire(self, turn: Turn) -> None:
+        self.requests.finish_request(turn, self, None)
+
+
+class InterBrokerClient:
+    def __init__(self, state: BrokerState, peers: PeerProcesses, deadlines: Deadlines) -> None:
+        self._state = state
+        self._peers = peers
+        self._deadlines = deadlines
+        self._open: dict[int, OpenBusRequest] = {}
+        """The requests that wait for a response, by correlation id."""
+        self._next_number = state.first_number
+
+    def send(
+        self,
+        turn: Turn,
+        broker_id: int,
+        request: Message,
+        done: OnResponse,
+        wait_ms: int = RESPONSE_MS,
+    ) -> None:
+        """Send a request to a broker, in the highest version. `done` is called once, in a later
+        turn."""
+        api = api_of(request)
+        version = api.versions.high
+
+        def decode_response(later: Turn, frame: memoryview | None) -> None:
+            if frame is None:
+                done(later, None)
+            else:
+                _, position = parse_response_header(frame, api.key, version)
+                done(later, decode(api.response_class, frame, version, position))
+
+        number, correlation = self._track_request(turn, broker_id, decode_response, wait_ms)
+        parts = request_frame(request, version, correlation, None)
+        turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
+
+    def send_share_commands(
+        self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload
+    ) -> None:
+        """Send encoded commands (`wire/bus/share_commands.py`) to the share coordinator on a
+        broker. `done` is called once, later, with the bytes of the response, or with None if none
+        arrives."""
+        _, correlation = self._track_request(turn, broker_id, done, RESPONSE_MS)
+        turn.send(broker_id, bus.ShareRequest(correlation), [commands])
+
+    def _track_request(
+        self, turn: Turn, broker_id: int, done: OnPayload, wait_ms: int
+    ) -> tuple[int, int]:
+        """Register the next request as open, with a deadline for its response. Return its number
+        and correlation id."""
+        number = self._next_number
+        self._next_number += 1
+        # Correlation ids have 32 bits, with a sign. A late response to the previous incarnation
+        # must not be taken for one to this incarnation.
+        correlation = (self._state.incarnation & 0x7FF) << 20 | number & 0xFFFFF
+        waiting = self._open[correlation] = OpenBusRequest(self, correlation, broker_id, done)
+        self._deadlines.add(turn, 1 if self._peers.is_dead(broker_id) else wait_ms, waiting)
+        return number, correlation
+
+    def on_response(
+        self, message: bus.KafkaResponse | bus.ShareResponse, received: MessageReceived, turn: Turn
+    ) -> None:
+        if not received.payload:
+            return
+        payload = memoryview(received.payload[0])
+        if isinstance(message, bus.ShareResponse):
+            correlation = message.correlation
+        else:
+            correlation = int.from_bytes(payload[: SIZE.size], "big")
+        waiting = self._open.get(correlation)
+        if waiting is not None and waiting.broker_id == received.source:
+            self.finish_request(turn, waiting, payload)
+
+    def on_broker_died(self, broker_id: int, turn: Turn) -> None:
+        for waiting in [sent for sent in self._open.values() if sent.broker_id == broker_id]:
+            self.finish_request(turn, waiting, None)
+
+    def finish_request(
+        self, turn: Turn, waiting: OpenBusRequest, response: memoryview | None
+    ) -> None:
+        self._deadlines.remove(waiting)
+        del self._open[waiting.correlation]
+        waiting.done(turn, response)

@@ -1,0 +1,129 @@
+"""Puts the traces about the members of groups into words, for events and for `kcluster why`."""
+
+from __future__ import annotations
+
+from kcluster.basics.model import consecutive_ranges, duration_text, pluralize
+from kcluster.core import traces as t
+
+MAYBE_MORE = "there may be more: when many records come back, brokers report only some of them"
+
+MEMBER_CHANGES = {
+    t.MemberChangeKind.JOINED: "joined",
+    t.MemberChangeKind.JOINED_AGAIN: "asked for a rebalance",
+    t.MemberChangeKind.SUBSCRIBED: "changed its subscription",
+    t.MemberChangeKind.GAVE_UP: "gave up partitions, which began the second round",
+    t.MemberChangeKind.LEFT: "left",
+    t.MemberChangeKind.EVICTED: "was evicted by an admin client",
+    t.MemberChangeKind.POLLED_TOO_LATE: "left after {} without a poll (max.poll.interval.ms)",
+    t.MemberChangeKind.SESSION_EXPIRED: (
+        "was removed after {} without a heartbeat (session timeout)"
+    ),
+    t.MemberChangeKind.JOINED_TOO_LATE: (
+        "was removed: it did not join again in {} (rebalance timeout)"
+    ),
+    t.MemberChangeKind.SYNCED_TOO_LATE: (
+        "was removed: it did not ask for its assignment in {} (rebalance timeout)"
+    ),
+    t.MemberChangeKind.GAVE_UP_TOO_LATE: (
+        "was removed: it did not give up partitions in {} (rebalance timeout)"
+    ),
+    t.MemberChangeKind.NO_ROOM: "was removed: the group has too many members (group.max.size)",
+    t.MemberChangeKind.WENT_AWAY: "left, and keeps its partitions as a static member",
+    t.MemberChangeKind.ABSENT: (
+        "did not join again in {} (rebalance timeout), and gets partitions as a static member"
+    ),
+    t.MemberChangeKind.CAME_BACK: "came back as a static member",
+}
+"""The text for each `change` of a trace. The trace's `waited_ms` takes the place of the braces."""
+
+SHARE_CHANGES = MEMBER_CHANGES | {
+    t.MemberChangeKind.SESSION_EXPIRED: "was removed: it sent no heartbeat (session timeout)"
+}
+"""The text for each `change` of a share group's trace, which has no `waited_ms`."""
+
+RETURNS = {
+    t.ShareReleaseCause.RELEASED: "released by {}",
+    t.ShareReleaseCause.REJECTED: "rejected by {}",
+    t.ShareReleaseCause.LOCK_EXPIRED: "the lock of {} expired",
+    t.ShareReleaseCause.SESSION_ENDED: "{} closed or lost its connection",
+}
+"""The text for each `cause` of `RecordsReturned`. The member takes the place of the braces."""
+
+RANGES_SHOWN = 8
+"""How many ranges of partitions a text names. The other partitions are counted."""
+
+
+def format_range(first: int, last: int) -> str:
+    """Format a range of numbers, as in "7" or "7..12". Both ends are inclusive."""
+    return f"{first}..{last}" if first < last else str(first)
+
+
+def format_offset_range(first: int, last: int) -> str:
+    return f"{'offsets' if first < last else 'offset'} {format_range(first, last)}"
+
+
+def describe_share_epoch_cause(trace: t.ShareGroupChanged) -> str:
+    """Describe what has caused a new epoch of a share group."""
+    if not trace.member:
+        return "its partitions have changed"
+    return f"{trace.member} {SHARE_CHANGES.get(trace.change, 'changed')}"
+
+
+def describe_release_cause(cause: str, member: str) -> str:
+    """Describe why a member of a share group no longer holds records."""
+    return RETURNS.get(cause, "not accepted by {}").format(member)
+
+
+def describe_dead_letters(trace: t.DeadLettersWritten) -> str:
+    """Describe to which dead-letter topic and offsets a share group wrote archived records, or why
+    it failed."""
+    what = format_offset_range(trace.first_offset, trace.last_offset)
+    if trace.failure:
+        return f"{what} not written to {trace.to_topic or 'a topic'}: {trace.failure}"
+    last = trace.to_offset + trace.last_offset - trace.first_offset
+    where = f"{trace.to_topic}-{trace.to_partition} {format_offset_range(trace.to_offset, last)}"
+    return f"{what} written to {where}"
+
+
+def describe_member_change(trace: t.MemberChanged) -> str:
+    what = MEMBER_CHANGES.get(trace.change, "changed").format(duration_text(trace.waited_ms))
+    if trace.change == t.MemberChangeKind.SUBSCRIBED:
+        what += f" to {trace.detail or 'no topics'}"
+    elif trace.detail and trace.change != t.MemberChangeKind.POLLED_TOO_LATE:
+        what += f', saying "{trace.detail}"'
+    elif trace.change == t.MemberChangeKind.LEFT:
+        # librdkafka and kafka-python give none, and the consumer protocol has no field for it.
+        what += " without a reason (closed, or exceeded max.poll.interval.ms)"
+    return f"{trace.member} {what}"
+
+
+def describe_moved_partitions(trace: t.PartitionsMoved) -> str:
+    """Describe how partitions moved between group members, as in "orders-0..2,5 went from a to b,
+    unread for 12 ms"."""
+    ranges = consecutive_ranges(trace.partitions)[:RANGES_SHOWN]
+    numbers = ",".join(format_range(low, high) for low, high in ranges)
+    what = f"{trace.of_topic}-{numbers}"
+    if more := trace.count - sum(high - low + 1 for low, high in ranges):
+        what += f" and {more:,} more"
+    if not trace.from_member:
+        return f"{what} went to {trace.to_member}"
+    if not trace.to_member:
+        return f"{what} went from {trace.from_member} to no member"
+    unread = duration_text(trace.unread_ms)
+    return f"{what} went from {trace.from_member} to {trace.to_member}, unread for {unread}"
+
+
+def describe_unread_time(trace: t.GroupSettled) -> str:
+    """Describe how many partitions went unread during a rebalance, and for how long."""
+    if not trace.partitions:
+        return "no member has a partition" if trace.members else "nobody reads from then on"
+    if not trace.paused:
+        return "no member had to stop reading"
+    shortest = duration_text(trace.shortest_pause_ms)
+    longest = duration_text(trace.longest_pause_ms)
+    time = longest if shortest == longest else f"{shortest} to {longest}"
+    which = f"{trace.paused:,} of {pluralize(trace.partitions, 'partition')}"
+    if trace.paused == trace.partitions:
+        which = f"all {trace.paused:,} partitions" if trace.paused > 1 else "the only partition"
+    rest = f"; {trace.undisturbed:,} had no pause" if trace.undisturbed else ""
+    return f"{which} went unread for {time}{rest}"

@@ -1,0 +1,466 @@
+"""The history of a partition with the cause of each change, as `kcluster why` shows it. No I/O.
+
+    events --> sorted by time --> what each process was doing (ProcessHistories)
+                              '-> changes of the partition, each with a chain of causes
+
+Gaps are shown as gaps: a journal that begins later than the partition, missing events, and a change
+whose cause no event contains (UNKNOWN).
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterable, Sequence
+from operator import attrgetter
+
+import msgspec
+
+from kcluster.basics.model import NO_LEADER, TopicPartition, pluralize
+from kcluster.core import traces as t
+from kcluster.core.traces import ControllerCause
+from kcluster.observe.event_traces import convert_event, trace_of
+from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, LeadershipTracker
+from kcluster.observe.process_history import (
+    UNKNOWN,
+    FormatTime,
+    ProcessHistories,
+    TurnKey,
+    format_elapsed,
+    loop_iteration_key,
+)
+from kcluster.wire.bus.events import (
+    ClusterEvent,
+    first_event_after_gap,
+    format_isr,
+    format_leader,
+    format_replicas,
+)
+
+FENCINGS = (
+    ControllerCause.PROCESS_ENDED,
+    ControllerCause.SESSION_EXPIRED,
+    ControllerCause.BROKER_RESTARTED,
+)
+"""Causes of changes that follow from the fencing of a broker."""
+
+SOURCES = {
+    "elr": "elected from the ELR",
+    "unclean": "elected uncleanly, so records may be missing",
+    "lossy": "elected for the longest log that was left, so records may be missing",
+    "preferred": "the preferred leader",
+}
+"""By the `source` of an election: how the new leader was chosen."""
+
+BOOTED_NS = 60 * 10**9
+"""When the monotonic time falls by more than this from one event to the next, the machine has
+booted. Events of several processes may be out of order by less."""
+
+
+class PartitionChange(msgspec.Struct, frozen=True):
+    seq: int
+    at_ms: int
+    """The wall-clock time of the change."""
+    kind: str
+    """created, deleted, leader, isr, leads, committed, truncated, lost, offline or reassign; gap
+    where events are missing."""
+    text: str
+    causes: list[str] = []
+    """A chain with the nearest cause first. Empty for a change that needs no explanation."""
+    leader: int = NO_LEADER
+    """The leader after the change; -1 when there is none or it is not known."""
+    leader_epoch: int = -1
+    isr: list[int] = []
+    high_watermark: int = -1
+    """The last high watermark that an event reported."""
+
+    def __str__(self) -> str:
+        return ": ".join([self.text, *self.causes])
+
+
+class PartitionHistory(msgspec.Struct, frozen=True):
+    topic: str
+    partition: int
+    is_whole: bool
+    """Whether the history begins with the creation of the partition."""
+    journal_begins_ms: int
+    """From this wall time on, the journal has the events of partitions."""
+    changes: list[PartitionChange]
+    leaderships: list[Leadership]
+    earlier_ends: list[PartitionChange] = []
+    """The last exit of each process before `journal_begins_ms`, as changes of the kind `ended`.
+    Their effect on the partition is not known. Empty if the history is complete."""
+
+    @property
+    def tp(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.partition)
+
+
+def empty_history(
+    events: Sequence[ClusterEvent], tp: TopicPartition, clock: FormatTime
+) -> PartitionHistory:
+    """Return a history of `tp` that has no changes, and only says when the journal begins and which
+    processes exited before that. `events` are in journal order."""
+    first = first_event_after_gap(events)
+    if first is None:
+        return PartitionHistory(*tp, False, events[0].at_ms if events else 0, [], [])
+    processes, ends = ProcessHistories(clock), {}
+    for event in itertools.takewhile(lambda event: event.seq < first.seq, events):
+        processes.apply(event)
+        if event.event == "Died":
+            text, cause = f"{event.subject} exited", processes.exit_cause(event.broker)
+            ends[event.broker] = PartitionChange(event.seq, event.at_ms, "ended", text, [cause])
+    earlier_ends = sorted(ends.values(), key=attrgetter("seq"))
+    return PartitionHistory(*tp, False, first.at_ms, [], [], earlier_ends)
+
+
+def explain_partition(
+    events: Iterable[ClusterEvent], tp: TopicPartition, clock: FormatTime
+) -> PartitionHistory | None:
+    """Return the history of `tp` with the cause of each change, or None if no event is about it.
+    `events` are in journal order."""
+    return explain_partitions(events, [tp], clock).get(tp)
+
+
+def explain_partitions(
+    events: Iterable[ClusterEvent], tps: Iterable[TopicPartition], clock: FormatTime
+) -> dict[TopicPartition, PartitionHistory]:
+    """The histories of several partitions, without those that no event is about."""
+    journal, processes = list(events), ProcessHistories(clock)
+    partitions = {tp: _HistoryBuilder(tp, processes) for tp in sorted(tps)}
+    topics = {tp.topic for tp in partitions}
+
+    def builders_for_event(event: ClusterEvent) -> list[_HistoryBuilder]:
+        if event.partition < 0:
+            return [builder for tp, builder in partitions.items() if tp.topic == event.topic]
+        tp = TopicPartition(event.topic, event.partition)
+        return [partitions[tp]] if tp in partitions else []
+
+    ordered = [event for event in sort_by_time(journal) if not event.topic or event.topic in topics]
+    for event in ordered:
+        if event.type == "election":
+            for partition in builders_for_event(event):
+                partition.preload_election(event)
+    for event in ordered:
+        if not event.topic:
+            processes.apply(event)
+            continue
+        for partition in builders_for_event(event):
+            partition.apply(event)
+    gaps = [pair for pair in itertools.pairwise(journal) if pair[1].seq > pair[0].seq + 1]
+    histories = {}
+    for tp, partition in partitions.items():
+        if partition.is_known:
+            empty = empty_history(journal, tp, clock)
+            histories[tp] = msgspec.structs.replace(
+                empty,
+                is_whole=partition.is_whole,
+                changes=_insert_journal_gaps(partition.changes, gaps),
+                leaderships=partition.leaderships.found,
+                earlier_ends=[] if partition.is_whole else empty.earlier_ends,
+            )
+    return histories
+
+
+def sort_by_time(events: Sequence[ClusterEvent]) -> list[ClusterEvent]:
+    """Sort events by the time at which they happened. The journal has the order of arrival."""
+    boots, boot, newest = {}, 0, 0
+    for event in events:
+        if event.monotonic_ns < newest - BOOTED_NS:
+            boot, newest = boot + 1, 0
+        newest = max(newest, event.monotonic_ns)
+        boots[event.seq] = boot
+    return sorted(events, key=lambda event: (boots[event.seq], event.monotonic_ns, event.seq))
+
+
+def _insert_journal_gaps(
+    changes: Sequence[PartitionChange], gaps: Iterable[tuple[ClusterEvent, ClusterEvent]]
+) -> list[PartitionChange]:
+    """Adds a change of kind `gap` where sequence numbers are missing: between the two events of
+    each of `gaps`. Events that are missing before the first change do not matter."""
+    merged = list(changes)
+    for earlier, later in gaps:
+        count = later.seq - earlier.seq - 1
+        at = next((at for at, change in enumerate(merged) if change.seq > earlier.seq), len(merged))
+        if at > 0:
+            text = "one event is missing" if count == 1 else f"{count} events are missing"
+            gap = msgspec.structs.replace(
+                merged[at - 1], seq=earlier.seq + 1, at_ms=earlier.at_ms, kind="gap",
+                text=f"{text} in the journal", causes=[],
+            )  # fmt: skip
+            merged.insert(at, gap)
+    return merged
+
+
+class _HistoryBuilder:
+    """Builds the changes of one partition, event by event."""
+
+    def __init__(self, tp: TopicPartition, processes: ProcessHistories) -> None:
+        """`processes` supplies the causes of changes. The caller applies the process events to it,
+        in time order with the events of this partition."""
+        self.is_known = False
+        self.is_whole = False
+        self.changes: list[PartitionChange] = []
+        self._tp = tp
+        self._processes = processes
+        self._elections: dict[TurnKey, t.Elected] = {}
+        self.leaderships = LeadershipTracker()
+        self._reset_state()
+
+    def _reset_state(self) -> None:
+        self.leaderships.reset_epochs()
+        self._leader = NO_LEADER
+        self._epoch = -1
+        """-1 until an event names the leader."""
+        self._isr: list[int] | None = None
+        self._high_watermark = -1
+        self._elected: ClusterEvent | None = None
+        self._moved = UNKNOWN
+        """The explanation that is shown for replicas that the last reassignment event has
+        removed."""
+        self._added: dict[int, ClusterEvent] = {}
+        self._behind: dict[int, t.FellBehind] = {}
+        self._offline: dict[int, ClusterEvent] = {}
+        self._left: dict[int, ClusterEvent] = {}
+        self._joined: dict[int, ClusterEvent] = {}
+        self._follows: dict[int, int] = {}
+        self._lost: dict[int, int] = {}
+        """{first offset: end} of records that are known to be lost."""
+
+    def preload_election(self, event: ClusterEvent) -> None:
+        """Remember an election before the events are applied in order, because it explains an ISR
+        change that the controller reports before the election itself."""
+        if isinstance(trace := trace_of(event), t.Elected):
+            self._elections[loop_iteration_key(event)] = trace
+
+    def apply(self, event: ClusterEvent) -> None:
+        """Apply the next event about the partition, or about its whole topic."""
+        self.is_known |= event.partition >= 0
+        match trace := trace_of(event):
+            case t.TopicCreated(_, partitions, factor) if partitions > self._tp.partition:
+                self.is_known = True
+                self.is_whole |= not self.changes
+                self._reset_state()
+                count = pluralize(partitions, "partition")
+                self._add_change(event, "created", f"created: {count}, replication factor {factor}")
+            case t.TopicDeleted() if self.is_known:
+                self._add_change(event, "deleted", "deleted")
+                self._reset_state()
+            case t.Elected():
+                self._on_elected(event, trace)
+            case t.IsrShrunk(_, _, before, isr, cause):
+                self._on_isr_changed(event, before, isr, cause)
+            case t.IsrExpanded(_, _, before, isr):
+                self._on_isr_changed(event, before, isr)
+            case t.FellBehind():
+                self._behind[event.broker] = trace
+            case t.BecameLeader():
+                self._on_became_leader(event, trace)
+            case t.BecameFollower():
+                self._follows[event.process] = trace.leader
+            case t.FirstCommitted():
+                self._high_watermark = trace.high_watermark
+                text = f"first records of epoch {trace.leader_epoch} committed"
+                if self._elected:
+                    text += f" {format_elapsed(self._elected, event)} after the election"
+                text += f", high watermark {trace.high_watermark}"
+                self._add_change(event, "committed", text)
+            case t.Truncated():
+                self._on_truncated(event, trace.to_offset, trace.from_offset)
+            case t.ReassignmentStarted():
+                self._added |= dict.fromkeys(trace.adding, event)
+                self._moved = f"reassigned to replicas {format_replicas(trace.target)}"
+                text = f"replicas {format_replicas(trace.before)} → {format_replicas(trace.target)}"
+                self._add_change(event, "reassign", f"reassignment started: {text}")
+            case t.ReassignmentCompleted():
+                self._moved = f"reassigned to replicas {format_replicas(trace.replicas)}"
+                self._on_reassignment_end(event, trace, "complete")
+            case t.ReassignmentCancelled():
+                self._moved = "the reassignment that had added it was cancelled"
+                self._on_reassignment_end(event, trace, "cancelled")
+            case t.LogOffline():
+                self._offline[event.process] = event
+                text = f"the log of broker {event.process} went offline"
+                self._add_change(event, "offline", text, trace.cause)
+
+    def _add_change(self, event: ClusterEvent, kind: str, text: str, *causes: str) -> None:
+        state = self._leader, self._epoch, self._isr or [], self._high_watermark
+        change = PartitionChange(event.seq, event.at_ms, kind, text, list(causes), *state)
+        self.changes.append(change)
+
+    def _on_truncated(self, event: ClusterEvent, begin: int, end: int) -> None:
+        leader = self._follows.get(event.process, NO_LEADER)
+        name = f"leader {leader}" if leader != NO_LEADER else "its leader"
+        text = f"broker {event.process} truncated its log from {end} to {begin}"
+        why = f"from there on it differed from the log of {name}"
+        self._add_change(event, "truncated", text, why)
+        # Other replicas may have had the same records.
+        first = self._lost.get(begin, begin)
+        if end > first:
+            self._lost[begin] = end
+            self._add_lost_records(event, first, end)
+
+    def _add_lost_records(self, event: ClusterEvent, first: int, end: int) -> None:
+        """Report that the records from `first` up to `end` (exclusive) are no longer in any log."""
+        is_single = end == first + 1
+        records = f"{pluralize(end - first, 'record')} {'is' if is_single else 'are'} gone"
+        offsets = f"offset {first}" if is_single else f"offsets {first} to {end - 1}"
+        told = f"told that {'it was' if is_single else 'they were'} written"
+        left = self._left.get(event.process)
+        since = (led for led in self.leaderships.found if left is None or led.at_ms >= left.at_ms)
+        if any(leadership.source in UNSAFE_SOURCES for leadership in since):
+            why = f"even a producer with acks=all may have been {told}"
+        else:
+            they_are = "it is" if is_single else "they are"
+            why = (
+                f"a producer with acks=1 was {told}, so {they_are} lost;"
+                f" one with acks=all was not, and sends {'it' if is_single else 'them'} again"
+            )
+        self._add_change(event, "lost", f"{records}, {offsets}", why)
+
+    def _on_reassignment_end(
+        self, event: ClusterEvent, end: t.ReassignmentCompleted | t.ReassignmentCancelled, how: str
+    ) -> None:
+        if end.leader == self._leader and self._epoch >= 0:
+            # When replicas are removed, the leader stays but gets a new epoch.
+            self._epoch = end.leader_epoch
+        text = f"reassignment {how}: replicas {format_replicas(end.replicas)}"
+        self._add_change(event, "reassign", text)
+
+    # --- leaders --------------------------------------------------------------------------
+
+    def _on_became_leader(self, event: ClusterEvent, trace: t.BecameLeader) -> None:
+        epoch = trace.leader_epoch
+        if self._epoch < 0:
+            self._leader, self._epoch = event.process, epoch
+            self.is_whole |= not self.changes and epoch == 0
+        elif epoch > self._epoch:
+            self._add_missing_election(event, event.process, epoch)
+        self._high_watermark = trace.high_watermark
+        text = f"broker {event.process} became leader in epoch {epoch}"
+        if self._elected and convert_event(self._elected, t.Elected).leader_epoch == epoch:
+            text += f", {format_elapsed(self._elected, event)} after its election"
+        text += f"; log end offset {trace.log_end_offset}"
+        if self._high_watermark >= 0:
+            text += f", high watermark {self._high_watermark}"
+        self._add_change(event, "leads", text)
+        self.leaderships.on_became_leader(event, trace)
+
+    def _add_missing_election(self, event: ClusterEvent, leader: int, epoch: int) -> None:
+        """Adds a change of the leader whose election is not in the journal."""
+        text = _election_text(self._leader, leader, self._epoch, epoch)
+        self._leader, self._epoch, self._elected = leader, epoch, None
+        self._add_change(event, "leader", text, UNKNOWN)
+        self.leaderships.on_elected(epoch, "", [UNKNOWN])
+
+    def _on_elected(self, event: ClusterEvent, trace: t.Elected) -> None:
+        before, leader, epoch = trace.before, trace.leader, trace.leader_epoch
+        if self._epoch >= 0 and (self._epoch, self._leader) != (epoch - 1, before):
+            self._add_missing_election(event, before, epoch - 1)
+        self._leader, self._epoch, self._elected = leader, epoch, event
+        text = _election_text(before, leader, epoch - 1, epoch)
+        if how := SOURCES.get(trace.source):
+            text += f", {how}"
+        causes = self._election_causes(event, before, leader, trace.cause)
+        self._add_change(event, "leader", text, *causes)
+        self.leaderships.on_elected(epoch, trace.source, causes)
+
+    def _election_causes(
+        self, event: ClusterEvent, before: int, leader: int, cause: str
+    ) -> list[str]:
+        processes = self._processes
+        match cause:
+            case ControllerCause.REBALANCED:
+                joined = self._joined.get(leader)
+                after = f" after {format_elapsed(joined, event)} in the ISR" if joined else ""
+                return [f"moved back automatically{after}"]
+            case ControllerCause.REQUESTED:
+                return ["requested by elect-leaders"]
+            case ControllerCause.CONFIG_CHANGED:
+                return ["a config of the topic or the cluster was changed"]
+            case ControllerCause.CANDIDATE_RETURNED:
+                return processes.unfencing_causes(leader, event)
+        if before != NO_LEADER or cause == ControllerCause.REASSIGNED:
+            return self._removal_causes(event, before, cause)
+        if cause == ControllerCause.NOT_BACK_IN_TIME:
+            return processes.controller_restart_causes(
+                "waited for its brokers before it elected leaders"
+            )
+        gone = processes.first_fenced.get(loop_iteration_key(event))
+        if cause in FENCINGS and gone is not None:
+            chain = processes.fencing_causes(gone, event)
+            return ["there was no leader, and no other replica to wait for", *chain]
+        return [UNKNOWN]
+
+    # --- the ISR --------------------------------------------------------------------------
+
+    def _on_isr_changed(
+        self, event: ClusterEvent, before: list[int], isr: list[int], cause: str = ""
+    ) -> None:
+        if self._isr is not None and sorted(self._isr) != sorted(before):
+            text = f"ISR {format_isr(self._isr)} → {format_isr(before)}"
+            self._isr = before
+            self._add_change(event, "isr", text, UNKNOWN)
+        self._isr = isr
+        gone = [id for id in before if id not in isr]
+        come = [id for id in isr if id not in before]
+        causes = [self._removal_causes(event, id, cause) for id in gone]
+        causes += [self._isr_join_causes(event, id) for id in come]
+        self._left |= dict.fromkeys(gone, event)
+        self._joined |= dict.fromkeys(come, event)
+        # When several replicas change at once, their chains become one text.
+        chain = causes[0] if len(causes) == 1 else ["; ".join(": ".join(one) for one in causes)]
+        self._add_change(event, "isr", f"ISR {format_isr(before)} → {format_isr(isr)}", *chain)
+
+    def _removal_causes(self, event: ClusterEvent, id: int, cause: str) -> list[str]:
+        """Return the chain of causes for which broker `id` lost its leadership or its place in the
+        ISR."""
+        processes = self._processes
+        match cause:
+            case _ if cause in FENCINGS:
+                return processes.fencing_causes(id, event)
+            case ControllerCause.SHUTTING_DOWN:
+                return processes.shutdown_causes(id, event)
+            case ControllerCause.FELL_BEHIND:
+                return self._lag_causes(event, id)
+            case ControllerCause.RECORDS_LOST:
+                return processes.record_loss_causes(id)
+            case ControllerCause.REASSIGNED:
+                return [f"broker {id} no longer has a replica", self._moved]
+            case ControllerCause.NOT_BACK_IN_TIME:
+                return processes.late_registration_causes(id)
+            case ControllerCause.LOG_FAILED:
+                first, offline = f"the log of broker {id} failed", self._offline.get(id)
+                if offline is None:
+                    return [first, UNKNOWN]
+                why = convert_event(offline, t.LogOffline).cause
+                return [first, why, *processes.faults.describe_disk_fault(id, offline)]
+        return [UNKNOWN]
+
+    def _lag_causes(self, event: ClusterEvent, id: int) -> list[str]:
+        first, behind = f"broker {id} fell behind", self._behind.pop(id, None)
+        if behind is None:
+            return [first, "the journal does not say how far"]
+        held, leader_end = behind.log_end_offset, behind.leader_log_end_offset
+        if held >= 0:
+            text = f"it was at offset {held} of {leader_end}"
+        else:
+            text = f"it had reported no position, with the leader at offset {leader_end}"
+        if behind.behind_ms >= 0:
+            text += f" and had not caught up for {behind.behind_ms:,} ms"
+        silence = self._processes.silence_causes(id, self._leader, event, max(behind.behind_ms, 0))
+        return [first, text, *silence]
+
+    def _isr_join_causes(self, event: ClusterEvent, id: int) -> list[str]:
+        elected = self._elections.get(loop_iteration_key(event))
+        if elected and elected.leader == id and elected.source in ("elr", *UNSAFE_SOURCES):
+            return [f"broker {id} was {SOURCES[elected.source]}"]
+        added, left = self._added.get(id), self._left.get(id)
+        if added is not None and (left is None or left.seq < added.seq):
+            elapsed = format_elapsed(added, event)
+            return [f"broker {id} caught up, {elapsed} after a reassignment had added it"]
+        return self._processes.describe_catch_up(id, left, event)
+
+
+def _election_text(before: int, leader: int, epoch_before: int, epoch: int) -> str:
+    leaders = f"{format_leader(before)} → {format_leader(leader)}"
+    return f"leader {leaders}, epoch {epoch_before} → {epoch}"

@@ -1,0 +1,228 @@
+"""Runs the programs of users, for `kcluster run`, `chaos run` and `test-app`.
+
+Each program gets a mark in its environment, which its descendants inherit. A program in the
+background also gets a process group of its own, and none of its processes outlives this one. The
+mark finds a descendant that has left the group, as a daemon does.
+
+A program in the foreground stays in the group of this process, because it could otherwise not read
+from the terminal. It may leave processes behind, as Gradle does with its daemon.
+
+A guard process stops the programs when this process is killed. It is a shell that reads from a
+pipe, and runs this module when the pipe closes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from kcluster.basics import clock, interpreter
+from kcluster.errors import InvalidInput
+
+if TYPE_CHECKING:
+    import psutil
+
+P = TypeVar("P")
+T = TypeVar("T")
+
+MARK: Final = "KCLUSTER_PROGRAM"
+FOREGROUND: Final = "foreground/"
+"""The marks of programs in the foreground begin with this text."""
+
+GUARD: Final = 'while read -r line; do pids=$line; done; exec "$@" $pids'
+"""The shell script of the guard process. Each line that it reads lists the running programs, as
+`os.kill` takes them: minus the id of a process group, or the pid of a program in the foreground."""
+
+SIGNALLED: Final = 128
+"""A shell reports a program that a signal has killed as this number plus the number of the
+signal."""
+
+END_S: Final = 10.0
+"""How long a program and its descendants have to exit after SIGTERM, before they are killed."""
+POLL_S: Final = 0.02
+
+ROUNDS_MAX: Final = 20
+"""How often a kill looks again for processes, which may have been started meanwhile."""
+
+
+class ProgramRunner:
+    """Starts user programs, kills them with their descendants, and provides a temporary directory
+    for them."""
+
+    def __init__(self) -> None:
+        self.directory = Path(tempfile.mkdtemp(prefix="kcluster-program-"))
+        self._mark = secrets.token_hex(8)
+        self._numbers = itertools.count()
+        self._has_run_commands = False
+        self._marks: dict[subprocess.Popen[bytes], str] = {}
+        """The programs of `start`."""
+        ending = interpreter.python_command(__name__, str(self.directory), self._mark)
+        self._guard = subprocess.Popen(
+            ["/bin/sh", "-c", GUARD, "sh", *ending],
+            env=interpreter.child_environment(),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+
+    def start(
+        self, argv: Sequence[str], environment: Mapping[str, str], *, in_foreground: bool = False,
+        **more: Any,
+    ) -> subprocess.Popen[bytes]:  # fmt: skip
+        """Start a program, with further arguments of `Popen`. Raises InvalidInput when it cannot be
+        started."""
+        mark = f"{FOREGROUND * in_foreground}{self._mark}/{next(self._numbers)}/"
+        try:
+            process = subprocess.Popen(
+                argv, env={**environment, MARK: mark}, start_new_session=not in_foreground, **more
+            )
+        except OSError as error:
+            raise InvalidInput(f"cannot run {argv[0]}", error.strerror or "") from None
+        self._marks[process] = mark
+        self._send_pids_to_guard()
+        return process
+
+    def run_shell_command(
+        self, command: str, environment: Mapping[str, str], **more: Any
+    ) -> subprocess.CompletedProcess[bytes]:
+        """Run a shell command until it exits, with further arguments of `subprocess.run`."""
+        self._has_run_commands = True
+        return subprocess.run(
+            ["/bin/sh", "-c", command], env={**environment, MARK: self._mark}, check=False,
+            capture_output=True, start_new_session=True, **more,
+        )  # fmt: skip
+
+    def signal(self, process: subprocess.Popen[bytes], number: int) -> None:
+        """Send a signal to a program and its descendants."""
+        _signal_marked_processes(self._marks[process], self._pids_to_signal(process), number)
+
+    def is_running(self, process: subprocess.Popen[bytes]) -> bool:
+        """Whether a program, or one of its descendants, still runs."""
+        return process.poll() is None or bool(_find_marked_processes(self._marks[process]))
+
+    def terminate(self, process: subprocess.Popen[bytes]) -> int | None:
+        """Return the exit code of a program that has exited. Otherwise, stop it and its descendants
+        with SIGTERM, kill what is left after `END_S`, and return None."""
+        if (status := process.poll()) is not None:
+            return shell_exit_code(status)
+        self.signal(process, signal.SIGTERM)
+        clock.wait_until(lambda: not self.is_running(process), END_S, POLL_S)
+        self.kill(process)
+        return None
+
+    def kill(self, process: subprocess.Popen[bytes]) -> None:
+        """Kill a program, if it still runs, and its descendants."""
+        if process in self._marks:
+            _kill_marked_processes(self._marks[process], self._pids_to_signal(process))
+            del self._marks[process]
+            self._send_pids_to_guard()
+        process.wait()
+
+    def rss_bytes(self) -> int:
+        """The memory of all processes of the programs."""
+        processes = _find_marked_processes(self._mark)
+        return sum(_map_live_processes(processes, lambda process: process.memory_info().rss))
+
+    def cpu_time_s(self) -> float:
+        """The processor time that the running processes of the programs have used, with that of
+        their children that have ended."""
+        processes = _find_marked_processes(self._mark)
+        return sum(_map_live_processes(processes, lambda process: sum(process.cpu_times()[:4])))
+
+    def close(self) -> None:
+        """Kill all programs that run, and all processes of those in the background. Delete the
+        directory."""
+        for process, mark in [*self._marks.items()]:
+            if not mark.startswith(FOREGROUND) or process.poll() is None:
+                self.kill(process)
+        if self._has_run_commands:
+            _kill_marked_processes(self._mark, [])
+        shutil.rmtree(self.directory, ignore_errors=True)
+        self._guard.kill()
+        self._guard.communicate()
+
+    def _pids_to_signal(self, process: subprocess.Popen[bytes]) -> list[int]:
+        """Return the pids with which `os.kill` reaches a program: minus the id of its process
+        group, or its own pid if it runs in the foreground."""
+        if not self._marks[process].startswith(FOREGROUND):
+            return [-process.pid]
+        return [process.pid] if process.returncode is None else []
+
+    def _send_pids_to_guard(self) -> None:
+        assert self._guard.stdin is not None
+        pids = [str(pid) for process in self._marks for pid in self._pids_to_signal(process)]
+        with contextlib.suppress(BrokenPipeError):  # somebody has killed the guard
+            os.write(self._guard.stdin.fileno(), f"{' '.join(pids)}\n".encode())
+
+
+def shell_exit_code(status: int) -> int:
+    """The exit code that a shell has for a program that ended with this status."""
+    return status if status >= 0 else SIGNALLED - status
+
+
+def _map_live_processes(processes: Iterable[P], function: Callable[[P], T]) -> list[T]:
+    """Call `function` for each process and return the results, skipping processes that have exited
+    meanwhile."""
+    import psutil  # noqa: PLC0415 - `kcluster run` rarely needs it, and it takes 36 ms
+
+    results = []
+    for process in processes:
+        with contextlib.suppress(psutil.Error, OSError):
+            results.append(function(process))
+    return results
+
+
+def _find_marked_processes(env_marker: str) -> list[psutil.Process]:
+    """Return the running processes whose environment variable KCLUSTER_PROGRAM begins with
+    `env_marker`."""
+    import psutil  # noqa: PLC0415 - see `_map_live_processes`
+
+    processes = _map_live_processes(psutil.pids(), psutil.Process)
+    marks = _map_live_processes(processes, lambda process: (process, process.environ().get(MARK)))
+    return [process for process, value in marks if value and value.startswith(env_marker)]
+
+
+def _signal_marked_processes(env_marker: str, targets: Collection[int], number: int) -> bool:
+    """Send a signal to the pids and process groups in `targets`, and to all other processes whose
+    variable KCLUSTER_PROGRAM begins with `env_marker`. Returns whether a process with that mark was
+    running."""
+    _map_live_processes(targets, lambda target: os.kill(target, number))
+
+    def signal_remaining_process(process: psutil.Process) -> None:
+        if number == signal.SIGKILL or not {process.pid, -os.getpgid(process.pid)} & {*targets}:
+            process.send_signal(number)
+
+    _map_live_processes(marked := _find_marked_processes(env_marker), signal_remaining_process)
+    return bool(marked)
+
+
+def _kill_marked_processes(env_marker: str, targets: Collection[int]) -> None:
+    for _ in range(ROUNDS_MAX):
+        if not _signal_marked_processes(env_marker, targets, signal.SIGKILL):
+            return
+
+
+def _clean_up_programs(directory: str, mark: str, *pids: str) -> None:
+    """Stop the programs and delete their directory. The guard calls this when the parent process
+    has died. A program in the foreground gets only SIGTERM, so it decides by itself how it
+    exits."""
+    targets = [*map(int, pids)]
+    in_foreground = [pid for pid in targets if pid > 0]
+    _map_live_processes(in_foreground, lambda pid: os.kill(pid, signal.SIGTERM))
+    _kill_marked_processes(mark, [pid for pid in targets if pid < 0])
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    _clean_up_programs(*sys.argv[1:])

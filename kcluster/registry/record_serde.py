@@ -1,0 +1,193 @@
+"""Keys and values with schemas, as `consume` prints them and `produce --schema` writes them."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Callable, Collection, Mapping
+from decimal import Decimal
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from kcluster.basics.model import printable
+from kcluster.client_core.consumer_types import ConsumerRecord
+from kcluster.errors import InvalidInput
+from kcluster.observe.files.record_json import format_json_line
+from kcluster.registry import values
+from kcluster.registry.client import RegistryClient, SchemaEntry
+from kcluster.registry.find_version import find_version
+from kcluster.registry.formats.schema import InvalidValue, Schema, SchemaType
+
+if TYPE_CHECKING:
+    from kcluster.observe.files.jsonl import InputRecord, Parse
+
+
+class RecordFormatter:
+    """Formats records for `consume`, with keys and values decoded by their schemas. It calls `note`
+    once, about the first key or value that names a schema and cannot be decoded."""
+
+    def __init__(
+        self, client: RegistryClient, note: Callable[[str], None], *, is_patient: bool = False
+    ) -> None:
+        self._values = values.ValueDecoder(client, is_patient=is_patient)
+        self._note = note
+        self._has_noted = False
+
+    def search_decoder(self) -> values.SearchDecoder:
+        return values.SearchDecoder(self._values)
+
+    def value_line(self, consumed: ConsumerRecord) -> bytes:
+        value = self._decode_to_json(consumed, "value") or consumed.record.value or b""
+        return value + b"\n"
+
+    def json_line(self, consumed: ConsumerRecord) -> bytes:
+        texts = {part: self._decode_to_json(consumed, part) for part in ("key", "value")}
+        return format_json_line(consumed, {part: text for part, text in texts.items() if text})
+
+    def _decode_to_json(self, consumed: ConsumerRecord, part: str) -> bytes | None:
+        record, is_key = consumed.record, part == "key"
+        content = record.key if is_key else record.value
+        try:
+            decoded = self._values.decode(content, record.headers, is_key=is_key)
+        except values.Undecodable as problem:
+            if not self._has_noted:
+                self._has_noted = True
+                self._note(
+                    f"the {part} at offset {record.offset} of {consumed.tp} is printed as it is"
+                    f" stored, and so are others like it: {problem}"
+                )
+            return None
+        return None if decoded is None else decoded.json()
+
+
+def make_encoding_line_parser(
+    client: RegistryClient,
+    topic: str,
+    schemas: Mapping[str, tuple[str | None, str | None]],
+    parse: Parse,
+    key: bytes | None,
+    note: Callable[[str], None],
+) -> Parse:
+    """Return a line parser that parses with `parse`, encodes the record with its schemas as
+    `record_encoder` does, and skips empty lines. If `key` is set, it replaces the key of every
+    record."""
+    encode = record_encoder(client, topic, schemas, note)
+
+    def parse_and_encode(line: bytes, number: int) -> InputRecord | None:
+        record = parse(line, number) if line.strip() else None
+        if record is None:
+            return None
+        return encode(record if key is None else record._replace(key=key, key_decoded=b""))
+
+    return parse_and_encode
+
+
+def record_encoder(
+    client: RegistryClient,
+    topic: str,
+    schemas: Mapping[str, tuple[str | None, str | None]],
+    note: Callable[[str], None],
+) -> Callable[[InputRecord], InputRecord]:
+    """A function that encodes a record. `schemas` has the schema and the message type for "key" and
+    for "value". `note` is called for each file that is registered as a new version."""
+    for part, (name, message) in schemas.items():
+        if not name and (name, message) != (None, None):
+            option = "--key-schema" if part == "key" else "--schema"
+            raise InvalidInput(f"{option} needs a subject or a file")
+    encoders = []
+    for part, (name, message) in schemas.items():
+        if name:
+            entry = _fetch_or_register_schema(client, name, f"{topic}-{part}", note)
+            encoders.append(_make_encoder(client, entry, part, name, message or ""))
+
+    def encode_record(record: InputRecord) -> InputRecord:
+        for encoder in encoders:
+            record = encoder.encode_record(record)
+        return record
+
+    return encode_record
+
+
+def topic_encoder(
+    client: RegistryClient, topic: str, known: Collection[str] | None = None
+) -> Callable[[InputRecord], InputRecord]:
+    """Return a function that encodes the key of a record if the registry has the subject TOPIC-key,
+    and its value if it has TOPIC-value. `known` has the registry's subjects, if the caller has
+    fetched them already."""
+    subjects = {part: f"{topic}-{part}" for part in ("key", "value")}
+    known = client.subjects() if known is None else known
+    schemas = {part: (name, None) for part, name in subjects.items() if name in known}
+    encode = record_encoder(client, topic, schemas, lambda note: None)
+
+    def check_and_encode(record: InputRecord) -> InputRecord:
+        for part, decoded in (("key", record.key_decoded), ("value", record.decoded)):
+            if decoded and part not in schemas:
+                what = f"line {record.number} needs the subject {subjects[part]}"
+                raise InvalidInput(what, f"its {part} has the id of a schema in another registry")
+        return encode(record)
+
+    return check_and_encode
+
+
+def _fetch_or_register_schema(
+    client: RegistryClient, name: str, subject: str, note: Callable[[str], None]
+) -> SchemaEntry:
+    """The schema that `name` stands for: the latest version of a subject, or a file, which is
+    registered under `subject`."""
+    from kcluster.registry.schema_files import ENDINGS, SchemaFiles  # noqa: PLC0415 - rare
+
+    path, version = Path(name), None
+    # The subject of a Protobuf file that others import often has the extension, too.
+    if path.suffix.lower() in ENDINGS and (os.path.lexists(name) or name not in client.subjects()):
+        for file in SchemaFiles(client, [path], subject).register():
+            if file.is_new:
+                note(f"{file.path} is registered as version {file.version} of {file.subject}")
+            name, version = file.subject, file.version
+    return find_version(client, name, version)
+
+
+def _make_encoder(
+    client: RegistryClient, entry: SchemaEntry, part: str, name: str, message: str
+) -> SchemaEncoder:
+    if message and entry.type is not SchemaType.PROTOBUF:
+        why = f"only Protobuf has message types, and the type of {entry.subject} is {entry.type}"
+        raise InvalidInput(f"there is no message type {message}", why)
+    return SchemaEncoder(client.parse_with_references(entry)[0], entry.id or 0, part, name, message)
+
+
+class SchemaEncoder:
+    """Encodes the keys or the values of records."""
+
+    def __init__(self, schema: Schema, id: int, part: str, name: str, message: str = "") -> None:
+        """`part` is "key" or "value". `name` is the subject or file that the user has named.
+        `message` is a message type of Protobuf, or empty."""
+        self._schema, self._id = schema, id
+        self._part, self._name, self._message = part, name, message
+
+    def encode_record(self, record: InputRecord) -> InputRecord:
+        """The record with its key or value encoded. Raises UsageError, which names the line."""
+        is_key = self._part == "key"
+        content = (record.key_decoded or record.key) if is_key else (record.decoded or record.value)
+        if content is None:
+            return record
+        encoded = self._encode_content(content, f"the {self._part} of line {record.number}")
+        # Deserializers would prefer the schema in this header.
+        stale = values.KEY_HEADER if is_key else values.VALUE_HEADER
+        record = record._replace(headers=[h for h in record.headers if h[0] != stale])
+        return record._replace(key=encoded) if is_key else record._replace(value=encoded)
+
+    def _encode_content(self, content: bytes, place: str) -> bytes:
+        """Encode a key or value with the schema. `content` is JSON, or a string without its quotes.
+        `place` names it in errors."""
+        try:
+            value = json.loads(content, parse_float=Decimal)  # A float could change a number.
+            return values.encode(self._schema, self._id, value, self._message)
+        except InvalidValue as error:
+            what, why = f"{place} does not fit {self._name}", str(error)
+        except (ValueError, ArithmeticError, RecursionError) as error:
+            what, why = f"{place} is not JSON", str(error).replace("line 1 ", "at ")
+        if content.lstrip()[:1] not in (b"{", b"[", b'"'):
+            with contextlib.suppress(InvalidValue, UnicodeError):
+                return values.encode(self._schema, self._id, content.decode(), self._message)
+        raise InvalidInput(printable(what), printable(why))

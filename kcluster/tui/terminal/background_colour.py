@@ -1,0 +1,62 @@
+"""Asks the terminal for its background colour, so that the TUI can use colours that fit it.
+
+The request is OSC 11 of xterm, which not all terminals know. So a second request follows, to which
+all of them respond: what they are (DA1). After that response, nothing else will come. Between
+request and response there is time for other work, such as imports.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import select
+import sys
+import termios
+import time
+
+QUERY = b"\x1b]11;?\x1b\\\x1b[c"
+COLOUR = re.compile(rb"\x1b\]11;rgba?:([0-9a-f]+)/([0-9a-f]+)/([0-9a-f]+)", re.IGNORECASE)
+END = re.compile(rb"\x1b\[\?[0-9;]*c")
+RESPONSE_S = 1.0
+"""The longest wait. Terminals respond within a millisecond, but they may be far away."""
+
+
+class BackgroundColourQuery:
+    """A context manager that asks the terminal for its background colour. Inside it, the terminal
+    echoes neither what is typed nor its response."""
+
+    def __init__(self, terminal: int | None = None) -> None:
+        self._terminal = sys.stdin.fileno() if terminal is None else terminal
+        self._has_responded = False
+
+    def __enter__(self) -> BackgroundColourQuery:
+        self._before = termios.tcgetattr(self._terminal)
+        quiet = termios.tcgetattr(self._terminal)
+        quiet[3] &= ~(termios.ECHO | termios.ICANON)
+        termios.tcsetattr(self._terminal, termios.TCSANOW, quiet)
+        os.write(self._terminal, QUERY)
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        # What was typed meanwhile is for the application. A late response would look like keys.
+        how = termios.TCSADRAIN if self._has_responded else termios.TCSAFLUSH
+        termios.tcsetattr(self._terminal, how, self._before)
+
+    def read_colour(self) -> tuple[int, int, int] | None:
+        """Wait for the response, and return red, green and blue between 0 and 255. Return None if
+        the terminal does not report its colour."""
+        response, deadline = b"", time.monotonic() + RESPONSE_S
+        while not END.search(response):
+            left_s = deadline - time.monotonic()
+            if left_s <= 0 or not select.select([self._terminal], [], [], left_s)[0]:
+                break
+            more = os.read(self._terminal, 1024)
+            if not more:
+                break
+            response += more
+        self._has_responded = END.search(response) is not None
+        match = COLOUR.search(response)
+        if match is None:
+            return None
+        red, green, blue = (int(part, 16) * 255 // (16 ** len(part) - 1) for part in match.groups())
+        return red, green, blue

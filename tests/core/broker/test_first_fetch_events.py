@@ -1,0 +1,55 @@
+"""The first Fetch request of a connection is reported."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.core.broker.first_fetch_events import SAME_MS
+from kcluster.core.event_rate_limit import SHOWN
+from kcluster.core.traces import ReadingBegun
+from kcluster.wire.messages.fetch import FetchPartition
+from tests.support.core.broker.stage import Stage, fetch, produce
+
+
+def reading(version: int = 12, connections: int = 1, pause_ms: int = 0) -> Stage:
+    """Connections that have each read twice. From version 13 on, requests have topic ids."""
+    stage = Stage(1)
+    stage.create([1])
+    stage[1].asks(produce(b"a", b"b", b"c"), 9, 1000)
+    for connection in range(1, connections + 1):
+        for offset in (1, 2):
+            request = fetch(offset)
+            if version >= 13:
+                request.topics[0].topic = ""
+            stage[1].asks(request, version, connection)
+        stage.wait(pause_ms)
+    return stage
+
+
+@pytest.mark.parametrize("version", [4, 12, 13])
+def test_a_client_is_reported_once_with_the_offset_at_which_it_begins(version: int) -> None:
+    begun = reading(version)[1].traced(ReadingBegun)
+    assert begun == [ReadingBegun("test", "orders", 0, 1, 1)]
+
+
+def test_a_client_that_reads_several_partitions_makes_one_event() -> None:
+    stage = Stage(1)
+    stage.create([1])
+    request = fetch(0)
+    request.topics[0].partitions.append(FetchPartition(partition=1, partition_max_bytes=100))
+    stage[1].asks(request, 12)
+    assert stage[1].traced(ReadingBegun) == [ReadingBegun("test", "orders", -1, -1, 2)]
+
+
+def test_several_connections_of_a_client_make_one_event() -> None:
+    assert len(reading(connections=2)[1].traced(ReadingBegun)) == 1
+    assert len(reading(connections=2, pause_ms=SAME_MS)[1].traced(ReadingBegun)) == 2
+
+
+def test_of_many_clients_only_some_are_reported() -> None:
+    stage = reading(connections=0)
+    for number in range(SHOWN + 5):
+        request = fetch(0)
+        request.topics[0].partitions[0].partition = number
+        stage[1].asks(request, 12, 1 + number)
+    assert len(stage[1].traced(ReadingBegun)) == SHOWN

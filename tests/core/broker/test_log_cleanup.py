@@ -1,0 +1,100 @@
+"""Old segments are deleted and logs compacted when a client requests it."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.wire.bus.log_cleanup import CleanedLog, CleanedUp, CleanUp, KeepReason
+from kcluster.wire.records.batches import Record, build_batch
+from tests.support.core.broker.compacting import asked, end, work, write
+from tests.support.core.broker.compacting import stage as compacting
+from tests.support.core.broker.stage import Stage, produce
+from tests.support.core.broker.trimming import filled
+
+CLIENT = -3
+DAY_MS = 86_400_000
+WALL_MS = 1_700_000_000_000
+
+
+def clean(stage: Stage, id: int = 1, *topics: str) -> CleanedLog | None:
+    stage[id].hears(CLIENT, CleanUp(5, list(topics)), epoch=0)
+    stage.wait(20)
+    [response] = stage[id].heard(CleanedUp)
+    assert response.request == 5
+    log: CleanedLog | None
+    [log] = response.logs or [None]
+    return log
+
+
+def test_the_leader_deletes_and_then_its_followers_without_a_periodic_check() -> None:
+    stage = filled(3, retention_ms="1000", segment_bytes="200")
+    stage.wait(2000)
+    size = stage[1].log.size_bytes
+    leads = clean(stage)
+    assert leads is not None
+    assert (leads.segments, leads.size_bytes, leads.log_start_offset) == (5, size, 10)
+    assert (leads.isr, leads.kept) == ([1, 2, 3], KeepReason.NO_RECORDS)
+    for id in (2, 3):
+        follows = clean(stage, id)
+        assert follows is not None
+        assert (follows.log_start_offset, follows.isr) == (10, [])
+        assert stage[id].log.segment_sizes() == [(10, 0)]
+
+
+@pytest.mark.parametrize(
+    ("configs", "why"),
+    [
+        ({"retention_ms": str(2000 * DAY_MS)}, KeepReason.ACTIVE),
+        ({"retention_ms": str(2000 * DAY_MS), "segment_bytes": "200"}, KeepReason.YOUNG),
+        ({"retention_ms": "-1"}, KeepReason.NO_LIMIT),
+        ({"retention_ms": "-1", "retention_bytes": "100000"}, KeepReason.SMALL),
+        ({"cleanup_policy": "compact"}, KeepReason.NOT_FULL),
+        (
+            {
+                "cleanup_policy": "compact",
+                "segment_bytes": "200",
+                "min_compaction_lag_ms": str(2000 * DAY_MS),
+            },
+            KeepReason.CLEAN,
+        ),
+    ],
+)
+def test_what_is_kept_has_a_reason(configs: dict[str, str], why: str) -> None:
+    stage = filled(1, **configs)
+    log = clean(stage)
+    assert log is not None
+    assert (log.segments, log.kept) == (0, why)
+
+
+def test_one_new_record_keeps_the_segment_that_it_is_in() -> None:
+    stage = filled(1, retention_ms="1000")
+    stage.wait(2000)
+    record = Record(b"now", timestamp=WALL_MS + stage.now_ms)
+    stage[1].asks(produce(data=bytes(build_batch([record]))), 9)
+    log = clean(stage)
+    assert log is not None
+    assert (log.segments, log.kept, log.limit) == (0, KeepReason.ACTIVE, 1000)
+    assert log.value < 100
+
+
+def test_only_the_topics_of_the_request_are_cleaned_up() -> None:
+    stage = filled(1, retention_ms="1000")
+    stage.wait(2000)
+    assert clean(stage, 1, "payments") is None
+    assert stage[1].log.log_start_offset == 0
+    assert clean(stage, 1, "payments", "orders") is not None
+    assert stage[1].log.log_start_offset == 10
+
+
+def test_a_log_is_compacted_without_waiting_for_the_next_check() -> None:
+    made = compacting()
+    write(made, 20)
+    log = clean(made)
+    assert log is not None
+    assert not log.is_done
+    job = asked(made)
+    work(made[1])
+    end(made[1], job)
+    log = clean(made)
+    assert log is not None
+    assert (log.is_done, log.compactions, log.compacted) == (True, 1, (18, 2))

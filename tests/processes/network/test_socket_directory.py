@@ -1,0 +1,80 @@
+"""When a socket directory is created again, and when it may be removed."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from kcluster.processes.network import socket_directory
+from kcluster.world import platform
+
+
+@pytest.fixture(autouse=True)
+def base(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
+    """A short temporary directory that no other cluster uses."""
+    with TemporaryDirectory(prefix="kt-") as path:
+        monkeypatch.setattr(socket_directory, "socket_parent_dirs", lambda: [path])
+        yield Path(path)
+
+
+def test_a_directory_is_removed_when_its_supervisor_has_ended(base: Path) -> None:
+    living = socket_directory.make_socket_directory()
+    program = (
+        "import os, sys; from kcluster.processes.network import socket_directory as sockets;"
+        " sockets.socket_parent_dirs = lambda: [sys.argv[1]];"
+        " print(sockets.make_socket_directory().path, flush=True);"
+        " os.kill(os.getpid(), 9)"
+    )
+    done = subprocess.run(
+        [sys.executable, "-c", program, str(base)], stdout=subprocess.PIPE, text=True, check=False
+    )
+    dead = Path(done.stdout.strip())
+    assert dead.is_dir()
+    (base / "kcs-of-somebody").symlink_to(base)
+    socket_directory.remove_orphaned_sockets()
+    assert not dead.exists()
+    assert living.path.stat().st_mode & 0o777 == 0o700
+    living.remove()
+    assert not living.path.exists()
+
+
+def test_a_deleted_directory_is_created_and_locked_again(base: Path) -> None:
+    made = socket_directory.make_socket_directory()
+    made.path.rmdir()
+    assert made.recreate_if_deleted()
+    socket_directory.remove_orphaned_sockets()
+    assert made.path.is_dir()
+    assert made.path.stat().st_mode & 0o777 == 0o700
+    made.path.rmdir()
+    made.path.mkdir()  # by somebody else
+    assert not made.recreate_if_deleted()
+
+
+def test_the_directory_of_an_older_version_stays_while_its_supervisor_runs(base: Path) -> None:
+    old = base / "kc-old"
+    old.mkdir()
+    socket_directory.remove_legacy_sockets(str(old), os.getpid())
+    assert old.exists()
+    with subprocess.Popen([sys.executable, "-c", ""]) as ended:
+        ended.wait()
+    socket_directory.remove_legacy_sockets(str(old), ended.pid)
+    assert not old.exists()
+
+
+@pytest.mark.skipif(not platform.IS_LINUX, reason="older versions ran on Linux only")
+def test_old_directories_in_which_no_process_listens_are_reported(base: Path) -> None:
+    living, dead = base / "kc-living", base / "kc-dead"
+    with socket.socket(socket.AF_UNIX) as listener, socket.socket(socket.AF_UNIX) as gone:
+        for place, bound in ((living, listener), (dead, gone)):
+            place.mkdir()
+            bound.bind(str(place / "control"))
+        gone.close()
+        (base / "kc-other").mkdir()
+        assert socket_directory.find_legacy_sockets() == [dead]

@@ -1,0 +1,141 @@
+"""`EventRecorder` turns traces, and what the supervisor does, into events."""
+
+from __future__ import annotations
+
+from typing import get_args, get_type_hints
+
+import msgspec
+import pytest
+
+from kcluster.basics.model import COORDINATOR
+from kcluster.core import traces as t
+from kcluster.processes.supervisor.event_recorder import EventRecorder, describe_trace
+from kcluster.wire.bus.events import TYPES, ClusterEvent
+
+
+def make_chronicle() -> tuple[EventRecorder, list[ClusterEvent]]:
+    kept: list[ClusterEvent] = []
+    return EventRecorder(7, kept.extend), kept
+
+
+def test_an_isr_change_gives_one_event_that_comes_from_the_controller() -> None:
+    chronicle, kept = make_chronicle()
+    shrunk = t.IsrShrunk("orders", 0, [1, 2, 3], [1, 2], "died")
+    chronicle.add_traces(COORDINATOR, 4, 1000, 5_000_000, [shrunk])
+    chronicle.add_traces(1, 5, 1001, 6_000_000, [shrunk, t.SegmentRolled("orders", 0, 12)])
+    assert [event.seq for event in kept] == [7, 8]
+    isr, segment = kept
+    assert (isr.type, isr.subject, isr.text) == (
+        "isr",
+        "orders-0",
+        "{1,2,3} → {1,2}, process ended",
+    )
+    assert isr.fields == {"before": [1, 2, 3], "isr": [1, 2], "cause": "died"}
+    assert (isr.process, isr.incarnation, isr.at_ms, isr.monotonic_ns) == (
+        COORDINATOR,
+        4,
+        1000,
+        5_000_000,
+    )
+    assert (segment.type, segment.process, segment.partition) == ("segment", 1, 0)
+
+
+def test_the_text_of_an_event_has_no_control_characters_of_a_client() -> None:
+    chronicle, kept = make_chronicle()
+    failed = t.SignInFailed("\x1b[31meve\n", "127.0.0.1", "PLAIN", "there is no such user")
+    chronicle.add_traces(1, 5, 1000, 5_000_000, [failed])
+    assert kept[0].text.startswith(r"\x1b[31meve\n from 127.0.0.1 could not authenticate")
+
+
+@pytest.mark.parametrize(
+    ("source", "text"),
+    [
+        ("isr", "leader 3 → 1, epoch 5"),
+        ("elr", "leader 3 → 1, epoch 5, elected from the ELR"),
+        ("preferred", "leader 3 → 1, epoch 5, the preferred leader"),
+        (
+            "lossy",
+            "leader 3 → 1, epoch 5, elected for the longest log that is left: "
+            "records may be missing",
+        ),
+    ],
+)
+def test_an_election_names_both_leaders_and_how_the_new_one_was_chosen(
+    source: str, text: str
+) -> None:
+    assert describe_trace(t.Elected("orders", 0, 3, 1, 5, source)) == ("election", text)
+
+
+def test_an_election_without_a_result_shows_no_leader() -> None:
+    assert describe_trace(t.Elected("orders", 0, 3, -1, 5, "none")) == (
+        "election",
+        "leader 3 → none, epoch 5",
+    )
+
+
+def test_each_trace_has_an_event_type_and_a_text() -> None:
+    examples = {bool: True, list[int]: [1], str: "x", int: 1}
+    for kind in get_args(t.AnyTrace):
+        types = get_type_hints(kind)
+        described = describe_trace(
+            kind(*(examples[types[name]] for name in kind.__struct_fields__))
+        )
+        assert described is not None, kind
+        type, text = described
+        assert type in TYPES
+        assert text
+
+
+def test_the_event_of_a_fenced_producer_names_all_possible_causes() -> None:
+    """`kcluster transaction abort` fences as a new producer does: the broker sees no difference."""
+    described = describe_trace(t.ProducerFenced("billing"))
+    assert described == (
+        "transaction",
+        "billing aborted and its producer fenced by a new producer, an abort command or a restore",
+    )
+
+
+def test_each_trace_can_be_decoded() -> None:
+    classes = {
+        *t.Trace.__subclasses__(),
+        *t.PartitionTrace.__subclasses__(),
+        *t.MemberTrace.__subclasses__(),
+    }
+    assert set(get_args(t.AnyTrace)) == classes - {t.PartitionTrace, t.MemberTrace}
+
+
+def test_traces_are_decoded_as_they_were_encoded() -> None:
+    traces = [t.Warned("a"), t.Elected("orders", 0, 3, 1, 5, "isr")]
+    assert t.decode(t.encode(traces)) == traces
+
+
+def test_a_warning_of_an_older_release_is_decoded_without_a_kind() -> None:
+    assert t.decode(msgspec.msgpack.encode([{"type": "Warned", "text": "a"}])) == [t.Warned("a")]
+
+
+def test_an_event_has_the_kind_of_its_warning() -> None:
+    chronicle, kept = make_chronicle()
+    chronicle.add_traces(2, 4, 1000, 1, [t.Warned("a", t.WarningKind.LOG_DAMAGED)])
+    assert kept[0].fields == {"text": "a", "kind": "log damaged"}
+
+
+def test_a_partition_of_consumer_offsets_is_not_shown_as_one_of_a_topic() -> None:
+    chronicle, kept = make_chronicle()
+    chronicle.add_traces(2, 4, 1000, 1, [t.GroupsLoaded(3, 1, 2), t.GroupsLoaded(4, 0, 0)])
+    [event] = kept
+    assert (event.partition, event.topic, event.subject) == (-1, "", "broker 2")
+
+
+def test_the_subject_of_a_signal_is_the_process_that_received_it() -> None:
+    chronicle, kept = make_chronicle()
+    chronicle.add_supervisor_event(
+        "chaos",
+        "Signalled",
+        "SIGKILL sent",
+        broker=COORDINATOR,
+        incarnation=3,
+        at_ms=1,
+        monotonic_ns=2,
+    )
+    assert kept[0].subject == "coordinator"
+    assert kept[0].process == -1
