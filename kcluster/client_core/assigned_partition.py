@@ -87,7 +87,7 @@ class AssignedPartition:
 
     @property
     def is_suspended(self) -> bool:
-        """Whether its records are neither fetched nor returned by `take`."""
+        """Whether its records are neither fetched nor returned by `take_records`."""
         return self.is_paused or self.is_withheld
 
     @property

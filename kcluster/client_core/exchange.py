@@ -1,7 +1,7 @@
 """Tracks the requests of a client, and caches the metadata of the cluster. Producer, consumer and
 admin client all use it.
 
-    Exchange --outgoing--> driver: sends and receives --response | lost connection--> Exchange
+    exchange --outgoing--> driver: sends and receives --response | lost connection--> exchange
 
 The leader of a partition comes from Metadata, or from the error response of a broker that is no
 longer the leader (KIP-951). The one with the higher leader epoch counts. When a leader hangs, its

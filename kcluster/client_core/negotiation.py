@@ -1,6 +1,6 @@
 """Chooses the version of each request: the highest that the client and the broker both support.
 
-    prepare(request) --versions known?--> the request, in that version
+       a new request --versions known?--> the request, in that version
                      no: ApiVersions is sent first, and the request waits for the response
 
 A request is never lowered to a version that cannot carry what it asks (`needed_versions.py`).

@@ -2,9 +2,9 @@
 
     parent                                      child
     Worker(function, task)  --- task ------->   function(task, on_progress, interrupts)
-    .result(on_progress)    <-- progress ----   on_progress(value)
-    .stop()                 --- stop ------->   the event of `interrupts` is set
-    .result returns, raises <-- outcome -----   the function returns or raises
+    .wait_for_result(...)   <-- progress ----   on_progress(value)
+    .request_stop()         --- stop ------->   the event of `interrupts` is set
+    it returns or raises    <-- outcome -----   the function returns or raises
 
 A worker is for work that must not share the GIL with its caller, or that the caller wants to kill.
 The two processes run the same code and share a private socket pair, so they pickle their messages.

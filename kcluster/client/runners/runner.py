@@ -2,7 +2,7 @@
 
 Each method that waits is a generator that yields the longest time to wait:
 
-    class ConsumerBase(Runner):
+    class ConsumerBase(ClientRunner):
         def _impl_poll(self, ...) -> Waiting[list[ConsumerRecord]]:
             yield 100                             # wait until something happens, at most 100 ms
 

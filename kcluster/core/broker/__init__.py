@@ -23,8 +23,7 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     groups, transactions, coordinator_topic
                                          coordinators that keep their state in a topic
     forwarding, replica_lookup, addresses, combined_response, delayed_responses,
-    permitted_operations,
-    producer_ids, refused_first_batches, topic_creation
+    permitted_operations, producer_ids, refused_first_batches, topic_creation
                                          what several APIs need
     roles, replicas, checkpoints         the partitions that this broker leads or follows
     replication_quotas                   limits for replicas that are not in sync

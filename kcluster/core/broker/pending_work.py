@@ -23,7 +23,7 @@ class PendingWork:
         self.woken: dict[Callable[[Turn], None], None] = {}
 
     def mark_dirty(self, replica: Replica) -> None:
-        """Have `settle` process this replica in this turn, because its log or its role changed."""
+        """Have `after_writes` process this replica, because its log or its role changed."""
         if not replica.is_dirty:
             replica.is_dirty = True
             self.replicas.append(replica)

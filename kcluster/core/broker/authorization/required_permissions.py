@@ -1,8 +1,8 @@
 """The permissions that a client needs for each API. `authorizer.py` enforces this table.
 
     "OffsetCommit": ApiPermissions(
-        Need(READ, GROUP, "group_id"),     a name: without the permission, the request is refused
-        Need(READ, TOPIC, "topics"),       a list: things without the permission get an
+        AclCheck(READ, GROUP, "group_id"), a name: without the permission, the request is refused
+        AclCheck(READ, TOPIC, "topics"),   a list: things without the permission get an
     )                                      error, and the handler gets the others
 
 `shown` is about lists in the response: what the client may not see is left out.

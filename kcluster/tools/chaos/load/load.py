@@ -4,8 +4,8 @@
       .prepare()          creates the topic, and notes the current end of each partition
       .start()            starts the writer and reader threads
       .take_figures()     returns the current figures
-      .finish()           ends the writing; waits for acknowledgements, full ISRs and the readers
-      .check_replicas()   reads every replica up to the high watermark, and returns a LoadReport
+      .stop_and_drain()   ends the writing; waits for acknowledgements, full ISRs and the readers
+      .check_and_report() reads every replica up to the high watermark, and returns a LoadReport
 
 The cluster may fail in any way between these calls. Each wait has a time limit, and the report says
 when it was exceeded.

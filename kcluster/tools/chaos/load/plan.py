@@ -21,7 +21,7 @@ class LoadPlan:
     rate: float | None = 1_000.0
     """Records per second of all producers together; None for no limit."""
     duration_s: float | None = 10.0
-    """How long to write. With None, the load writes until `stop` is called."""
+    """How long to write. With None, the load writes until `stop_writing` is called."""
     size: int = 100
     """Size of a value in bytes."""
     producers: int = 1
