@@ -109,7 +109,9 @@ def test_the_architecture_opens_with_all_packages_in_the_order_of_their_imports(
 def test_below_the_command_line_only_steps_that_users_write_run_it() -> None:
     below = sources(*(path.name for path in ROOT.glob("kcluster/*/") if path.name != "cli"))
     assert {
-        name(path) for path in below if re.search(r'"kcluster\.cli\.(main|step)"', path.read_text())
+        name(path)
+        for path in below
+        if re.search(r'"kcluster\.cli\.(main|scenario_step)"', path.read_text())
     } == {
         "kcluster/tools/chaos/scenarios/steps.py",
         "kcluster/tools/learn/commands.py",

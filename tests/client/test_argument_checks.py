@@ -98,6 +98,9 @@ def test_the_error_for_a_wrong_argument_names_it(client: type, name: str, parame
 class Wrong:
     """No method accepts a value of this class."""
 
+    def __repr__(self) -> str:
+        return "<a value>"
+
 
 def test_public_methods_finds_all_methods() -> None:
     assert len(METHODS) > 150

@@ -234,7 +234,8 @@ KILLED = """
 import os, time
 from kcluster import Cluster
 cluster = Cluster(1)
-print(cluster.directory, *(state.pid for state in cluster._control.states()), flush=True)
+control = cluster._control_client
+print(cluster.directory, *(state.pid for state in control.process_states()), flush=True)
 if os.fork() == 0:
     time.sleep(60)  # it keeps the pipe to the supervisor open
 print("forked", flush=True)

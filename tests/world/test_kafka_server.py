@@ -413,7 +413,7 @@ def test_deadlines_close_silent_slow_and_idle_clients(harness: Any) -> None:
     assert 29 < deadlines[2] <= 31
     assert 590 < deadlines[3] <= 620
     for id, c in by_id:
-        c.expire(now)
+        c.close_if_client_idle(now)
         assert (id in server.connections) == (id == 5), "a request in flight is no idleness"
     for client in (silent, half, slow, idle):
         assert harness.is_closed(client)
@@ -568,7 +568,7 @@ def test_the_time_of_a_pause_does_not_count_for_a_frame(harness: Any) -> None:
     harness.run_until(lambda: bool(server._paused))
     (paused,) = server._paused.values()
     now = harness.loop.time()
-    paused.expire(now + 1000)
+    paused.close_if_client_idle(now + 1000)
     assert not paused.is_closed, "that nothing comes is our doing"
     left = paused.deadline - paused.paused_at
     first.close()

@@ -154,8 +154,10 @@ def _skips_roll_at_new_log_start(real: Any, log: Any, turn: Any, offset: int) ->
         real(log, turn, offset)
 
 
-def _leaves_retention_to_leaders(real: Any, self: Any, turn: Any, *, decides: bool = True) -> Any:
-    return real(self, turn) if decides else []
+def _leaves_retention_to_leaders(
+    real: Any, self: Any, turn: Any, *, may_advance_start: bool = True
+) -> Any:
+    return real(self, turn) if may_advance_start else []
 
 
 LOG_MUTANTS = index_by_name(

@@ -20,7 +20,7 @@ def test_the_event_of_a_stop_is_recorded_before_the_broker_can_react() -> None:
     supervisor.waiting.wait_for_all = AsyncMock(return_value=[])
     assert isinstance(asyncio.run(CommandHandler(supervisor).execute(c.Stop([1]))), c.Done)
     called = [name for name, _, _ in supervisor.mock_calls]
-    assert called.index("record_event") < called.index("stop")
+    assert called.index("record_event") < called.index("request_stop")
 
 
 def test_the_hint_for_a_paused_coordinator_is_a_command_that_resumes_it() -> None:
