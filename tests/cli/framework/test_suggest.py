@@ -18,6 +18,8 @@ from kcluster.cli.framework.other_tool_commands import (
 from kcluster.cli.framework.suggest import CommandTree, unknown_command_error
 from tests.support.cli.parsing import ALL, TRAITS
 
+ROOTS: dict[str, object] = {}
+"""Lets the tests share the commands, which take a tenth of a second to build."""
 KNOWN = CommandTree(command_loader.cached_commands())
 DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
 
@@ -141,7 +143,7 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
 def test_the_command_that_was_meant_is_suggested(
     line: str, meant: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert main.run(line.split()) == 2
+    assert main.run(line.split(), ROOTS) == 2
     told = capsys.readouterr().err.splitlines()
     assert told[-1] == f"try: kcluster {meant}"
     assert len(told) == 3
@@ -189,7 +191,7 @@ def test_every_suggestion_can_be_run(
     for _, *line in map(shlex.split, hints):
         assert line[-1] == "--help" or KNOWN.accepts(line)
         if line[0] not in NOT_RUN:
-            assert main.run(line) != 2, line
+            assert main.run(line, ROOTS) != 2, line
 
 
 def test_every_suggestion_names_an_existing_command() -> None:
