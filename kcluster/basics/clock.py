@@ -18,7 +18,7 @@ replaces `time_ns` here, too, because it changes the code behind it, but no mono
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from importlib.machinery import BuiltinImporter
 from typing import Any, Final
 
@@ -40,14 +40,20 @@ time_ns: Final[Callable[[], int]] = _time.time_ns
 sleep: Final[Callable[[float], None]] = _time.sleep
 
 
+def attempts_within(timeout_s: float, pause_s: float = 0) -> Iterator[float]:
+    """Repeat the body of a `for` loop until the timeout has passed, with a pause between two
+    attempts. There is at least one attempt. Each value is the number of seconds that are left."""
+    deadline = monotonic() + timeout_s
+    while True:
+        yield max(deadline - monotonic(), 0)
+        if (left_s := deadline - monotonic()) <= 0:
+            return
+        sleep(min(pause_s, left_s))
+
+
 def wait_until(is_done: Callable[[], object], timeout_s: float, pause_s: float = 0.005) -> bool:
     """Call `is_done` until its result is true. Return False if it is not after the timeout."""
-    deadline = monotonic() + timeout_s
-    while not is_done():
-        if (left_s := deadline - monotonic()) <= 0:
-            return False
-        sleep(min(pause_s, left_s))
-    return True
+    return any(is_done() for _ in attempts_within(timeout_s, pause_s))
 
 
 def format_time_of_day(wall_ms: int, *, with_ms: bool = True) -> str:

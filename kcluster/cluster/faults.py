@@ -65,17 +65,15 @@ class InjectedFault(OldFaultAliases):
         """Wait until `count` requests have triggered the fault, and return the first 20 client ids
         of all that have. Raises ClusterTimeout after `timeout`, and at once when the fault has
         ended before."""
-        deadline = clock.monotonic() + timeout
-        while True:
-            struck, client_ids, is_active = self._read_hit_status()
-            if struck >= count:
+        for _ in clock.attempts_within(timeout, POLL_S):
+            hit_count, client_ids, is_active = self._read_hit_status()
+            if hit_count >= count:
                 return client_ids
-            if not is_active or clock.monotonic() >= deadline:
-                when = f"after {timeout:g} s" if is_active else "at its end"
-                met = f"{struck:,} of {pluralize(count, 'request')}"
-                what = f"{when}, fault {self.number} had been triggered by {met}"
-                raise ClusterTimeout(what, self.text)
-            clock.sleep(POLL_S)
+            if not is_active:
+                break
+        when = f"after {timeout:g} s" if is_active else "at its end"
+        hits = f"{hit_count:,} of {pluralize(count, 'request')}"
+        raise ClusterTimeout(f"{when}, fault {self.number} had been triggered by {hits}", self.text)
 
     def _read_hit_status(self) -> tuple[int, list[str], bool]:
         done = self._command(c.DescribeFault(self.number))

@@ -59,22 +59,17 @@ def reset(image: ClusterImage, admin: Admin, settings: Settings) -> None:
 def consumers_warning(clients: Callable[[], Mapping[int, list[ClientConnection]]]) -> str:
     """Return a warning about the consumers among the connected `clients`; empty if there is none.
     Call this before a reset."""
-    deadline = clock.monotonic() + CLOSING_S
-    while names := {
-        client_text(client)
-        for connections in clients().values()
-        for client in connections
-        if client.reads_from or client.isolation_level
-    }:
-        if clock.monotonic() > deadline:
-            return (
-                "the reset has deleted the topics of a consumer that is still connected:"
-                f" {join_truncated(sorted(names), CLIENTS_SHOWN)}. It keeps its old position, so"
-                " it can miss the next records. Stop it before the reset, or keep the topics with a"
-                " repair in place of the reset."
-            )
-        clock.sleep(POLL_S)
-    return ""
+    for _ in clock.attempts_within(CLOSING_S, POLL_S):
+        connected = [client for connections in clients().values() for client in connections]
+        consumers = [client for client in connected if client.reads_from or client.isolation_level]
+        if not consumers:
+            return ""
+    names = join_truncated(sorted({*map(client_text, consumers)}), CLIENTS_SHOWN)
+    return (
+        f"the reset has deleted the topics of a consumer that is still connected: {names}. It keeps"
+        " its old position, so it can miss the next records. Stop it before the reset, or keep the"
+        " topics with a repair in place of the reset."
+    )
 
 
 def topic_exists_error(

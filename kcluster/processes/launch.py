@@ -78,16 +78,14 @@ class SupervisorProcess:
         """Wait for the supervisor to exit, and return the exit code, or minus the number of the
         signal that ended it. The code is 0 when this program ignores SIGCHLD, or has collected it
         elsewhere. Raises TimeoutError."""
-        deadline = None if timeout_s is None else clock.monotonic() + timeout_s
-        while self._exit_code is None:
-            try:
-                pid, status = os.waitpid(self.pid, 0 if deadline is None else os.WNOHANG)
-            except ChildProcessError:
-                pid, status = self.pid, 0
-            if pid:
+        for _ in clock.attempts_within(timeout_s or 0, WAIT_POLL_S):
+            if self._exit_code is None:
+                try:
+                    pid, status = os.waitpid(self.pid, 0 if timeout_s is None else os.WNOHANG)
+                except ChildProcessError:
+                    pid, status = self.pid, 0
+                if not pid:
+                    continue
                 self._exit_code = os.waitstatus_to_exitcode(status)
-            elif deadline is not None and clock.monotonic() > deadline:
-                raise TimeoutError(f"supervisor {self.pid} still runs after {timeout_s} s")
-            else:
-                clock.sleep(WAIT_POLL_S)
-        return self._exit_code
+            return self._exit_code
+        raise TimeoutError(f"supervisor {self.pid} still runs after {timeout_s} s")

@@ -327,15 +327,15 @@ class Reassigner:
 def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: float = RETRY_S) -> T:
     """Return the result of `call`. It is repeated for `retry_s` while it raises UsageError, or an
     ApiError with one of the `retriable` codes."""
-    deadline = clock.monotonic() + retry_s
-    while True:
+    for _ in clock.attempts_within(retry_s, POLL_S):
         try:
             return call()
         except (UsageError, ApiError) as error:
             is_final = isinstance(error, ApiError) and error.code not in retriable
-            if is_final or isinstance(error, SupervisorExited) or clock.monotonic() > deadline:
+            if is_final or isinstance(error, SupervisorExited):
                 raise
-        clock.sleep(POLL_S)
+            last_error = error
+    raise last_error
 
 
 def _check_refusals(refusals: Sequence[RefusedReassignment], requested: int) -> None:

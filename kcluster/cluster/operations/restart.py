@@ -101,12 +101,11 @@ def _measure_call_ms(step: Callable[..., object], *arguments: object) -> float:
 
 def _await_in_sync(connections: ProcessConnections, id: int | None, timeout_ms: int) -> None:
     """Wait until broker `id` is in the ISR of each of its partitions; None means every broker."""
-    deadline = clock.monotonic() + timeout_ms / 1000
-    while why := _why_out_of_sync(connections, id):
-        if clock.monotonic() >= deadline:
-            what = f"not all replicas are in sync after {format_duration(timeout_ms)}"
-            raise ClusterTimeout(what, why, f"kcluster status -c {connections.control.name}")
-        clock.sleep(POLL_S)
+    for _ in clock.attempts_within(timeout_ms / 1000, POLL_S):
+        if not (why := _why_out_of_sync(connections, id)):
+            return
+    what = f"not all replicas are in sync after {format_duration(timeout_ms)}"
+    raise ClusterTimeout(what, why, f"kcluster status -c {connections.control.name}")
 
 
 def _why_out_of_sync(connections: ProcessConnections, id: int | None) -> str:

@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition, join_truncated
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.causes import ClientProfile
@@ -204,8 +205,7 @@ def _await_stable_database(run: ProgramRun) -> None:
     """Wait until the program has stopped changing its database, in case it stores results after it
     has committed their input. Its requests alone do not show that, because they may be health
     checks."""
-    deadline_s = time.monotonic() + run.plan.timeout
-    while time.monotonic() < deadline_s:
+    for _ in clock.attempts_within(run.plan.timeout):
         requests, state = run.dependencies.request_count, run.read_results(STATE)
         run.sleep_until(bool, run.plan.settle / 2, "the last results")
         if run.dependencies.request_count == requests or run.read_results(STATE) == state:

@@ -247,8 +247,7 @@ class CheckedLoad:
             self.notes.append(f"{thread.name} crashed, which is a bug: {thread.crash}")
 
     def _await_in_sync(self, admin: Admin, settle_s: float, down: Collection[int]) -> None:
-        deadline = time.monotonic() + settle_s
-        while True:
+        for _ in clock.attempts_within(settle_s, AGAIN_S):
             states = self._topic.partition_states(admin)
             behind = [
                 f"{self.plan.topic}-{state.index} has leader {state.leader} and ISR"
@@ -258,10 +257,7 @@ class CheckedLoad:
             ]
             if states and not behind:
                 return
-            if time.monotonic() > deadline:
-                self.notes += behind or ["no broker responded to a Metadata request"]
-                return
-            time.sleep(AGAIN_S)
+        self.notes += behind or ["no broker responded to a Metadata request"]
 
     def _refresh_partition_states(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers respond."""
@@ -278,16 +274,13 @@ class CheckedLoad:
     @contextlib.contextmanager
     def _open_admin(self, timeout_s: float) -> Iterator[Admin | None]:
         """Yield an open admin client, or None if no broker runs within the time limit."""
-        deadline = time.monotonic() + timeout_s
-        while True:
-            try:
+        for _ in clock.attempts_within(timeout_s, AGAIN_S):
+            with contextlib.suppress(UsageError):
                 admin = connect_admin(self._target)
                 break
-            except UsageError:
-                if time.monotonic() > deadline:
-                    yield None
-                    return
-                time.sleep(AGAIN_S)
+        else:
+            yield None
+            return
         with admin:
             yield admin
 

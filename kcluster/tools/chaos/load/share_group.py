@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -93,11 +92,9 @@ class LoadShareGroup:
         def is_consumed() -> bool:
             return self._has_reached_ends(high_watermarks, self._read_start_offsets(admin))
 
-        deadline = time.monotonic() + timeout_s
-        while time.monotonic() < deadline:
+        for left_s in clock.attempts_within(timeout_s, AGAIN_S):
             with contextlib.suppress(*BROKEN), connect_admin(self._target, BROKER_MS) as admin:
-                return clock.wait_until(is_consumed, deadline - time.monotonic(), AGAIN_S)
-            time.sleep(AGAIN_S)
+                return clock.wait_until(is_consumed, left_s, AGAIN_S)
         return False
 
     def delete(self) -> str:

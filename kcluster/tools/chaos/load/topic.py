@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Sequence
 from typing import Final
 
+from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core import operations as ops
@@ -77,16 +77,15 @@ class LoadTopic:
         """Wait until each partition has a leader, and return their high watermarks. Raises
         Unhealthy when that takes too long."""
         tps = [TopicPartition(self.name, number) for number in range(partitions)]
-        deadline = time.monotonic() + READY_MS / 1000
-        while True:
+        for _ in clock.attempts_within(READY_MS / 1000, AGAIN_S):
             try:
                 return [end.offset for end in admin.do(ops.offsets(tps), READY_MS).values()]
             except ApiError as error:
+                why = error.with_code
                 # A broker may not know a new topic yet, and `ops.offsets` reports that at once.
-                if error.code not in RETRIABLE or time.monotonic() > deadline:
-                    what = f"topic {self.name} cannot be written to"
-                    raise Unhealthy(what, error.with_code, "kcluster status") from None
-            time.sleep(AGAIN_S)
+                if error.code not in RETRIABLE:
+                    break
+        raise Unhealthy(f"topic {self.name} cannot be written to", why, "kcluster status")
 
     def partition_states(self, admin: Admin) -> list[Partition]:
         """The partitions of the topic, by number; empty if no broker describes them."""
