@@ -11,7 +11,7 @@ returned from `write(2)`. Only then are records counted, pushed to followers or 
 a write fails, its log removes the records before any other process has received them.
 
 Disk operations are carried out in the order in which they were added to the turn. Consecutive
-appends to one file share one `AppendToFile`, so each log is written with one pwritev per turn.
+appends to one file share one `Append`, so each log is written with one pwritev per turn.
 """
 
 from __future__ import annotations
@@ -99,8 +99,8 @@ class MessageReceived(msgspec.Struct):
 
 
 class SyncCompleted(msgspec.Struct):
-    """A `SyncFile` has ended. If `errno` is 0, everything that was appended to `path` before the
-    `SyncFile` is durable."""
+    """A `Sync` has ended. If `errno` is 0, everything that was appended to `path` before the
+    `Sync` is durable."""
 
     path: str
     token: int
@@ -137,15 +137,15 @@ Event = (
 
 
 class AppendOwner(Protocol):
-    """The object that made an `AppendToFile`. It is called with the result before any other
+    """The object that made an `Append`. It is called with the result before any other
     code."""
 
-    def on_written(self, turn: Turn, append: AppendToFile) -> None: ...
+    def on_written(self, turn: Turn, append: Append) -> None: ...
 
-    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None: ...
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None: ...
 
 
-class AppendToFile(msgspec.Struct):
+class Append(msgspec.Struct):
     """Write `buffers` to a file from `position` on. The file is created when it is missing."""
 
     path: str
@@ -155,7 +155,7 @@ class AppendToFile(msgspec.Struct):
     size: int = 0
 
 
-class ReplaceFile(msgspec.Struct):
+class Replace(msgspec.Struct):
     """Replace the whole content of a small file atomically (temporary file, then rename).
 
     With `durable`, the next operation starts only when the new content is synced to disk.
@@ -188,7 +188,7 @@ class Delete(msgspec.Struct):
     a `SyncCompleted` event with token 0."""
 
 
-class SyncFile(msgspec.Struct):
+class Sync(msgspec.Struct):
     """Make `path`, its name, and deletions in its directory durable. A later turn receives
     `SyncCompleted(path, token)`. Only one sync of a file runs at a time; a second one waits."""
 
@@ -198,7 +198,7 @@ class SyncFile(msgspec.Struct):
     """Another file of the same directory, which is made durable before `path`."""
 
 
-DiskOperation = AppendToFile | ReplaceFile | Truncate | Rename | Delete | SyncFile
+DiskOperation = Append | Replace | Truncate | Rename | Delete | Sync
 
 
 class FileSpan(msgspec.Struct):
@@ -271,13 +271,13 @@ class Turn:
 
     def append_to_file(
         self, path: str, position: int, owner: AppendOwner, buffer: Buffer
-    ) -> AppendToFile:
+    ) -> Append:
         """Add `buffer` at `position` of a file. If it continues the last append to this file, the
         two become one operation.
 
         Returns the operation that contains the buffer. Its owner may still empty it."""
         for operation in reversed(self.disk):
-            if type(operation) is not AppendToFile:
+            if type(operation) is not Append:
                 break
             if operation.path == path:
                 if operation.position + operation.size != position:
@@ -285,7 +285,7 @@ class Turn:
                 operation.buffers.append(buffer)
                 operation.size += len(buffer)
                 return operation
-        operation = AppendToFile(path, position, owner, [buffer], len(buffer))
+        operation = Append(path, position, owner, [buffer], len(buffer))
         self.disk.append(operation)
         return operation
 
@@ -366,7 +366,7 @@ class World(Protocol):
         ...
 
     def perform(self, operation: DiskOperation) -> int:
-        """Carry out one disk operation. Returns 0, or the errno of its failure. A `SyncFile` is
+        """Carry out one disk operation. Returns 0, or the errno of its failure. A `Sync` is
         only started here."""
         ...
 
@@ -447,7 +447,7 @@ def _perform_disk_operations(core: StateMachine, turn: Turn, world: World) -> No
     turn.disk = []
     for operation in operations:
         errno = world.perform(operation)
-        if type(operation) is AppendToFile:
+        if type(operation) is Append:
             if errno:
                 operation.owner.on_write_failed(turn, operation, errno)
             else:

@@ -20,13 +20,13 @@ from random import Random
 from typing import Literal
 
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     Buffer,
     Delete,
     DiskOperation,
     Rename,
-    ReplaceFile,
-    SyncFile,
+    Replace,
+    Sync,
     Truncate,
     VolumeInfo,
 )
@@ -115,12 +115,12 @@ class SimDisk:
     # --- operations -----------------------------------------------------------------------
 
     def perform(self, operation: DiskOperation) -> int:
-        """Carry out an operation. Returns 0 or an errno. A `SyncFile` is completed at once, and the
+        """Carry out an operation. Returns 0 or an errno. A `Sync` is completed at once, and the
         caller has to post its event. `begin_sync` and `end_sync` make a sync that takes time."""
         match operation:
-            case AppendToFile(path, position, _, buffers, _):
+            case Append(path, position, _, buffers, _):
                 return self._append(path, position, buffers)
-            case ReplaceFile(path, data, durable):
+            case Replace(path, data, durable):
                 if code := self._take_injected_errno(path, "replace"):
                     return code
                 # The temporary file is synced before the rename only when asked to.
@@ -145,7 +145,7 @@ class SimDisk:
                     del self.files[name]
                     if name in self.durable:
                         self.deleted.add(name)
-            case SyncFile(path, _, beside):
+            case Sync(path, _, beside):
                 for synced_path in [beside, path] if beside else [path]:
                     syncing = self.begin_sync(synced_path)
                     if isinstance(syncing, int):

@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     Buffer,
     DiskOperation,
     Event,
@@ -26,8 +26,8 @@ from kcluster.core.turn import (
     Rename,
     Reply,
     Request,
+    Sync,
     SyncCompleted,
-    SyncFile,
     Timer,
 )
 from kcluster.sim.disk import PendingSync, SimDisk
@@ -86,7 +86,7 @@ class SimWorld:
     """The logs whose appends have failed."""
     kill_at: int = -1
     """The value of `operations` at which the process is killed; -1 for never."""
-    _syncing: dict[str, deque[SyncFile]] = field(default_factory=dict)
+    _syncing: dict[str, deque[Sync]] = field(default_factory=dict)
     _scribble: deque[memoryview] = field(default_factory=deque)
 
     # --- World ----------------------------------------------------------------------------
@@ -97,12 +97,12 @@ class SimWorld:
 
     def perform(self, operation: DiskOperation) -> int:
         self._count_operation_or_crash()
-        if not isinstance(operation, SyncFile):
-            if not isinstance(operation, AppendToFile):
+        if not isinstance(operation, Sync):
+            if not isinstance(operation, Append):
                 path = operation.source if isinstance(operation, Rename) else operation.path
                 self.changed.add(path.partition("/")[0])
             code = self.disk.perform(operation)
-            if code and isinstance(operation, AppendToFile):
+            if code and isinstance(operation, Append):
                 self.failed_appends.append(operation.owner)
             return code
         if self.disk.size(operation.path) < 0:
@@ -115,13 +115,13 @@ class SimWorld:
             self._start_sync(operation)
         return 0
 
-    def _start_sync(self, sync: SyncFile) -> None:
+    def _start_sync(self, sync: Sync) -> None:
         paths = [sync.beside, sync.path] if sync.beside else [sync.path]
         begun = [self.disk.begin_sync(path) for path in paths]
         delay_us = fast_randint(self.random, self.sync_us)
         self.scheduler.call_later(delay_us, lambda: self._end_sync(sync, begun))
 
-    def _end_sync(self, sync: SyncFile, begun: Sequence[PendingSync | int]) -> None:
+    def _end_sync(self, sync: Sync, begun: Sequence[PendingSync | int]) -> None:
         if not self.is_alive:
             return
         code = 0

@@ -5,9 +5,9 @@ after its path has changed or its entry was removed, for example by a response t
 by an fsync in a thread. They keep the `OpenFile`, and the descriptor is closed with the last
 reference to it.
 
-**Durability.** Written bytes survive when the process is killed. Only `SyncFile` and a durable
-`ReplaceFile` survive a power failure. A new file name is durable only when its directory is synced,
-too. So the first `SyncFile` of a file in this incarnation, and the first after it was created or
+**Durability.** Written bytes survive when the process is killed. Only `Sync` and a durable
+`Replace` survive a power failure. A new file name is durable only when its directory is synced,
+too. So the first `Sync` of a file in this incarnation, and the first after it was created or
 renamed, also syncs the directories above it (INV-18).
 
 **Threads.** An fsync waits for the device, so it runs in a thread. Everything else is done in the
@@ -32,14 +32,14 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     Buffer,
     Delete,
     DiskOperation,
     Rename,
-    ReplaceFile,
+    Replace,
+    Sync,
     SyncCompleted,
-    SyncFile,
     Truncate,
     VolumeInfo,
 )
@@ -55,7 +55,7 @@ BUFFERS_PER_WRITE = 1024
 """The most buffers that one pwritev accepts (IOV_MAX of Linux and macOS)."""
 
 TEMPORARY = ".tmp"
-"""The suffix of the temporary file that a `ReplaceFile` writes before it renames it."""
+"""The suffix of the temporary file that a `Replace` writes before it renames it."""
 
 
 class OpenFile:
@@ -85,11 +85,11 @@ class RealDisk:
         portable: bool = False,
     ) -> None:
         """All paths are relative to `root`, which is created if it is missing. `call_in_loop` is
-        `loop.call_soon_threadsafe`. Without it, a `SyncFile` runs at once in the caller's thread.
+        `loop.call_soon_threadsafe`. Without it, a `Sync` runs at once in the caller's thread.
         `portable` avoids functions that only Linux has."""
         self.root = root
         self.on_synced: Callable[[SyncCompleted], None] | None = None
-        """Called in the loop's thread when a `SyncFile` has ended."""
+        """Called in the loop's thread when a `Sync` has ended."""
         self._prefix = os.path.join(root, "")
         self._call_in_loop = call_in_loop
         self._portable = portable
@@ -103,8 +103,8 @@ class RealDisk:
         """The directories with deletions that may not be durable yet."""
         self._name_changes = 0
         """The number of creations, renames and deletions. If one of them happens during a
-        `SyncFile`, the `SyncFile` makes no name durable."""
-        self._syncs: dict[str, deque[SyncFile]] = {}
+        `Sync`, the `Sync` makes no name durable."""
+        self._syncs: dict[str, deque[Sync]] = {}
         """The syncs of each file. The first one runs, and the others wait for it."""
         self._threads: ThreadPoolExecutor | None = None
         self._deleter: ThreadPoolExecutor | None = None
@@ -168,17 +168,17 @@ class RealDisk:
     # --- operations -----------------------------------------------------------------------
 
     def perform(self, operation: DiskOperation) -> int:
-        """Carry out an operation. Returns 0, or the errno of the failure. A `SyncFile` is only
+        """Carry out an operation. Returns 0, or the errno of the failure. A `Sync` is only
         started.
 
         Every change of a file goes through this method, so `FaultyDisk` injects faults here.
         """
         try:
-            if type(operation) is AppendToFile:
+            if type(operation) is Append:
                 self._append(operation.path, operation.position, operation.buffers, operation.size)
                 return 0
             match operation:
-                case ReplaceFile(path, data, durable):
+                case Replace(path, data, durable):
                     self._replace(path, data, durable)
                 case Truncate(path, size):
                     self._truncate(path, size)
@@ -186,7 +186,7 @@ class RealDisk:
                     self._rename(source, target)
                 case Delete(path, is_unhurried):
                     self._delete(path, is_unhurried)
-                case SyncFile(path, _):
+                case Sync(path, _):
                     self._sync(operation)
         except OSError as error:
             return error.errno or errnos.EIO
@@ -398,7 +398,7 @@ class RealDisk:
 
     # --- syncs ----------------------------------------------------------------------------
 
-    def _sync(self, operation: SyncFile) -> None:
+    def _sync(self, operation: Sync) -> None:
         file = self.open(operation.path)
         if operation.beside:
             self.open(operation.beside)  # If it is missing, this fails before anything has begun.
@@ -409,7 +409,7 @@ class RealDisk:
         self._syncs[operation.path] = deque([operation])
         self._start_sync(operation, file)
 
-    def _start_sync(self, operation: SyncFile, file: OpenFile) -> None:
+    def _start_sync(self, operation: Sync, file: OpenFile) -> None:
         names = _unsynced_dir_entries(operation.path, self._durable_names)
         if not names and os.path.dirname(operation.path) in self._deleted_in:
             names = [operation.path]
@@ -446,7 +446,7 @@ class RealDisk:
         return 0
 
     def _on_sync_done(
-        self, operation: SyncFile, names: Sequence[str], changes: int, errno: int
+        self, operation: Sync, names: Sequence[str], changes: int, errno: int
     ) -> None:
         if not errno and changes == self._name_changes:
             self._durable_names.update(names)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from kcluster.core.turn import AppendToFile, DiskOperation, Rename, ReplaceFile, SyncFile
+from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync
 from kcluster.wire.bus.faults import DiskFault
 
 
@@ -23,16 +23,16 @@ class DiskFaults(msgspec.Struct, eq=False):
         return any(fault.is_full and not fault.topic for fault in self._faults)
 
     def perform(self, operation: DiskOperation) -> int:
-        if isinstance(operation, SyncFile):
+        if isinstance(operation, Sync):
             return self._perform(operation)  # `before_sync` follows in the thread of the sync
         path = operation.source if isinstance(operation, Rename) else operation.path
         faults = [fault for fault in self._faults if fault.affects(path)]
         if errno := _apply_delay_and_errno(faults):
             return errno
         if any(fault.is_full for fault in faults):
-            if isinstance(operation, AppendToFile):
+            if isinstance(operation, Append):
                 return self._fail_as_full_disk(operation)
-            if isinstance(operation, ReplaceFile):
+            if isinstance(operation, Replace):
                 return errnos.ENOSPC
         return self._perform(operation)
 
@@ -41,13 +41,11 @@ class DiskFaults(msgspec.Struct, eq=False):
         otherwise 0."""
         return _apply_delay_and_errno([fault for fault in self._faults if fault.affects(path)])
 
-    def _fail_as_full_disk(self, append: AppendToFile) -> int:
+    def _fail_as_full_disk(self, append: Append) -> int:
         """Write only the first half of an append and return ENOSPC, like a disk that becomes
         full."""
         part = b"".join(append.buffers)[: append.size // 2]
-        errno = self._perform(
-            AppendToFile(append.path, append.position, append.owner, [part], len(part))
-        )
+        errno = self._perform(Append(append.path, append.position, append.owner, [part], len(part)))
         return errno or errnos.ENOSPC
 
 

@@ -31,12 +31,12 @@ import msgspec
 
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     Buffer,
     Delete,
     DiskOperation,
     Rename,
-    ReplaceFile,
+    Replace,
     Truncate,
 )
 from kcluster.world.disk import TEMPORARY
@@ -107,9 +107,9 @@ class Failpoints:
         it."""
         try:
             match operation:
-                case AppendToFile():
+                case Append():
                     return self._append(operation)
-                case ReplaceFile(path, data, _):
+                case Replace(path, data, _):
                     self._before_replace(path, data)
                 case Truncate(path, _):
                     self._trigger("file.truncate", path)
@@ -131,7 +131,7 @@ class Failpoints:
             return error.errno or errnos.EIO
         return 0
 
-    def _append(self, append: AppendToFile) -> int:
+    def _append(self, append: Append) -> int:
         path, position = append.path, append.position
         is_metadata = path.startswith(METADATA)
         if not position and not is_metadata:
@@ -139,7 +139,7 @@ class Failpoints:
 
         def write_partially(size: int) -> None:
             part = b"".join(append.buffers)[:size]
-            self._perform(AppendToFile(path, position, append.owner, [part], len(part)))
+            self._perform(Append(path, position, append.owner, [part], len(part)))
 
         self._trigger("metadata.append" if is_metadata else "log.append", path, write_partially)
         errno = self._perform(append)
@@ -154,7 +154,7 @@ class Failpoints:
         is_snapshot = path.endswith(".snapshot") or path.startswith(METADATA)
         point = "snapshot.before_rename" if is_snapshot else "checkpoint.before_rename"
         if any(rule.point == point for rule in self._rules):
-            self._perform(ReplaceFile(path + TEMPORARY, data))
+            self._perform(Replace(path + TEMPORARY, data))
             self._trigger(point, path)
 
     def _count_hit_and_due_rules(self, point: str, path: str) -> list[Failpoint]:

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import pytest
 
-from kcluster.core.turn import AppendToFile, DiskOperation, Files, Turn
+from kcluster.core.turn import Append, DiskOperation, Files, Turn
 from kcluster.sim.disk import SimDisk
 from kcluster.world.disk import RealDisk
 from tests.support.conformance.ends import Ends, RealEnds, SimEnds
@@ -21,10 +21,10 @@ class Disk(Files, Protocol):
 class NoOwner:
     """The owner of an append. Only `run_turn` would call its methods."""
 
-    def on_written(self, turn: Turn, append: AppendToFile) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         raise AssertionError
 
-    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         raise AssertionError
 
 
@@ -49,7 +49,7 @@ Append_ = Callable[..., int]
 def append(disk: Disk) -> Append_:
     def append(path: str, position: int, *buffers: bytes) -> int:
         size = sum(map(len, buffers))
-        return disk.perform(AppendToFile(path, position, NoOwner(), list(buffers), size))
+        return disk.perform(Append(path, position, NoOwner(), list(buffers), size))
 
     return append
 

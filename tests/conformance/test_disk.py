@@ -6,7 +6,7 @@ import errno
 from collections.abc import Callable
 from typing import Any
 
-from kcluster.core.turn import Delete, Rename, ReplaceFile, SyncFile, Truncate
+from kcluster.core.turn import Delete, Rename, Replace, Sync, Truncate
 
 Append = Callable[..., int]
 
@@ -54,15 +54,15 @@ def test_a_read_ends_at_the_end_of_the_file(disk: Any, append: Append) -> None:
 
 def test_a_replace_writes_the_whole_content(disk: Any, append: Append) -> None:
     append("d/f", 0, b"a longer content")
-    assert disk.perform(ReplaceFile("d/f", b"new")) == 0
+    assert disk.perform(Replace("d/f", b"new")) == 0
     assert disk.read("d/f", 0, 100) == b"new"
-    assert disk.perform(ReplaceFile("d/g", memoryview(b"durable"), durable=True)) == 0
+    assert disk.perform(Replace("d/g", memoryview(b"durable"), durable=True)) == 0
     assert disk.read("d/g", 0, 100) == b"durable"
     assert disk.list("d") == ["f", "g"]
 
 
 def test_a_replaced_file_can_be_appended_to(disk: Any, append: Append) -> None:
-    disk.perform(ReplaceFile("f", b"abc"))
+    disk.perform(Replace("f", b"abc"))
     append("f", 3, b"def")
     assert disk.read("f", 0, 100) == b"abcdef"
 
@@ -123,5 +123,5 @@ def test_a_file_that_is_created_again_is_empty(disk: Any, append: Append) -> Non
 
 def test_a_sync_of_a_missing_file_fails(disk: Any, append: Append) -> None:
     append("f", 0, b"abc")
-    assert disk.perform(SyncFile("f", 1)) == 0
-    assert disk.perform(SyncFile("missing", 2)) == errno.ENOENT
+    assert disk.perform(Sync("f", 1)) == 0
+    assert disk.perform(Sync("missing", 2)) == errno.ENOENT

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     MessageReceived,
     OutgoingMessage,
+    Sync,
     SyncCompleted,
-    SyncFile,
     Timer,
 )
 from kcluster.wire.bus.servers import Ack, Announce, Envelope, Heartbeat, Push
@@ -94,17 +94,17 @@ def test_a_message_to_an_unknown_process_is_dropped(ends: Ends) -> None:
     ends.run_until(lambda: len(ends.received[2]) == 1)
 
 
-def append(path: str) -> AppendToFile:
+def append(path: str) -> Append:
     owner: Any = None
-    return AppendToFile(path, 0, owner, [b"abc"], 3)
+    return Append(path, 0, owner, [b"abc"], 3)
 
 
 def test_the_syncs_of_a_file_end_in_order(ends: Ends) -> None:
     for path in ("a", "b"):
         assert ends.perform(1, append(path)) == 0
     for token in range(3):
-        assert ends.perform(1, SyncFile("a", token)) == 0
-        assert ends.perform(1, SyncFile("b", 10 + token)) == 0
+        assert ends.perform(1, Sync("a", token)) == 0
+        assert ends.perform(1, Sync("b", 10 + token)) == 0
     assert ends.received[1] == [], "a sync ends in a later turn"
     ends.run_until(lambda: len(ends.received[1]) == 6)
     for path, first in (("a", 0), ("b", 10)):
@@ -113,7 +113,7 @@ def test_the_syncs_of_a_file_end_in_order(ends: Ends) -> None:
 
 
 def test_a_sync_of_a_missing_file_fails_at_once(ends: Ends) -> None:
-    assert ends.perform(1, SyncFile("missing", 1)) == errno.ENOENT
+    assert ends.perform(1, Sync("missing", 1)) == errno.ENOENT
 
 
 def test_timers_fire_in_the_order_of_their_deadlines_and_never_early(ends: Ends) -> None:

@@ -22,7 +22,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA_DIRECTORY
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.metadata.segments import file_name as metadata_name
-from kcluster.core.turn import AppendToFile, SyncCompleted, SyncFile, Turn
+from kcluster.core.turn import Append, Sync, SyncCompleted, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimDisk, SimFile
 from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, has_valid_crc
@@ -245,8 +245,8 @@ def _carry_out(disk: SimDisk, log: MetadataLog, turn: Turn) -> None:
         operations, turn.disk = turn.disk, []
         for operation in operations:
             assert disk.perform(operation) == 0
-            if isinstance(operation, AppendToFile):
+            if isinstance(operation, Append):
                 log.on_written(turn, operation)
-            elif isinstance(operation, SyncFile):
+            elif isinstance(operation, Sync):
                 log.on_synced(turn, SyncCompleted(operation.path, operation.token))
         log.start_sync(turn)

@@ -28,7 +28,7 @@ from kcluster.core.coordinators.groups.records import offset_record
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog, RestartKind
-from kcluster.core.turn import AppendToFile, SyncCompleted, SyncFile, Turn
+from kcluster.core.turn import Append, Sync, SyncCompleted, Turn
 from kcluster.processes.servers import compactor
 from kcluster.wire.records.batches import build_batch
 from kcluster.world.disk import RealDisk
@@ -47,9 +47,9 @@ def carry_out(disk: RealDisk, log: PartitionLog, turn: Turn) -> None:
     operations, turn.disk = turn.disk, []
     for operation in operations:
         assert disk.perform(operation) == 0
-        if isinstance(operation, AppendToFile):
+        if isinstance(operation, Append):
             operation.owner.on_written(turn, operation)
-        elif isinstance(operation, SyncFile):
+        elif isinstance(operation, Sync):
             log.syncs.on_synced(SyncCompleted(operation.path, operation.token))
 
 

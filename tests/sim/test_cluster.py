@@ -3,11 +3,11 @@
 import pytest
 
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     MessageReceived,
     ProcessStalled,
+    Sync,
     SyncCompleted,
-    SyncFile,
     Timer,
 )
 from kcluster.sim.cluster import SimCluster, StepLimit
@@ -35,8 +35,8 @@ class Toy:
                 turn.send(event.source, bus.KafkaResponse(), event.payload)
         if isinstance(event, Tick):
             turn.send(2, bus.Heartbeat(7, 8))
-        if isinstance(event, SyncFile):
-            turn.disk.append(AppendToFile("f", 0, self, [b"abc"], 3))
+        if isinstance(event, Sync):
+            turn.disk.append(Append("f", 0, self, [b"abc"], 3))
             turn.disk.append(event)
 
     def on_written(self, turn, append):
@@ -120,11 +120,11 @@ def test_a_cut_has_one_direction():
 def test_a_sync_ends_later_and_not_in_the_next_incarnation():
     cluster = toys()
     core = cluster.processes[1].core
-    cluster.processes[1].handle_events([SyncFile("f", 5)])
+    cluster.processes[1].handle_events([Sync("f", 5)])
     assert core.order == ["settle"] * (len(core.order) - 2) + ["written", "settle"]
     cluster.run(10)
     assert SyncCompleted("f", 5) in core.events
-    cluster.processes[1].handle_events([SyncFile("f", 6)])
+    cluster.processes[1].handle_events([Sync("f", 6)])
     cluster.kill(1)
     cluster.start(1)
     cluster.run(20)
@@ -134,7 +134,7 @@ def test_a_sync_ends_later_and_not_in_the_next_incarnation():
 def test_a_process_can_be_killed_between_two_operations_of_a_turn():
     cluster = toys()
     cluster.kill_after_operations(1, 2)
-    cluster.processes[1].handle_events([SyncFile("f", 5)])
+    cluster.processes[1].handle_events([Sync("f", 5)])
     assert cluster.processes[1].state == "killed"
     assert cluster.processes[1].disk.read("f", 0, 9) == b"abc"
     assert cluster.processes[1].restart == "crash"

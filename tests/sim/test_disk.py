@@ -6,7 +6,7 @@ from typing import get_args
 
 import pytest
 
-from kcluster.core.turn import AppendToFile, Delete, Rename, ReplaceFile, SyncFile, Truncate
+from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, Truncate
 from kcluster.sim.disk import Operation, SimDisk
 
 
@@ -17,13 +17,13 @@ class Owner:
 
 
 def append(path, position, data):
-    return AppendToFile(path, position, Owner(), [data], len(data))
+    return Append(path, position, Owner(), [data], len(data))
 
 
 def test_only_synced_bytes_survive_a_power_failure():
     disk = SimDisk()
     disk.perform(append("t/a.log", 0, b"one"))
-    disk.perform(SyncFile("t/a.log", 1))
+    disk.perform(Sync("t/a.log", 1))
     disk.perform(append("t/a.log", 3, b"two"))
     disk.perform(append("t/b.log", 0, b"never synced"))
     disk.lose_power()
@@ -37,7 +37,7 @@ def test_a_random_power_failure_keeps_all_synced_bytes():
     for seed in range(60):
         disk = SimDisk()
         disk.perform(append("a", 0, synced))
-        disk.perform(SyncFile("a", 1))
+        disk.perform(Sync("a", 1))
         disk.perform(append("a", len(synced), b"n" * 20_000))
         disk.lose_power(Random(seed))
         content = disk.read("a", 0, 1 << 20)
@@ -60,12 +60,12 @@ def test_a_sync_covers_only_bytes_that_were_written_before_it_began():
 def test_a_rename_is_durable_when_a_file_in_its_target_is_synced():
     disk = SimDisk()
     disk.perform(append("t-0/a.log", 0, b"x"))
-    disk.perform(SyncFile("t-0/a.log", 1))
+    disk.perform(Sync("t-0/a.log", 1))
     disk.perform(Rename("t-0", "t-0.123-delete"))
     disk.lose_power()
     assert disk.list("") == ["t-0"]
     disk.perform(Rename("t-0", "t-1"))
-    disk.perform(SyncFile("t-1/a.log", 2))
+    disk.perform(Sync("t-1/a.log", 2))
     disk.lose_power()
     assert disk.list("") == ["t-1"]
 
@@ -76,9 +76,9 @@ def test_a_new_directory_never_has_files_of_a_renamed_one_with_the_same_name():
         disk = SimDisk()
         for name in ("t-0/id", "t-0/a.log"):
             disk.perform(append(name, 0, b"old"))
-            disk.perform(SyncFile(name, 1))
+            disk.perform(Sync(name, 1))
         disk.perform(Rename("t-0", "t-0.1-stray"))
-        disk.perform(ReplaceFile("t-0/id", b"new"))
+        disk.perform(Replace("t-0/id", b"new"))
         disk.lose_power(Random(seed))
         assert len([name for name in disk.files if disk.read(name, 0, 9) == b"old"]) == 2
         seen.add((disk.read("t-0/id", 0, 9), disk.read("t-0/a.log", 0, 9)))
@@ -90,7 +90,7 @@ def test_a_new_directory_never_has_files_of_a_renamed_one_with_the_same_name():
 def test_a_deleted_file_may_be_back_after_a_power_failure():
     disk = SimDisk()
     disk.perform(append("a", 0, b"x"))
-    disk.perform(SyncFile("a", 1))
+    disk.perform(Sync("a", 1))
     disk.perform(Delete("a"))
     assert disk.size("a") == -1
     disk.lose_power()
@@ -101,10 +101,10 @@ def test_a_deletion_is_durable_when_a_file_in_its_directory_is_synced():
     disk = SimDisk()
     for name in ("d/a", "d/b", "e/a"):
         disk.perform(append(name, 0, b"x"))
-        disk.perform(SyncFile(name, 1))
+        disk.perform(Sync(name, 1))
     disk.perform(Delete("d/a"))
     disk.perform(Delete("e/a"))
-    disk.perform(SyncFile("d/b", 2))
+    disk.perform(Sync("d/b", 2))
     disk.lose_power()
     assert (disk.list("d"), disk.list("e")) == (["b"], ["a"])
 
@@ -112,8 +112,8 @@ def test_a_deletion_is_durable_when_a_file_in_its_directory_is_synced():
 def test_a_durable_replace_is_complete_after_a_power_failure():
     for seed in range(20):
         disk = SimDisk()
-        disk.perform(ReplaceFile("checkpoint", b"one", durable=True))
-        disk.perform(ReplaceFile("checkpoint", b"two", durable=True))
+        disk.perform(Replace("checkpoint", b"one", durable=True))
+        disk.perform(Replace("checkpoint", b"two", durable=True))
         disk.lose_power(Random(seed))
         assert disk.read("checkpoint", 0, 9) == b"two"
 
@@ -122,7 +122,7 @@ def test_truncated_bytes_may_be_back_after_a_power_failure():
     for seed in range(40):
         disk = SimDisk()
         disk.perform(append("a", 0, b"a" * 5000))
-        disk.perform(SyncFile("a", 1))
+        disk.perform(Sync("a", 1))
         disk.perform(Truncate("a", 100))
         disk.lose_power(Random(seed))
         content = disk.read("a", 0, 9999)
@@ -146,7 +146,7 @@ def test_a_failed_sync_makes_nothing_durable():
     disk = SimDisk()
     disk.perform(append("a", 0, b"123"))
     disk.fail_next["a"] = errno.EIO
-    assert disk.perform(SyncFile("a", 1)) == errno.EIO
+    assert disk.perform(Sync("a", 1)) == errno.EIO
     disk.lose_power()
     assert disk.size("a") == -1
 
@@ -154,9 +154,9 @@ def test_a_failed_sync_makes_nothing_durable():
 def test_an_older_rename_does_not_replace_a_synced_file_of_the_same_name():
     for seed in range(20):
         disk = SimDisk()
-        disk.perform(ReplaceFile("t-0/id", b"old", durable=True))
+        disk.perform(Replace("t-0/id", b"old", durable=True))
         disk.perform(Rename("t-0", "t-0.1-delete"))
-        disk.perform(ReplaceFile("t-0/id", b"new", durable=True))
+        disk.perform(Replace("t-0/id", b"new", durable=True))
         disk.lose_power(Random(seed))
         assert disk.read("t-0/id", 0, 9) == b"new"
 
@@ -168,9 +168,9 @@ def test_the_next_operation_of_a_kind_fails_once(operation):
     disk.perform(append("t-0/0.log", 3, b"two"))
     disk.fail_kind[operation] = errno.EIO
     asked = {
-        "sync": SyncFile("t-0/0.log", 1),
+        "sync": Sync("t-0/0.log", 1),
         "roll": append("t-0/6.log", 0, b"three"),
-        "replace": ReplaceFile("checkpoint", b"0"),
+        "replace": Replace("checkpoint", b"0"),
         "truncate": Truncate("t-0/0.log", 3),
         "rename": Rename("t-0/0.log", "t-0/0.log.deleted"),
         "delete": Delete("t-0/0.log"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from kcluster.core.log import damage
-from kcluster.core.turn import ReplaceFile
+from kcluster.core.turn import Replace
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.disk import SimDisk
 from kcluster.sim.disk_faults import corrupt_random_file
@@ -16,7 +16,7 @@ def corrupted(path: str, seed: int) -> tuple[SimDisk, bool]:
     """A disk whose only file was damaged, and whether the checks expect that damage."""
     cluster = SimCluster(seed, make_broker=make_broker, make_controller=make_controller)
     process = cluster.processes[1]
-    process.disk.perform(ReplaceFile(path, b"a batch is cut short", durable=True))
+    process.disk.perform(Replace(path, b"a batch is cut short", durable=True))
     corrupt_random_file(cluster, 1, Random(seed))
     return process.disk, process.was_damaged
 

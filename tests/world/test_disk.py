@@ -19,7 +19,7 @@ from typing import Any
 import psutil
 import pytest
 
-from kcluster.core.turn import AppendToFile, Delete, Rename, ReplaceFile, SyncCompleted, SyncFile
+from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, SyncCompleted
 from kcluster.errors import DiskError
 from kcluster.world import disk as disk_module
 from kcluster.world import platform
@@ -28,9 +28,9 @@ from kcluster.world.disk import RealDisk
 PATIENCE_S = 20
 
 
-def append(path: str, position: int, *buffers: bytes) -> AppendToFile:
+def append(path: str, position: int, *buffers: bytes) -> Append:
     owner: Any = None
-    return AppendToFile(path, position, owner, list(buffers), sum(map(len, buffers)))
+    return Append(path, position, owner, list(buffers), sum(map(len, buffers)))
 
 
 def descriptors() -> int:
@@ -54,13 +54,13 @@ def test_a_short_write_is_continued(
 
 LIMITED = """
 import resource, sys
-from kcluster.core.turn import AppendToFile
+from kcluster.core.turn import Append
 from kcluster.world.disk import RealDisk
 disk = RealDisk(sys.argv[1])
 resource.setrlimit(resource.RLIMIT_FSIZE, (10_000, 10_000))
-print(disk.perform(AppendToFile("f", 0, None, [bytes(4000)] * 2, 8000)))
-print(disk.perform(AppendToFile("f", 8000, None, [bytes(4000)] * 2, 8000)), disk.size("f"))
-print(disk.perform(AppendToFile("f", 10000, None, [bytes(1)], 1)), disk.size("f"))
+print(disk.perform(Append("f", 0, None, [bytes(4000)] * 2, 8000)))
+print(disk.perform(Append("f", 8000, None, [bytes(4000)] * 2, 8000)), disk.size("f"))
+print(disk.perform(Append("f", 10000, None, [bytes(1)], 1)), disk.size("f"))
 """
 
 
@@ -75,7 +75,7 @@ def test_an_append_to_a_directory_returns_its_errno(tmp_path: Path) -> None:
     disk = RealDisk(str(tmp_path))
     disk.perform(append("d/f", 0, b"x"))
     assert disk.perform(append("d", 0, b"abc")) == errno.EISDIR
-    assert disk.perform(ReplaceFile("d", b"abc")) == errno.EISDIR
+    assert disk.perform(Replace("d", b"abc")) == errno.EISDIR
     assert disk.perform(append("d/f/g", 0, b"abc")) == errno.ENOTDIR
     assert disk.read("d/f/g", 0, 1) == b""
     assert disk.size("d") == -1
@@ -124,13 +124,13 @@ def test_a_failed_replace_leaves_the_old_content(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk = RealDisk(str(tmp_path))
-    disk.perform(ReplaceFile("f", b"old"))
+    disk.perform(Replace("f", b"old"))
 
     def full(*args: Any, **kwargs: Any) -> int:
         raise OSError(errno.ENOSPC, "full")
 
     monkeypatch.setattr(platform, "write_at", full)
-    assert disk.perform(ReplaceFile("f", b"new content")) == errno.ENOSPC
+    assert disk.perform(Replace("f", b"new content")) == errno.ENOSPC
     assert disk.read("f", 0, 100) == b"old"
 
 
@@ -185,8 +185,8 @@ def test_at_most_one_sync_of_a_file_runs_at_a_time(syncs: Any) -> None:
     for path in ("a", "b"):
         syncs.disk.perform(append(path, 0, b"x"))
     for token in range(3):
-        assert syncs.disk.perform(SyncFile("a", token)) == 0
-    assert syncs.disk.perform(SyncFile("b", 9)) == 0
+        assert syncs.disk.perform(Sync("a", token)) == 0
+    assert syncs.disk.perform(Sync("b", 9)) == 0
     syncs.run_until(lambda: syncs.calls == 2)
     assert syncs.ended == []
     syncs.gate.set()
@@ -199,8 +199,8 @@ def test_at_most_one_sync_of_a_file_runs_at_a_time(syncs: Any) -> None:
 def test_a_failed_sync_reports_its_errno_and_the_next_one_still_runs(syncs: Any) -> None:
     syncs.disk.perform(append("a", 0, b"x"))
     syncs.error = errno.EIO
-    syncs.disk.perform(SyncFile("a", 1))
-    syncs.disk.perform(SyncFile("a", 2))
+    syncs.disk.perform(Sync("a", 1))
+    syncs.disk.perform(Sync("a", 2))
     syncs.run_until(lambda: syncs.calls == 1)
     syncs.disk.perform(Delete("a"))
     syncs.gate.set()
@@ -210,7 +210,7 @@ def test_a_failed_sync_reports_its_errno_and_the_next_one_still_runs(syncs: Any)
 
 def test_a_sync_may_end_after_its_loop_was_closed(syncs: Any) -> None:
     syncs.disk.perform(append("a", 0, b"x"))
-    syncs.disk.perform(SyncFile("a", 1))
+    syncs.disk.perform(Sync("a", 1))
     syncs.run_until(lambda: syncs.calls == 1)
     syncs.loop.close()
 
@@ -222,19 +222,19 @@ def test_the_first_sync_of_a_name_syncs_the_directories_above_it(
     disk = RealDisk(str(tmp_path))
     monkeypatch.setattr(disk, "_sync_directory_of", synced.append)
     disk.perform(append("t-0/0.log", 0, b"x"))
-    disk.perform(SyncFile("t-0/0.log", 1))
+    disk.perform(Sync("t-0/0.log", 1))
     assert synced == ["t-0/0.log", "t-0"]
-    disk.perform(SyncFile("t-0/0.log", 2))
+    disk.perform(Sync("t-0/0.log", 2))
     disk.perform(append("t-0/1.log", 0, b"x"))
-    disk.perform(SyncFile("t-0/1.log", 3))
+    disk.perform(Sync("t-0/1.log", 3))
     assert synced[2:] == ["t-0/1.log"]
     disk.perform(Rename("t-0", "t-1"))
-    disk.perform(SyncFile("t-1/1.log", 4))
+    disk.perform(Sync("t-1/1.log", 4))
     assert synced[3:] == ["t-1/1.log", "t-1"]
-    disk.perform(ReplaceFile("t-1/1.log", b"y"))
-    disk.perform(SyncFile("t-1/1.log", 5))
+    disk.perform(Replace("t-1/1.log", b"y"))
+    disk.perform(Sync("t-1/1.log", 5))
     assert synced[5:] == ["t-1/1.log"]
-    disk.perform(ReplaceFile("t-1/c", b"y", durable=True))
+    disk.perform(Replace("t-1/c", b"y", durable=True))
     assert synced[6:] == ["t-1/c"]
 
 
@@ -245,19 +245,19 @@ def test_a_sync_makes_deletions_in_its_directory_durable(
     disk = RealDisk(str(tmp_path))
     for name in ("t-0/0.log", "t-0/1.log", "t-1/0.log"):
         disk.perform(append(name, 0, b"x"))
-        disk.perform(SyncFile(name, 1))
+        disk.perform(Sync(name, 1))
     monkeypatch.setattr(disk, "_sync_directory_of", synced.append)
     disk.perform(Delete("t-0/1.log"))
-    disk.perform(SyncFile("t-1/0.log", 2))
+    disk.perform(Sync("t-1/0.log", 2))
     assert synced == []
-    disk.perform(SyncFile("t-0/0.log", 3))
-    disk.perform(SyncFile("t-0/0.log", 4))
+    disk.perform(Sync("t-0/0.log", 3))
+    disk.perform(Sync("t-0/0.log", 4))
     assert synced == ["t-0/0.log"]
 
 
 def test_a_sync_with_a_rename_in_the_meantime_makes_no_name_durable(syncs: Any) -> None:
     syncs.disk.perform(append("a", 0, b"x"))
-    syncs.disk.perform(SyncFile("a", 1))
+    syncs.disk.perform(Sync("a", 1))
     syncs.run_until(lambda: syncs.calls == 1)
     syncs.disk.perform(Rename("a", "b"))
     syncs.gate.set()
@@ -272,9 +272,9 @@ def test_a_sync_makes_the_file_beside_durable_first(
     disk = RealDisk(str(tmp_path))
     monkeypatch.setattr(disk, "_sync_now", lambda _, file, names: synced.append(file.fd) or 0)
     disk.perform(append("t-0/0.log", 0, b"x"))
-    assert disk.perform(SyncFile("t-0/0.log", 1, "t-0/id")) == errno.ENOENT
-    disk.perform(ReplaceFile("t-0/id", b"y"))
-    assert disk.perform(SyncFile("t-0/0.log", 2, "t-0/id")) == 0
+    assert disk.perform(Sync("t-0/0.log", 1, "t-0/id")) == errno.ENOENT
+    disk.perform(Replace("t-0/id", b"y"))
+    assert disk.perform(Sync("t-0/0.log", 2, "t-0/id")) == 0
     assert synced == [disk.open("t-0/id").fd, disk.open("t-0/0.log").fd]
 
 
@@ -308,7 +308,7 @@ def test_the_loop_does_not_close_a_replaced_file(
 
     monkeypatch.setattr(disk_module.OpenFile, "__del__", close)
     for content in (b"first", b"second"):
-        assert syncs.disk.perform(ReplaceFile("d/f", content)) == 0
+        assert syncs.disk.perform(Replace("d/f", content)) == 0
     syncs.run_until(lambda: threads != [])
     assert threads[0] is not threading.current_thread()
     assert syncs.disk.read("d/f", 0, 10) == b"second"
@@ -356,6 +356,6 @@ def test_the_fallback_of_fdatasync_works(tmp_path: Path) -> None:
     ended: list[SyncCompleted] = []
     disk.on_synced = ended.append
     disk.perform(append("f", 0, b"x"))
-    assert disk.perform(SyncFile("f", 7)) == 0
+    assert disk.perform(Sync("f", 7)) == 0
     assert ended == [SyncCompleted("f", 7, 0)]
     assert resource.getrlimit(resource.RLIMIT_NOFILE)[1] > disk_module.OPEN_FILES

@@ -9,21 +9,21 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import AppendToFile, Delete, Rename, ReplaceFile, SyncCompleted, SyncFile
+from kcluster.core.turn import Append, Delete, Rename, Replace, Sync, SyncCompleted
 from kcluster.wire.bus.faults import DiskFault
 from kcluster.world.faulty_disk import FaultyDisk
 
 NOBODY: Any = None
 
 
-def append(position: int, path: str = "t-0/0.log") -> AppendToFile:
-    return AppendToFile(path, position, NOBODY, [b"01234", b"56789"], 10)
+def append(position: int, path: str = "t-0/0.log") -> Append:
+    return Append(path, position, NOBODY, [b"01234", b"56789"], 10)
 
 
 @pytest.fixture
 def disk(tmp_path: Path) -> FaultyDisk:
     disk = FaultyDisk(str(tmp_path))
-    assert disk.perform(append(0)) == disk.perform(ReplaceFile("offsets", b"old")) == 0
+    assert disk.perform(append(0)) == disk.perform(Replace("offsets", b"old")) == 0
     return disk
 
 
@@ -32,7 +32,7 @@ def test_a_full_disk_takes_a_part_and_goes_on_when_the_fault_has_ended(disk: Fau
     assert disk.volume().usable_bytes == 0
     assert disk.perform(append(10)) == errno.ENOSPC
     assert disk.read("t-0/0.log", 0, 100) == b"012345678901234"
-    assert disk.perform(ReplaceFile("offsets", b"new")) == errno.ENOSPC
+    assert disk.perform(Replace("offsets", b"new")) == errno.ENOSPC
     assert disk.read("offsets", 0, 100) == b"old"
     assert disk.perform(Rename("offsets", "other")) == disk.perform(Delete("other")) == 0
     disk.set_faults([])
@@ -46,8 +46,8 @@ def test_a_broken_disk_fails_with_its_error_where_it_is_broken(disk: FaultyDisk)
     disk.set_faults([DiskFault([1], errno="EIO", topic="t")])
     assert disk.perform(append(10)) == errno.EIO
     assert disk.perform(append(0, "u-0/0.log")) == 0
-    disk.perform(SyncFile("t-0/0.log", 1))
-    disk.perform(SyncFile("u-0/0.log", 2))
+    disk.perform(Sync("t-0/0.log", 1))
+    disk.perform(Sync("u-0/0.log", 2))
     assert synced == [SyncCompleted("t-0/0.log", 1, errno.EIO), SyncCompleted("u-0/0.log", 2)]
 
 
@@ -57,5 +57,5 @@ def test_a_slow_disk_delays_writes_and_syncs(
     slept: list[float] = []
     monkeypatch.setattr(time, "sleep", slept.append)
     disk.set_faults([DiskFault([1], delay_ms=20), DiskFault([], delay_ms=5)])
-    assert disk.perform(append(10)) == disk.perform(SyncFile("t-0/0.log", 1)) == 0
+    assert disk.perform(append(10)) == disk.perform(Sync("t-0/0.log", 1)) == 0
     assert slept == [0.025, 0.025]

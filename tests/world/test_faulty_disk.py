@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import AppendToFile, ReplaceFile, SyncCompleted, SyncFile
+from kcluster.core.turn import Append, Replace, Sync, SyncCompleted
 from kcluster.world.disk import RealDisk
 from kcluster.world.failpoints import Failpoint, set_failpoints
 from kcluster.world.failpoints_file import CHANGED
@@ -22,8 +22,8 @@ from kcluster.world.faulty_disk import FaultyDisk
 NOBODY: Any = None
 
 
-def append(position: int, path: str = "t-0/0.log") -> AppendToFile:
-    return AppendToFile(path, position, NOBODY, [b"0123456789"], 10)
+def append(position: int, path: str = "t-0/0.log") -> Append:
+    return Append(path, position, NOBODY, [b"0123456789"], 10)
 
 
 def calls_of(work: Callable[[], object]) -> Counter[str]:
@@ -94,12 +94,12 @@ def test_a_sync_and_a_replace_can_fail(disk: FaultyDisk) -> None:
     rules = [Failpoint("log.fsync", "errno"), Failpoint("checkpoint.before_rename", "errno")]
     set_failpoints(Path(disk.root), rules, os.getpid())
     disk.perform(append(0))
-    assert disk.perform(SyncFile("t-0/0.log", 1)) == 0
-    assert disk.perform(SyncFile("t-0/0.log", 2)) == 0
+    assert disk.perform(Sync("t-0/0.log", 1)) == 0
+    assert disk.perform(Sync("t-0/0.log", 2)) == 0
     assert synced == [SyncCompleted("t-0/0.log", 1, errno.EIO), SyncCompleted("t-0/0.log", 2)]
-    assert disk.perform(ReplaceFile("offsets", b"new")) == errno.EIO
+    assert disk.perform(Replace("offsets", b"new")) == errno.EIO
     assert disk.size("offsets") == -1
-    assert disk.perform(ReplaceFile("offsets", b"new")) == 0
+    assert disk.perform(Replace("offsets", b"new")) == 0
 
 
 def test_a_process_without_such_a_disk_ignores_the_signal(tmp_path: Path) -> None:

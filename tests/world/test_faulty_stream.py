@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import AppendToFile, FileSpan, Request, Turn
+from kcluster.core.turn import Append, FileSpan, Request, Turn
 from kcluster.wire.bus.faults import ClientFault
 from tests.support.world.frames import echo, frame
 
@@ -77,7 +77,7 @@ def test_a_rate_slows_down_large_requests_and_answers_and_changes_no_byte(
 def test_files_pass_at_the_same_rate(harness: Any) -> None:
     content = bytes(range(256)) * 100
     harness.serve().set_faults([ClientFault([], bytes_per_s=400_000)])
-    harness.world.perform(AppendToFile("t-0/0.log", 0, harness.core, [content], len(content)))
+    harness.world.perform(Append("t-0/0.log", 0, harness.core, [content], len(content)))
 
     def fetch(event: Any, turn: Turn) -> None:
         if isinstance(event, Request):

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import AppendToFile, ConnectionClosed, FileSpan, Request, Turn
+from kcluster.core.turn import Append, ConnectionClosed, FileSpan, Request, Turn
 from kcluster.world.process_table import rss_bytes
 from kcluster.world.tcp import arenas, connection, kafka_server
 from tests.support.world.frames import METADATA, PRODUCE, echo, frame, large_frames
@@ -260,7 +260,7 @@ def test_above_the_memory_limit_only_the_oldest_incomplete_frame_is_read(harness
 def test_a_reply_of_buffers_and_files_is_sent_in_order(harness: Any) -> None:
     harness.serve()
     content = bytes(range(256)) * 40_000
-    harness.world.perform(AppendToFile("t-0/0.log", 0, harness.core, [content], len(content)))  # type: ignore[arg-type]
+    harness.world.perform(Append("t-0/0.log", 0, harness.core, [content], len(content)))  # type: ignore[arg-type]
 
     def fetch(event: Any, turn: Turn) -> None:
         if isinstance(event, Request):
@@ -281,11 +281,11 @@ def test_a_reply_of_buffers_and_files_is_sent_in_order(harness: Any) -> None:
 def test_a_file_that_is_deleted_or_renamed_while_it_is_sent_is_sent_completely(
     harness: Any,
 ) -> None:
-    from kcluster.core.turn import Delete, ReplaceFile
+    from kcluster.core.turn import Delete, Replace
 
     server = harness.serve()
     content = bytes(range(256)) * 200_000
-    harness.world.perform(AppendToFile("f", 0, harness.core, [content], len(content)))  # type: ignore[arg-type]
+    harness.world.perform(Append("f", 0, harness.core, [content], len(content)))  # type: ignore[arg-type]
     harness.core.on_event = lambda event, turn: (
         turn.reply(event.connection, [FileSpan("f", 0, len(content))])
         if isinstance(event, Request)
@@ -295,7 +295,7 @@ def test_a_file_that_is_deleted_or_renamed_while_it_is_sent_is_sent_completely(
     client.send(frame(b"fetch"))
     harness.run_until(lambda: any(c._out for c in server.connections.values()))
     harness.world.perform(Delete("f"))
-    harness.world.perform(ReplaceFile("f", b"another"))
+    harness.world.perform(Replace("f", b"another"))
     assert harness.read(client, len(content)) == content
 
 
@@ -304,7 +304,7 @@ def test_a_file_shorter_than_its_span_closes_the_connection(
     harness: Any, size: int, sent: bytes
 ) -> None:
     harness.serve()
-    harness.world.perform(AppendToFile("f", 0, harness.core, [b"short"], 5))  # type: ignore[arg-type]
+    harness.world.perform(Append("f", 0, harness.core, [b"short"], 5))  # type: ignore[arg-type]
     harness.core.on_event = lambda event, turn: (
         turn.reply(event.connection, [b"head", FileSpan("f", 0, size)])
         if isinstance(event, Request)

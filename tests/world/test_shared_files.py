@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     Delete,
     DiskOperation,
     Rename,
-    ReplaceFile,
-    SyncFile,
+    Replace,
+    Sync,
     Truncate,
 )
 from kcluster.world import platform
@@ -38,12 +38,12 @@ def shared(tmp_path: Path) -> Path:
 
 
 CHANGES: list[tuple[DiskOperation, bytes | None]] = [
-    (AppendToFile("log", 10, NOBODY, [b"abc"], 3), b"0123456789abc"),
-    (AppendToFile("log", 2, NOBODY, [b"abc", b"d"], 4), b"01abcd6789"),
+    (Append("log", 10, NOBODY, [b"abc"], 3), b"0123456789abc"),
+    (Append("log", 2, NOBODY, [b"abc", b"d"], 4), b"01abcd6789"),
     (Truncate("log", 4), b"0123"),
     (Truncate("log", 10), CONTENT),
-    (ReplaceFile("log", b"new"), b"new"),
-    (ReplaceFile("log", b"new", durable=True), b"new"),
+    (Replace("log", b"new"), b"new"),
+    (Replace("log", b"new", durable=True), b"new"),
     (Rename("log", "other"), None),
     (Delete("log"), None),
 ]
@@ -65,8 +65,8 @@ def test_no_change_reaches_the_snapshot(
     assert disk.perform(change) == 0
     assert disk.read("log", 0, 100) == (expected or b"")
     # Operations that follow must not reach it either.
-    assert disk.perform(AppendToFile("log", len(expected or b""), NOBODY, [b"more"], 4)) == 0
-    assert disk.perform(SyncFile("log", 1)) == 0
+    assert disk.perform(Append("log", len(expected or b""), NOBODY, [b"more"], 4)) == 0
+    assert disk.perform(Sync("log", 1)) == 0
     assert disk.read("log", 0, 100) == (expected or b"") + b"more"
     assert shared.read_bytes() == CONTENT
     assert not list((shared.parent / "broker").glob("*.tmp"))
@@ -76,10 +76,10 @@ def test_a_file_that_is_linked_after_an_append_is_copied_when_it_is_truncated(
     tmp_path: Path,
 ) -> None:
     disk = RealDisk(str(tmp_path))
-    assert disk.perform(AppendToFile("log", 0, NOBODY, [CONTENT], 10)) == 0
+    assert disk.perform(Append("log", 0, NOBODY, [CONTENT], 10)) == 0
     (tmp_path / "snapshot").hardlink_to(tmp_path / "log")
     assert disk.perform(Truncate("log", 10)) == 0
-    assert disk.perform(AppendToFile("log", 10, NOBODY, [b"abc"], 3)) == 0
+    assert disk.perform(Append("log", 10, NOBODY, [b"abc"], 3)) == 0
     assert (tmp_path / "snapshot").read_bytes() == CONTENT
     assert disk.read("log", 0, 100) == CONTENT + b"abc"
 
@@ -93,7 +93,7 @@ def test_a_full_disk_leaves_both_files_as_they_were(
 
     monkeypatch.setattr(platform, "copy_bytes", fail)
     disk = RealDisk(str(shared.parent / "broker"))
-    assert disk.perform(AppendToFile("log", 10, NOBODY, [b"abc"], 3)) == errno.ENOSPC
+    assert disk.perform(Append("log", 10, NOBODY, [b"abc"], 3)) == errno.ENOSPC
     assert shared.read_bytes() == disk.read("log", 0, 100) == CONTENT
     assert [path.name for path in (shared.parent / "broker").iterdir()] == ["log"]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.core.traces import Warned
-from kcluster.core.turn import FileSpan, Request, SyncCompleted, SyncFile, Turn
+from kcluster.core.turn import FileSpan, Request, Sync, SyncCompleted, Turn
 from kcluster.world.trace_log import TraceLog
 
 PATH = "t-0/0.log"
@@ -27,7 +27,7 @@ class Store:
             turn.append_to_file(PATH, self.end, self, event.frame)
             self.waiting.append((event.connection, self.end, size))
             self.end += size
-            turn.disk.append(SyncFile(PATH, self.end))
+            turn.disk.append(Sync(PATH, self.end))
         elif isinstance(event, SyncCompleted):
             assert event.token <= self.written_to, "durable before it was written"
             while self.waiting and self.waiting[0][1] < event.token:

@@ -33,7 +33,7 @@ from kcluster.core.log.log_state import LogState
 from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.retention import delete_dropped_files
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Files, ReplaceFile, Turn
+from kcluster.core.turn import Files, Replace, Turn
 from kcluster.errors import CorruptLogError
 
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
@@ -197,4 +197,4 @@ class Checkpoints:
             durable = durable or path in self._unsure or not current.keys() <= offsets.keys()
             self._written[path] = offsets
             self._unsure.discard(path)
-            turn.disk.append(ReplaceFile(path, files.format_offsets(offsets), durable))
+            turn.disk.append(Replace(path, files.format_offsets(offsets), durable))

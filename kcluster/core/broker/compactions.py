@@ -30,7 +30,7 @@ from kcluster.core import traces
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage, delete_cleaned_files
-from kcluster.core.turn import Delete, MessageReceived, ReplaceFile, Timer, Turn
+from kcluster.core.turn import Delete, MessageReceived, Replace, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus import servers as bus
 
@@ -187,7 +187,7 @@ class Compactions:
         # The compactor writes the outcome file. Delete the previous one, which this process may
         # still have open.
         turn.disk.append(Delete(files.OUTCOME_FILE))
-        turn.disk.append(ReplaceFile(files.JOB_FILE, files.encode(job)))
+        turn.disk.append(Replace(files.JOB_FILE, files.encode(job)))
         self._request_compactor(turn, self._number)
 
     def _request_compactor(self, turn: Turn, number: int) -> None:

@@ -38,7 +38,7 @@ from kcluster.core.log.producers import GAPS_FILE
 from kcluster.core.metadata.image import TOPIC_RESOURCE, ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.replica import Replica
-from kcluster.core.turn import Delete, Rename, ReplaceFile, SyncCompleted, Turn
+from kcluster.core.turn import Delete, Rename, Replace, SyncCompleted, Turn
 from kcluster.errors import CorruptLogError, errno_name
 from kcluster.wire.bus.monitoring import OldestTransaction, ReplicaState
 from kcluster.wire.bus.servers import LogEnd
@@ -272,7 +272,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
         # The file is synced together with the first records. Otherwise, creating a thousand
         # partitions would wait for a thousand syncs.
         log.syncs.unsynced_path = f"{directory}/{FILE_NAME}"
-        turn.disk.append(ReplaceFile(log.syncs.unsynced_path, format_metadata(topic_id)))
+        turn.disk.append(Replace(log.syncs.unsynced_path, format_metadata(topic_id)))
         self._add(replica, directory)
         return replica
 

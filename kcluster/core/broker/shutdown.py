@@ -23,7 +23,7 @@ import msgspec
 
 from kcluster.core import traces
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN
-from kcluster.core.turn import ReplaceFile, SyncCompleted, SyncFile, Timer, Turn
+from kcluster.core.turn import Replace, Sync, SyncCompleted, Timer, Turn
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
@@ -108,7 +108,7 @@ class Shutdown(msgspec.Struct, eq=False):
         self._track_syncs(turn)
 
     def _track_syncs(self, turn: Turn) -> None:
-        self._syncs |= {(sync.path, sync.token) for sync in turn.disk if isinstance(sync, SyncFile)}
+        self._syncs |= {(sync.path, sync.token) for sync in turn.disk if isinstance(sync, Sync)}
 
     def on_synced(self, event: SyncCompleted) -> None:
         self._syncs.discard((event.path, event.token))
@@ -127,6 +127,6 @@ class Shutdown(msgspec.Struct, eq=False):
                 self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
                 if self._is_clean and not any(r.offline for r in self._state.replicas.values()):
                     text = f'{{"version":0,"brokerEpoch":{self._state.broker_epoch}}}'
-                    turn.disk.append(ReplaceFile(CLEAN_SHUTDOWN, text.encode(), durable=True))
+                    turn.disk.append(Replace(CLEAN_SHUTDOWN, text.encode(), durable=True))
         elif self.stage is ShutdownStage.MARKED:
             self.stage = ShutdownStage.COMPLETE

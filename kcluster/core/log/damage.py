@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.core.turn import Delete, Files, ReplaceFile, Turn
+from kcluster.core.turn import Delete, Files, Replace, Turn
 from kcluster.wire.records.batch_header import Field, size_of
 from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC, has_valid_crc
 
@@ -35,7 +35,7 @@ CAUSE_BYTES: Final = 1000
 
 def mark_damaged(turn: Turn, directory: str, cause: str) -> None:
     data = cause.encode("utf-8", "backslashreplace")[:CAUSE_BYTES]
-    turn.disk.append(ReplaceFile(f"{directory}/{FILE_NAME}", data, durable=True))
+    turn.disk.append(Replace(f"{directory}/{FILE_NAME}", data, durable=True))
 
 
 def clear_damage_mark(turn: Turn, directory: str) -> None:

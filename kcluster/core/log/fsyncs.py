@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.core.log.segment import Segment
-from kcluster.core.turn import SyncCompleted, SyncFile, Turn
+from kcluster.core.turn import Sync, SyncCompleted, Turn
 from kcluster.errors import errno_name
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ class FsyncTracker:
         have when it ends."""
         token = next(self._tokens)
         self.under_way[token] = path
-        turn.disk.append(SyncFile(path, token, self.unsynced_path))
+        turn.disk.append(Sync(path, token, self.unsynced_path))
         self.unsynced_path = ""
         return token
 

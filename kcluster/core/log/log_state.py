@@ -25,7 +25,7 @@ from kcluster.core.log.producer_snapshots import ProducerSnapshots
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
 from kcluster.core.log.segments import Segments
-from kcluster.core.turn import AppendToFile, Buffer, Files, ReplaceFile, SyncCompleted, Turn
+from kcluster.core.turn import Append, Buffer, Files, Replace, SyncCompleted, Turn
 from kcluster.wire.records.batch_header import Field, Header
 from kcluster.wire.records.batches import CONTROL
 from kcluster.wire.records.markers import read_marker
@@ -35,7 +35,7 @@ class StagedAppend(msgspec.Struct):
     """A write to a segment that is queued but has not returned yet, and where the log ends after
     it."""
 
-    append: AppendToFile
+    append: Append
     segment: Segment
     end_position: int
     end_offset: int
@@ -185,7 +185,7 @@ class LogState:
         self.chain.add(segment)
         self.note_log_start(self)
         if creates_file:
-            turn.disk.append(ReplaceFile(segment.path, b""))
+            turn.disk.append(Replace(segment.path, b""))
         turn.trace(traces.SegmentRolled(*self.tp, segment.base_offset))
         return segment
 
@@ -212,7 +212,7 @@ class LogState:
         many syncs. `flush` makes the file durable before the records. If it is lost before that,
         recovery rebuilds it from the records, which it reads anyway."""
         path = f"{self.directory}/{EPOCHS_FILE}"
-        turn.disk.append(ReplaceFile(path, self.epochs.encode(), durable))
+        turn.disk.append(Replace(path, self.epochs.encode(), durable))
         if durable:
             self.epochs.is_dirty = False
 

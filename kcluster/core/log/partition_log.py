@@ -22,7 +22,7 @@ from kcluster.core.log.recovery.recovery import LogRecovery
 from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.transaction_index import AbortedTransaction
 from kcluster.core.log.validation import validate_batch
-from kcluster.core.turn import AppendToFile, Buffer, Turn
+from kcluster.core.turn import Append, Buffer, Turn
 from kcluster.errors import ApiError, ErrorCode, errno_name
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 from kcluster.wire.records.batches import HEADER, TRANSACTIONAL, patch_header
@@ -213,7 +213,7 @@ class PartitionLog(LogState):
 
     # --- the end of an append -------------------------------------------------------------
 
-    def on_written(self, turn: Turn, append: AppendToFile) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         staged = self._staged
         if not staged or staged[0].append is not append:
             # An earlier append has failed, and this one was emptied.
@@ -223,7 +223,7 @@ class PartitionLog(LogState):
         done.segment.trim_position_cache()
         self.written_end = done.end_offset
 
-    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         staged = self._staged
         if not staged or staged[0].append is not append:
             return

@@ -11,7 +11,7 @@ from bisect import insort
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.scan import read_file
 from kcluster.core.log.segment import SNAPSHOT, file_name
-from kcluster.core.turn import Delete, Files, ReplaceFile, Turn
+from kcluster.core.turn import Delete, Files, Replace, Turn
 from kcluster.errors import CorruptLogError
 
 
@@ -37,7 +37,7 @@ class ProducerSnapshots:
     def write(
         self, turn: Turn, offset: int, producers: ProducerStates, *, durable: bool = False
     ) -> None:
-        turn.disk.append(ReplaceFile(self.path(offset), producers.encode(), durable))
+        turn.disk.append(Replace(self.path(offset), producers.encode(), durable))
         if offset not in self.offsets:
             insort(self.offsets, offset)
 
@@ -57,7 +57,7 @@ class ProducerSnapshots:
             return None
         path = self.path(offset)
         for operation in reversed(turn.disk):
-            if isinstance(operation, ReplaceFile) and operation.path == path:
+            if isinstance(operation, Replace) and operation.path == path:
                 return ProducerStates.decode(bytes(operation.data))
         return self.read(offset)
 

@@ -21,7 +21,7 @@ from kcluster.core.log.index import (
     TimeIndex,
 )
 from kcluster.core.log.scan import read_file
-from kcluster.core.turn import Delete, ReplaceFile, Turn
+from kcluster.core.turn import Delete, Replace, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
 from kcluster.wire.records.batches import HEADER, HEADER_BYTES, MAGIC
@@ -288,8 +288,8 @@ class SegmentIndexes:
 
     def write(self, turn: Turn) -> None:
         offsets, times = self.encode()
-        turn.disk.append(ReplaceFile(self.offset_path, offsets))
-        turn.disk.append(ReplaceFile(self.time_path, times))
+        turn.disk.append(Replace(self.offset_path, offsets))
+        turn.disk.append(Replace(self.time_path, times))
         self.has_files = True
         self.is_stale = False
 

@@ -22,7 +22,7 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from kcluster.core.turn import Delete, ReplaceFile, Turn
+from kcluster.core.turn import Delete, Replace, Turn
 from kcluster.errors import CorruptLogError
 
 VERSION: Final = 0
@@ -106,7 +106,7 @@ class TransactionIndex:
 
     def write(self, turn: Turn) -> None:
         if self._data:
-            turn.disk.append(ReplaceFile(self.path, bytes(self._data), durable=True))
+            turn.disk.append(Replace(self.path, bytes(self._data), durable=True))
             self.has_file = True
 
     def delete(self, turn: Turn) -> None:

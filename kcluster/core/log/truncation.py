@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
-from kcluster.core.turn import Delete, ReplaceFile, Truncate, Turn
+from kcluster.core.turn import Delete, Replace, Truncate, Turn
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
@@ -62,7 +62,7 @@ def truncate_fully(
     turn.disk.extend(Delete(path) for path in log.dropped_files)
     log.dropped_files.clear()
     # An empty file whose name preserves the start offset for the next restart.
-    turn.disk.append(ReplaceFile(segment.path, b""))
+    turn.disk.append(Replace(segment.path, b""))
     log.chain = type(log.chain)(segment)
     log.log_start_offset = log.log_end_offset = log.first_dirty_offset = start_offset
     log.written_end = start_offset
@@ -107,9 +107,7 @@ def _truncate_segment(turn: Turn, segment: Segment, position: int, end_offset: i
         segment.indexes.delete(turn)
     segment.aborted.delete(turn)
     # An empty file is created instead of truncated, because it may not exist yet.
-    turn.disk.append(
-        Truncate(segment.path, position) if position else ReplaceFile(segment.path, b"")
-    )
+    turn.disk.append(Truncate(segment.path, position) if position else Replace(segment.path, b""))
 
 
 def _truncate_epochs_and_producers(log: LogState, turn: Turn) -> None:

@@ -40,12 +40,12 @@ from kcluster.core.metadata import segments, snapshot
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import Warned, WarningKind
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     Delete,
     Files,
-    ReplaceFile,
+    Replace,
+    Sync,
     SyncCompleted,
-    SyncFile,
     Truncate,
     Turn,
 )
@@ -112,12 +112,12 @@ class MetadataLog(msgspec.Struct, eq=False):
         self.end_offset += len(records)
         self._tail.extend(records)
 
-    def on_written(self, turn: Turn, append: AppendToFile) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         if append.path == self._committed_offset_path:
             return
         self._unsynced[append.path] = None
 
-    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         raise DiskError(errno, append.path, "append to the metadata log")
 
     def start_sync(self, turn: Turn) -> None:
@@ -128,7 +128,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         self._sync_target = self.end_offset
         self._syncs_under_way = len(self._unsynced)
         for path in self._unsynced:
-            turn.disk.append(SyncFile(path, self._sync_target))
+            turn.disk.append(Sync(path, self._sync_target))
         self._unsynced = {}
 
     def on_synced(self, turn: Turn, event: SyncCompleted) -> None:
@@ -165,7 +165,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         if self.committed_offset - self.snapshot_offset < self.snapshot_records:
             return
         path = f"{self.directory}/{snapshot.file_name(self.committed_offset)}"
-        turn.disk.append(ReplaceFile(path, snapshot.encode_snapshot(self.image), durable=True))
+        turn.disk.append(Replace(path, snapshot.encode_snapshot(self.image), durable=True))
         # Operations are carried out in order, and a failure ends the process. So nothing is
         # deleted before the snapshot is on disk.
         if self._previous_snapshot:

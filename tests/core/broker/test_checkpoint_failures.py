@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.core.log import checkpoints as files
 from kcluster.core.metadata import records as r
-from kcluster.core.turn import ReplaceFile
+from kcluster.core.turn import Replace
 from tests.support.core.broker.stage import TOPIC_ID, TP, Stage, produce
 
 NAMESAKE = bytes(reversed(TOPIC_ID))
@@ -110,6 +110,6 @@ def test_the_topic_id_of_a_damaged_log_is_synced_after_a_crash(restart: str) -> 
     stage[1].asks(produce(b"a"), 9)
     path = "orders-0/partition.metadata"
     assert path not in stage[1].disk.durable
-    stage[1].disk.perform(ReplaceFile("orders-0/partition.damage", b"a failed sync", durable=True))
+    stage[1].disk.perform(Replace("orders-0/partition.damage", b"a failed sync", durable=True))
     stage.restart(1, restart)
     assert stage[1].disk.durable[path].stable == stage[1].disk.size(path)

@@ -8,7 +8,7 @@ from typing import Any
 from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.checkpoints import Checkpoints
 from kcluster.core.log import checkpoints as files
-from kcluster.core.turn import ReplaceFile, Turn
+from kcluster.core.turn import Replace, Turn
 from kcluster.sim.disk import SimDisk
 
 ORDERS, BRIEF = TopicPartition("orders", 0), TopicPartition("brief", 0)
@@ -18,11 +18,11 @@ def replica(tp: TopicPartition, high_watermark: int) -> Any:
     return SimpleNamespace(tp=tp, offline="", log=SimpleNamespace(high_watermark=high_watermark))
 
 
-def written(checkpoints: Checkpoints, *replicas: Any) -> ReplaceFile:
+def written(checkpoints: Checkpoints, *replicas: Any) -> Replace:
     turn = Turn()
     checkpoints.write_high_watermarks(turn, replicas)
     (operation,) = turn.disk
-    assert isinstance(operation, ReplaceFile)
+    assert isinstance(operation, Replace)
     return operation
 
 

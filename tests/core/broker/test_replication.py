@@ -9,7 +9,7 @@ from kcluster.core import traces
 from kcluster.core.broker.periodic_tasks import RetentionDue, TaskDue
 from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import FollowerPhase
-from kcluster.core.turn import MessageReceived, Request, SyncCompleted, SyncFile
+from kcluster.core.turn import MessageReceived, Request, Sync, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
@@ -766,7 +766,7 @@ def test_a_sync_that_failed_and_a_push_in_one_turn_stop_the_log_and_not_the_brok
         stage.deliver()
     follower = stage[2]
     follower.log.syncs.flush(follower.turn)
-    [sync] = [operation for operation in follower.turn.disk if isinstance(operation, SyncFile)]
+    [sync] = [operation for operation in follower.turn.disk if isinstance(operation, Sync)]
     write(stage, 1, b"c")
     [wire] = [wire for wire in stage.wires if wire[1] == 2]
     push = MessageReceived(1, 1, bus.decode(wire[2]).message, wire[3])

@@ -9,7 +9,7 @@ from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.core.metadata.records import ConfigChanged
-from kcluster.core.turn import DiskOperation, SyncFile
+from kcluster.core.turn import DiskOperation, Sync
 from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.broker.stage import TP, Member, Stage, produce
 from tests.support.core.broker.trimming import filled, trim, trimmed
@@ -165,7 +165,7 @@ def test_a_kill_during_a_deletion_does_not_look_like_damage(by: str) -> None:
             nonlocal left
             if not left:
                 raise Killed
-            left -= not isinstance(operation, SyncFile)
+            left -= not isinstance(operation, Sync)
             return perform(operation)
 
         member.perform = perform_some  # type: ignore[method-assign]

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import PartitionLog, RestartKind
-from kcluster.core.turn import AppendToFile, SyncCompleted, Turn
+from kcluster.core.turn import Append, SyncCompleted, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import Record, build_batch, patch_header
@@ -40,7 +40,7 @@ def test_all_batches_of_a_turn_are_one_append_per_file() -> None:
     bench = Bench()
     for _ in range(3):
         bench.produce(batch())
-    appends = [op for op in bench.turn.disk if isinstance(op, AppendToFile)]
+    appends = [op for op in bench.turn.disk if isinstance(op, Append)]
     assert len(appends) == 1
     assert len(appends[0].buffers) == 3
 
@@ -171,7 +171,7 @@ def test_an_incomplete_write_is_cut_off() -> None:
     perform = bench.disk.perform
 
     def short(operation: object) -> int:
-        if isinstance(operation, AppendToFile):
+        if isinstance(operation, Append):
             bench.disk.files[operation.path].data += b"\0\0\0torn"
             return errnos.EFBIG
         return perform(operation)  # type: ignore[arg-type]

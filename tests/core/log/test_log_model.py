@@ -16,7 +16,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producer_replay import rebuild_producers
-from kcluster.core.turn import AppendToFile
+from kcluster.core.turn import Append
 from kcluster.wire.records.batches import HEADER, iter_batches, patch_header, read_records
 from tests.support.core.log.bench import WALL_MS, Bench, batch
 from tests.support.core.log.examples import EXAMPLES
@@ -223,7 +223,7 @@ class LogMachine(RuleBasedStateMachine):
         before = bench.log.producers.last_batches()
         for n in range(count):
             bench.produce(batch(1, size=size, timestamp=WALL_MS + self.end + n), self.epoch)
-        paths = [op.path for op in bench.turn.disk if isinstance(op, AppendToFile)]
+        paths = [op.path for op in bench.turn.disk if isinstance(op, Append)]
         bench.disk.fail_next[paths[which % len(paths)]] = errno.ENOSPC
         bench.commit()
         log = bench.log

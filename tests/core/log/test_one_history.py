@@ -12,7 +12,7 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import RestartKind
-from kcluster.core.turn import AppendToFile, SyncCompleted, SyncFile
+from kcluster.core.turn import Append, Sync, SyncCompleted
 from kcluster.sim.disk import PendingSync
 from kcluster.wire.records.batches import iter_batches
 from tests.support.core.log.bench import Bench, batch
@@ -30,7 +30,7 @@ Epochs = list[int]
 class Life(Bench):
     def __init__(self, random: Random) -> None:
         self.random = random
-        self.on_their_way: list[tuple[SyncFile, PendingSync | None]] = []
+        self.on_their_way: list[tuple[Sync, PendingSync | None]] = []
         """Unfinished syncs. None stands for one that waits for another sync of the same file."""
         super().__init__(LogConfig(segment_bytes=random.choice([300, 400, 700, 1500])))
         self.epoch = 0
@@ -41,11 +41,11 @@ class Life(Bench):
     def commit(self, *, synced: bool = False) -> None:
         operations, self.turn.disk = self.turn.disk, []
         for operation in operations:
-            if type(operation) is SyncFile:
+            if type(operation) is Sync:
                 self.on_their_way.append((operation, self._begun(operation.path)))
                 continue
             assert not self.disk.perform(operation)
-            if type(operation) is AppendToFile:
+            if type(operation) is Append:
                 operation.owner.on_written(self.turn, operation)
         assert not self.turn.disk
         self.turn.clear()

@@ -9,7 +9,7 @@ from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.segment import LOG, file_name
-from kcluster.core.turn import ReplaceFile, Turn
+from kcluster.core.turn import Replace, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimFile
 from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
@@ -221,7 +221,7 @@ def test_the_epoch_cache_is_rebuilt_from_the_log(
     if content is None:
         del bench.disk.files[name]
     else:
-        bench.disk.perform(ReplaceFile(name, content))
+        bench.disk.perform(Replace(name, content))
     log = bench.reopen(restart)
     assert log.epochs.entries() == [(0, 0), (1, 8), (2, 16)]
     assert bytes(bench.disk.files[name].data).startswith(b"0\n4\n0 0\n1 8\n2 16\n2147483647 ")
@@ -230,7 +230,7 @@ def test_the_epoch_cache_is_rebuilt_from_the_log(
 def test_the_epoch_cache_of_an_empty_log_is_written_again_when_it_was_damaged() -> None:
     bench = Bench(CONFIG)
     name = path("leader-epoch-checkpoint")
-    bench.disk.perform(ReplaceFile(name, b""))
+    bench.disk.perform(Replace(name, b""))
     bench.reopen(RestartKind.LOSSY)
     assert bench.disk.files[name].data.startswith(b"0\n1\n")
 
@@ -276,15 +276,15 @@ def test_a_snapshot_of_another_offset_is_ignored() -> None:
     before = bench.log.producers.last_batches()
     for offset in bench.log.snapshots.offsets:
         bench.disk.remove_durably(bench.log.snapshots.path(offset))
-    bench.disk.perform(ReplaceFile(path("00000000000000000001.snapshot"), later))
+    bench.disk.perform(Replace(path("00000000000000000001.snapshot"), later))
     assert bench.reopen(RestartKind.CLEAN).producers.last_batches() == before
 
 
 def test_files_of_unfinished_deletions_are_deleted() -> None:
     bench = filled()
     for name in ("00000000000000000000.log.deleted", "leader-epoch-checkpoint.tmp"):
-        bench.disk.perform(ReplaceFile(path(name), b"old"))
-    bench.disk.perform(ReplaceFile(path("00000000000000000099.index"), b""))
+        bench.disk.perform(Replace(path(name), b"old"))
+    bench.disk.perform(Replace(path("00000000000000000099.index"), b""))
     bench.reopen()
     left = bench.disk.list(DIRECTORY)
     assert not [name for name in left if name.endswith((".deleted", ".tmp")) or "99.index" in name]

@@ -14,7 +14,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import COMMITTED_FILE, DIRECTORY, MetadataLog
 from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
-from kcluster.core.turn import ReplaceFile, Truncate, Turn
+from kcluster.core.turn import Replace, Truncate, Turn
 from kcluster.errors import CorruptLogError, DiskError
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, crc_of
@@ -338,7 +338,7 @@ def test_a_valid_batch_with_unknown_records_is_refused(value: bytes) -> None:
     """Found by fuzzing: msgspec also raises exceptions that are not its own."""
     disk = SimDisk()
     data = build_batch([Record(value=value)])
-    disk.perform(ReplaceFile(f"{DIRECTORY}/{0:020d}.log", data))
+    disk.perform(Replace(f"{DIRECTORY}/{0:020d}.log", data))
     with pytest.raises(CorruptLogError):
         MetadataLog(disk, 1).load(Turn())
     payload = b"\x91" + value

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.metadata_log import DIRECTORY
 from kcluster.core.metadata.restore import build_restored_log
-from kcluster.core.turn import ReplaceFile
+from kcluster.core.turn import Replace
 from kcluster.sim.disk import SimDisk
 from tests.support.core.metadata.rig import Rig
 
@@ -28,7 +28,7 @@ def saved() -> Rig:
 def restored(before: Rig, present: Rig) -> Rig:
     disk = SimDisk()
     for path, content in build_restored_log(before.disk, present.disk).items():
-        assert disk.perform(ReplaceFile(path, content)) == 0
+        assert disk.perform(Replace(path, content)) == 0
     return Rig(disk)
 
 
@@ -61,9 +61,7 @@ def test_the_present_log_may_be_damaged_or_missing() -> None:
     end = present.log.end_offset
     path = f"{DIRECTORY}/{0:020d}.log"
     content = present.disk.read(path, 0, 10_000)
-    assert (
-        present.disk.perform(ReplaceFile(path, content[:70] + b"\xff" * (len(content) - 70))) == 0
-    )
+    assert present.disk.perform(Replace(path, content[:70] + b"\xff" * (len(content) - 70))) == 0
     rig = restored(saved(), present)
     assert rig.log.end_offset > end
     assert rig.image.topics["orders"].partitions[0].leader_epoch >= end

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import AppendToFile, DiskOperation, Rename, ReplaceFile, SyncFile, Truncate
+from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync, Truncate
 from kcluster.processes.servers.shutdown_marker import detect_restart_kind
 from kcluster.processes.supervisor.power_failure import damage_unsynced_files
 from kcluster.world import platform
@@ -30,8 +30,8 @@ def run(directory: Path, *operations: DiskOperation, disk_type: Any = FaultyDisk
         assert disk.perform(operation) == 0
 
 
-def append(position: int, data: bytes, path: str = LOG) -> AppendToFile:
-    return AppendToFile(path, position, NOBODY, [data], len(data))
+def append(position: int, data: bytes, path: str = LOG) -> Append:
+    return Append(path, position, NOBODY, [data], len(data))
 
 
 def contents(tmp_path: Path, prepare: Callable[[Path], None], path: str = LOG) -> set[bytes]:
@@ -47,7 +47,7 @@ def contents(tmp_path: Path, prepare: Callable[[Path], None], path: str = LOG) -
 
 def test_bytes_after_the_last_sync_may_be_lost_and_all_others_stay(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), SyncFile(LOG, 1), append(10_000, NEW))
+        run(directory, append(0, OLD), Sync(LOG, 1), append(10_000, NEW))
 
     found = contents(tmp_path, prepare)
     assert all(content.startswith(OLD) for content in found)
@@ -57,7 +57,7 @@ def test_bytes_after_the_last_sync_may_be_lost_and_all_others_stay(tmp_path: Pat
 
 def test_a_restart_of_the_process_makes_nothing_durable(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), SyncFile(LOG, 1), append(10_000, NEW))
+        run(directory, append(0, OLD), Sync(LOG, 1), append(10_000, NEW))
         run(directory, append(20_000, NEW))
 
     assert OLD in contents(tmp_path, prepare)
@@ -65,7 +65,7 @@ def test_a_restart_of_the_process_makes_nothing_durable(tmp_path: Path) -> None:
 
 def test_files_from_before_the_setting_stay(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), ReplaceFile("offsets", OLD), disk_type=RealDisk)
+        run(directory, append(0, OLD), Replace("offsets", OLD), disk_type=RealDisk)
         run(directory, append(10_000, NEW))
 
     found = contents(tmp_path, prepare)
@@ -76,7 +76,7 @@ def test_files_from_before_the_setting_stay(tmp_path: Path) -> None:
 
 def test_a_truncated_log_is_synced_only_up_to_there(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), SyncFile(LOG, 1), Truncate(LOG, 5_000), append(5_000, NEW))
+        run(directory, append(0, OLD), Sync(LOG, 1), Truncate(LOG, 5_000), append(5_000, NEW))
 
     found = contents(tmp_path, prepare)
     assert OLD[:5_000] in found
@@ -88,8 +88,8 @@ def test_a_replaced_file_may_be_empty_unless_it_was_synced(tmp_path: Path, durab
     def prepare(directory: Path) -> None:
         run(
             directory,
-            ReplaceFile("offsets", OLD, not durable),
-            ReplaceFile("offsets", NEW, durable),
+            Replace("offsets", OLD, not durable),
+            Replace("offsets", NEW, durable),
         )
 
     assert contents(tmp_path, prepare, "offsets") == ({NEW} if durable else {NEW, b""})
@@ -98,7 +98,7 @@ def test_a_replaced_file_may_be_empty_unless_it_was_synced(tmp_path: Path, durab
 def test_what_is_synced_stays_so_under_another_name(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
         run(directory, append(0, NEW))
-        run(directory, append(0, OLD, "new"), SyncFile("new", 1), Rename("new", LOG))
+        run(directory, append(0, OLD, "new"), Sync("new", 1), Rename("new", LOG))
 
     assert contents(tmp_path, prepare) == {OLD}
 

@@ -63,12 +63,12 @@ from kcluster.core.log.segment import (
     file_name,
 )
 from kcluster.core.turn import (
-    AppendToFile,
+    Append,
     Buffer,
     DiskOperation,
     Files,
-    ReplaceFile,
-    SyncFile,
+    Replace,
+    Sync,
     Turn,
 )
 from kcluster.errors import CorruptLogError, RemoteProtocolError
@@ -104,7 +104,7 @@ def run_compactor(files: Files) -> Operations:
         outcome = yield from compact_segments(job, files)
     except CorruptLogError as error:
         outcome = CompactionResult(job.number, damage=str(error))
-    yield ReplaceFile(OUTCOME_FILE, encode(outcome), durable=True)
+    yield Replace(OUTCOME_FILE, encode(outcome), durable=True)
 
 
 def compact_segments(
@@ -388,7 +388,7 @@ class CleanedSegment:
 
     def create_file(self) -> Operations:
         # An earlier compactor may have left a longer file.
-        yield ReplaceFile(self.paths[2], b"")
+        yield Replace(self.paths[2], b"")
 
     def has_room_for(self, source: SourceSegment) -> bool:
         """Whether `source` fits into this segment, even if no record of it is removed. Merging
@@ -449,7 +449,7 @@ class CleanedSegment:
         buffers, size = self._waiting, self.waiting_bytes
         if buffers:
             self._waiting, self.waiting_bytes = [], 0
-            yield AppendToFile(self.paths[2], self.segment.size - size, NOBODY, buffers, size)
+            yield Append(self.paths[2], self.segment.size - size, NOBODY, buffers, size)
 
     def finish(self) -> Operations:
         """Write the remaining batches and the indexes of the compacted segment, and sync its log
@@ -457,19 +457,19 @@ class CleanedSegment:
         self._append_empty_batch()
         yield from self.write_buffered()
         offsets, times = self.segment.indexes.encode()
-        yield ReplaceFile(self.paths[0], offsets)
-        yield ReplaceFile(self.paths[1], times)
-        yield SyncFile(self.paths[2], 0)
+        yield Replace(self.paths[0], offsets)
+        yield Replace(self.paths[1], times)
+        yield Sync(self.paths[2], 0)
 
 
 class NoAppendOwner:
-    """A placeholder for the `AppendOwner` that each `AppendToFile` needs. It is never called,
+    """A placeholder for the `AppendOwner` that each `Append` needs. It is never called,
     because the compactor process handles write errors itself."""
 
-    def on_written(self, turn: Turn, append: AppendToFile) -> None:
+    def on_written(self, turn: Turn, append: Append) -> None:
         raise AssertionError("a compactor has no turns")
 
-    def on_write_failed(self, turn: Turn, append: AppendToFile, errno: int) -> None:
+    def on_write_failed(self, turn: Turn, append: Append, errno: int) -> None:
         raise AssertionError("a compactor has no turns")
 
 

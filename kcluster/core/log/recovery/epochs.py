@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from kcluster.core.log.leader_epochs import FILE_NAME, LeaderEpochs
 from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.segment import Segment
-from kcluster.core.turn import DiskOperation, ReplaceFile
+from kcluster.core.turn import DiskOperation, Replace
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field
 
@@ -68,7 +68,7 @@ class RecoveredEpochs:
         if content == self._content or (self._content is None and not cache.epochs):
             return []
         cache.is_dirty = True
-        return [ReplaceFile(self._path, content)]
+        return [Replace(self._path, content)]
 
 
 def wrong_epoch_error(

@@ -35,7 +35,7 @@ from kcluster.core.log.segment import (
     file_name,
 )
 from kcluster.core.log.segments import Segments
-from kcluster.core.turn import ReplaceFile, Truncate, Turn
+from kcluster.core.turn import Replace, Truncate, Turn
 from kcluster.errors import CorruptLogError
 
 if TYPE_CHECKING:
@@ -141,7 +141,7 @@ class LogRecovery:
                 self._raise_unless_repairing(
                     f"{log.tp} has no segment, although every log begins with one"
                 )
-            files.operations.append(ReplaceFile(segments[0].path, b""))
+            files.operations.append(Replace(segments[0].path, b""))
         return segments
 
     def _open_segment(self, base_offset: int) -> Segment:

@@ -26,8 +26,8 @@ from kcluster.core.turn import (
     Reply,
     Request,
     RequestOrigin,
+    Sync,
     SyncCompleted,
-    SyncFile,
     Turn,
     VolumeInfo,
     run_turn,
@@ -68,7 +68,7 @@ class Member:
         self.traces: list[Any] = []
         self.timers: list[tuple[int, int, Any]] = []
         self.told: list[bus.Message] = []
-        self.syncs: list[SyncFile] = []
+        self.syncs: list[Sync] = []
         self.holds_syncs = False
         self._asked: dict[tuple[int, int], tuple[int, int]] = {}
         self.core = BrokerCore(
@@ -102,7 +102,7 @@ class Member:
         return self.disk.volume()
 
     def perform(self, operation: Any) -> int:
-        if isinstance(operation, SyncFile):
+        if isinstance(operation, Sync):
             self.syncs.append(operation)
             return 0
         return self.disk.perform(operation)

@@ -17,8 +17,8 @@ from kcluster.core.turn import (
     MessageReceived,
     OutgoingMessage,
     Reply,
+    Sync,
     SyncCompleted,
-    SyncFile,
     Timer,
     Turn,
     VolumeInfo,
@@ -45,7 +45,7 @@ class Playbook:
         self.sent: list[OutgoingMessage] = []
         self.traces: list[Any] = []
         self.timers: list[tuple[int, int, Timer]] = []
-        self.pending: list[SyncFile] = []
+        self.pending: list[Sync] = []
         self.syncs = 0
         self.holds_syncs = False
         settings = Settings({name.replace("_", "."): value for name, value in configs.items()})
@@ -84,7 +84,7 @@ class Playbook:
         return self.disk.volume()
 
     def perform(self, operation: DiskOperation) -> int:
-        if isinstance(operation, SyncFile):
+        if isinstance(operation, Sync):
             self.pending.append(operation)
             self.syncs += 1
             return 0

@@ -9,7 +9,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import LogAppendInfo, PartitionLog, RestartKind
 from kcluster.core.log.retention import delete_dropped_files
-from kcluster.core.turn import AppendToFile, DiskOperation, SyncCompleted, SyncFile, Turn
+from kcluster.core.turn import Append, DiskOperation, Sync, SyncCompleted, Turn
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import HEADER, Record, build_batch, crc_of
 
@@ -68,7 +68,7 @@ class Bench:
         self.turn.wall_ms = WALL_MS
         self.log = PartitionLog(TP, DIRECTORY, self.disk, self.config)
         self.failed: list[tuple[DiskOperation, int]] = []
-        self.syncs: list[SyncFile] = []
+        self.syncs: list[Sync] = []
         """Syncs that were carried out, but whose `SyncCompleted` events were not delivered yet."""
         self.recovery_point = 0
         self.log_start_offset = -1
@@ -82,12 +82,12 @@ class Bench:
             operations, self.turn.disk = self.turn.disk, []
             for operation in operations:
                 errno = self.disk.perform(operation)
-                if type(operation) is AppendToFile:
+                if type(operation) is Append:
                     if errno:
                         operation.owner.on_write_failed(self.turn, operation, errno)
                     else:
                         operation.owner.on_written(self.turn, operation)
-                elif type(operation) is SyncFile:
+                elif type(operation) is Sync:
                     self.syncs.append(operation)
                 elif errno:
                     self.failed.append((operation, errno))

@@ -6,7 +6,7 @@ from typing import Any
 
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
-from kcluster.core.turn import AppendToFile, DiskOperation, SyncCompleted, SyncFile, Turn
+from kcluster.core.turn import Append, DiskOperation, Sync, SyncCompleted, Turn
 from kcluster.sim.disk import SimDisk
 
 
@@ -17,7 +17,7 @@ class Rig:
         self.disk = disk if disk is not None else SimDisk()
         self.log = MetadataLog(self.disk, 1, **options)
         self.turn = Turn()
-        self.pending: list[SyncFile] = []
+        self.pending: list[Sync] = []
         self.image = self.log.load(self.turn)
         self.carry_out()
 
@@ -29,11 +29,11 @@ class Rig:
             self.log.start_sync(self.turn)
 
     def perform(self, operation: DiskOperation) -> None:
-        if isinstance(operation, SyncFile):
+        if isinstance(operation, Sync):
             self.pending.append(operation)
             return
         errno = self.disk.perform(operation)
-        if isinstance(operation, AppendToFile):
+        if isinstance(operation, Append):
             if errno:
                 operation.owner.on_write_failed(self.turn, operation, errno)
             operation.owner.on_written(self.turn, operation)
