@@ -6,9 +6,11 @@ do not say whether the client is in a consumer group, so members of groups are r
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.core.broker.connections import BUS_CLIENTS_MAX
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.traces import ReadingBegun
 
@@ -30,6 +32,9 @@ class FirstFetchReporter:
         self._last: tuple[str, str, str, int] | None = None
         """(address, client id, topic, partition) of the last client that was reported."""
         self._last_ms = 0
+        self._bus_readers: deque[int] = deque(maxlen=BUS_CLIENTS_MAX)
+        """The connections on the bus that have fetched, the newest first. The broker drops their
+        `Connection` after each response, and `has_fetched` with it."""
 
     def report_first_fetch(
         self,
@@ -40,6 +45,8 @@ class FirstFetchReporter:
     ) -> None:
         """Emit an event that says that a client has begun to read. Call this before a Fetch request
         is handled, until the connection `has_fetched`."""
+        if connection.number in self._bus_readers:
+            return
         names = self._state.image.topic_names
         named = [(topic.topic or names.get(topic.topic_id, ""), topic) for topic in request.topics]
         allowed = [(name, topic) for name, topic in named if not name or may_read(name)]
@@ -47,6 +54,8 @@ class FirstFetchReporter:
         if not wanted:
             return
         connection.has_fetched = True
+        if connection.number < 0:
+            self._bus_readers.appendleft(connection.number)
         name = allowed[0][0] if len(allowed) == 1 else ""
         partition, offset = -1, -1
         if len(wanted) == 1:

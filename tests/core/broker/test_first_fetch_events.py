@@ -7,6 +7,8 @@ import pytest
 from kcluster.core.broker.first_fetch_events import SAME_MS
 from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.traces import ReadingBegun
+from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchPartition
 from tests.support.core.broker.stage import Stage, fetch, produce
 
@@ -53,3 +55,12 @@ def test_of_many_clients_only_some_are_reported() -> None:
         request.topics[0].partitions[0].partition = number
         stage[1].asks(request, 12, 1 + number)
     assert len(stage[1].traced(ReadingBegun)) == SHOWN
+
+
+def test_a_client_on_zeromq_is_reported_once_however_long_it_reads() -> None:
+    stage = reading(connections=0)
+    for source, offset in [(-10, 0), (-10, 1), (-11, 2), (-10, 1)]:
+        frame = b"".join(request_frame(fetch(offset), 12, 7, "test"))[4:]
+        stage[1].hears(source, bus.KafkaRequest(), frame)
+        stage.wait(SAME_MS)
+    assert [event.offset for event in stage[1].traced(ReadingBegun)] == [0, 2]
