@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.tools.chaos.load.status_files import list_loads
 from tests.support.commands import kcluster
+from tests.support.live.clusters import LiveCluster
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -125,3 +127,15 @@ def test_a_step_whose_time_never_comes_is_named(tmp_path: Path, live_home: objec
     assert done.returncode == 10 and "none was due" in done.stdout.splitlines()[-1]
     done = kcluster("chaos", "run", str(scenario), "--duration", "1h", "--", "true")
     assert done.returncode == 0 and "not due before the end of the run: 1" in done.stderr
+
+
+@pytest.mark.long
+def test_the_tui_gets_the_verdict_that_counts_failed_steps(
+    cluster: LiveCluster, tmp_path: Path
+) -> None:
+    scenario = tmp_path / "mine.toml"
+    commands = ["topic delete ordrs --yes", "pause-broker 1 --for 10ms"]
+    scenario.write_text(f'[[steps]]\nat = "0.2s"\nrun = {json.dumps(commands)}')
+    done = kcluster("chaos", "run", str(scenario), "-c", cluster.name, "--duration", "3s")
+    assert done.returncode == 10, done.stderr
+    assert list_loads(cluster.name)[-1].verdict.verdict == "incomplete"

@@ -330,11 +330,12 @@ class CheckedLoad:
     # --- the result
 
     def check_and_report(
-        self, over_ms: int | None = None, *, has_program: bool = False
+        self, over_ms: int | None = None, *, has_program: bool = False, is_final: bool = True
     ) -> LoadReport:
         """Read every replica, and compare it with the sent records. The report lists replicas that
         could not be read. It counts the faults until the wall clock time `over_ms`, by default
-        until the end of the writing."""
+        until the end of the writing. A caller that may still change the verdict passes
+        `is_final=False`, and calls `publish_verdict` itself."""
         last_ms = self._stopped_ms if over_ms is None else over_ms
         finished = FinishedLoad(
             plan=self.plan,
@@ -361,9 +362,14 @@ class CheckedLoad:
                 report = check_load(finished, admin, last_ms, has_program=has_program)
             if report.verdict == "ok" or not self._update_log_starts():
                 break
+        if is_final:
+            self.publish_verdict(report)
+        return report
+
+    def publish_verdict(self, report: LoadReport) -> None:
+        """Show the verdict in every TUI of the cluster."""
         if self._publication is not None:
             self._publication.publish_verdict(report)
-        return report
 
     def _update_log_starts(self) -> bool:
         """Ask for the log start offsets again. Returns whether one has moved, in which case

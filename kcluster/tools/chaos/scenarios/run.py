@@ -127,13 +127,14 @@ def run_scenario(
         code = None if program is None else programs.terminate(program)
         steps.repair_cluster()
         load.stop_and_drain()
-        report = load.check_and_report(end.at_ms, has_program=program is not None)
+        report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
         if program is not None:
             report = with_program_result(
                 report, code, *_verify_program_topic_logs(cluster, on_progress)
             )
             report = replace(report, program_warnings=find_hazards(cluster, watch))
+        load.publish_verdict(report)
         if problem := last_verdict.save_report(report, cluster.name, None):
             on_progress(problem)
     return report
