@@ -197,6 +197,8 @@ def _group_headline(group: Group) -> str:
         if group.assignment_epoch != group.epoch:
             protocol += f", assigned {group.assignment_epoch}"
     lag = f"  lag {sum(lags):,}" if lags else ""
+    if any(p.committed is not None and p.lag is None for p in group.partitions):
+        lag = f"  lag at least {sum(lags):,}" if any(lags) else "  lag not known"
     kind = "" if group.type in ("classic", "consumer") else f"  {group.type} group"
     members = len(group.members) if group.are_members_known else "not known"
     processes = f"  processes {group.processes}" if group.processes else ""

@@ -260,7 +260,7 @@ class GroupCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if group is None:
             return False
         lag = lag_of(group)
-        if (self.lag_at_least, self.lag_at_most) != (None, None) and not _has_committed(group):
+        if (self.lag_at_least, self.lag_at_most) != (None, None) and not _is_lag_known(group):
             return False
         return (
             self.members in (None, len(group.members))
@@ -270,9 +270,10 @@ class GroupCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         )
 
 
-def _has_committed(group: Group) -> bool:
-    """Whether the group has committed any offset, without which it has no lag."""
-    return any(part.committed is not None for part in group.partitions)
+def _is_lag_known(group: Group) -> bool:
+    """Whether the group has committed offsets, and all their partitions have a leader."""
+    lags = [part.lag for part in group.partitions if part.committed is not None]
+    return bool(lags) and None not in lags
 
 
 def lag_of(group: Group) -> int:

@@ -115,7 +115,7 @@ class LagHistory:
     ) -> None:
         """Add a sample of the group's offsets. The arguments are the fields of `OffsetSample`."""
         unfinished = unfinished or {}
-        if self.lag is None:
+        if not self.committed:
             self.samples.clear()  # What a group reads before its first commit is not known.
         last = self.samples[-1] if self.samples else None
         offsets = committed, ends, starts, unfinished
@@ -158,8 +158,15 @@ class LagHistory:
 
     @property
     def lag(self) -> int | None:
-        """The total lag of the group, or None while it has not committed an offset."""
-        return self.samples[-1].lag if self.committed else None
+        """The total lag of the partitions whose high watermark is known. It is None while the
+        group has not committed an offset, and instead of a 0 that leaves out a partition."""
+        if not self.committed:
+            return None
+        return self.samples[-1].lag or (0 if self._are_all_ends_known else None)
+
+    @property
+    def _are_all_ends_known(self) -> bool:
+        return self.committed.keys() <= self.samples[-1].ends.keys()
 
     @property
     def lag_style(self) -> str:
@@ -264,8 +271,10 @@ class LagHistory:
 
     def catch_up_estimate(self) -> CatchUpEstimate:
         lag = self.lag
-        if lag is None:
+        if not self.committed:
             return CatchUpEstimate("", "it has not committed an offset yet", "dim")
+        if lag is None or not self._are_all_ends_known:
+            return CatchUpEstimate("not known", "not known: a leader has not responded", "warn")
         if lag == 0 and self.deleted_unread_counts:
             return CatchUpEstimate("none left", "no records are left for it to read", "warn")
         if self.keeps_up and self.read_per_s:

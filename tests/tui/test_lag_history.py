@@ -10,7 +10,7 @@ from kcluster.tui.groups.lag_history import CELL_MS, LagHistory
 TP = TopicPartition("orders", 0)
 
 
-def course(
+def history(
     *, written: int, read: int, lag: int = 0, every_s: int = 1, seconds: int = 30, stops: int = 0
 ) -> LagHistory:
     """A group that was watched for some seconds. It begins with this lag, commits every `every_s`,
@@ -25,7 +25,7 @@ def course(
 
 @pytest.mark.parametrize("every_s", [1, 2, 5])
 def test_rates_and_forecasts_do_not_depend_on_how_often_members_commit(every_s: int) -> None:
-    behind = course(written=100, read=300, lag=20_000, every_s=every_s)
+    behind = history(written=100, read=300, lag=20_000, every_s=every_s)
     assert behind.read_per_s == 300
     assert behind.written_per_s == 100
     assert behind.lag is not None
@@ -36,16 +36,16 @@ def test_rates_and_forecasts_do_not_depend_on_how_often_members_commit(every_s: 
 @pytest.mark.parametrize(
     ("watched", "brief", "text"),
     [
-        (course(written=0, read=0), "caught up", "it has read everything"),
-        (course(written=100, read=100, every_s=5), "keeps up", "it keeps up with the producers"),
-        (course(written=100, read=80, lag=5_000), "never",
+        (history(written=0, read=0), "caught up", "it has read everything"),
+        (history(written=100, read=100, every_s=5), "keeps up", "it keeps up with the producers"),
+        (history(written=100, read=80, lag=5_000), "never",
          "never: it reads slower than producers write"),
-        (course(written=100, read=100, lag=5_000), "not yet",
+        (history(written=100, read=100, lag=5_000), "not yet",
          "not at this rate: it reads as fast as producers write"),
-        (course(written=100, read=100, lag=10, stops=20), "never", "never: nothing is read"),
-        (course(written=100, read=300, lag=5_000, seconds=3), "…",
+        (history(written=100, read=100, lag=10, stops=20), "never", "never: nothing is read"),
+        (history(written=100, read=300, lag=5_000, seconds=3), "…",
          "not known yet: its rate is being measured"),
-        (course(written=100, read=300, lag=32_000), "in 2 min 10 s", "in 2 min 10 s"),
+        (history(written=100, read=300, lag=32_000), "in 2 min 10 s", "in 2 min 10 s"),
     ],
 )  # fmt: skip
 def test_the_forecast_says_when_a_group_will_have_caught_up(
@@ -62,13 +62,13 @@ def test_a_group_without_committed_offsets_has_no_lag() -> None:
 
 
 def test_only_a_lag_that_stays_above_its_earlier_level_is_growing() -> None:
-    assert course(written=100, read=80, lag=100, every_s=5).is_growing
-    assert not course(written=100, read=100, lag=5_000, every_s=5).is_growing
-    assert not course(written=100, read=200, lag=5_000, every_s=5).is_growing
+    assert history(written=100, read=80, lag=100, every_s=5).is_growing
+    assert not history(written=100, read=100, lag=5_000, every_s=5).is_growing
+    assert not history(written=100, read=200, lag=5_000, every_s=5).is_growing
 
 
 def test_a_reset_is_not_taken_for_reading() -> None:
-    found = course(written=0, read=0, lag=10)
+    found = history(written=0, read=0, lag=10)
     found.add(31_000, {TP: 500}, {TP: 1_000_000}, {})
     found.add(32_000, {TP: 500}, {TP: 1_000_000}, {})
     assert found.lag == 999_500
@@ -129,7 +129,7 @@ def test_the_graph_has_gaps_where_nobody_watched() -> None:
 
 
 def test_a_long_watch_keeps_a_bounded_number_of_samples() -> None:
-    found = course(written=1, read=1, seconds=5_000)
+    found = history(written=1, read=1, seconds=5_000)
     assert len(found.samples) <= 17
     assert len([each for each in found.graph_values(1000) if each is not None]) == 240
 
@@ -153,7 +153,14 @@ def test_samples_without_a_change_share_their_offsets() -> None:
 
 def test_a_share_group_reads_although_its_start_offset_stands_still() -> None:
     """One record holds the start offset, and the log start has passed records that are accepted."""
-    course, tp = LagHistory(), TopicPartition("orders", 0)
+    history, tp = LagHistory(), TopicPartition("orders", 0)
     for second in range(11):
-        course.add(1000 * second, {tp: 0}, {tp: 1000}, {tp: 50}, {tp: 900 - 10 * second})
-    assert (course.lag, course.read_per_s, course.deleted_unread_counts) == (800, 10, {})
+        history.add(1000 * second, {tp: 0}, {tp: 1000}, {tp: 50}, {tp: 900 - 10 * second})
+    assert (history.lag, history.read_per_s, history.deleted_unread_counts) == (800, 10, {})
+
+
+@pytest.mark.parametrize(("end", "lag"), [(5, None), (8, 3)])
+def test_a_group_with_an_offline_partition_has_not_caught_up(end: int, lag: int | None) -> None:
+    watched = LagHistory()
+    watched.add(0, {TP: 5, TopicPartition("orders", 1): 0}, {TP: end}, {})
+    assert (watched.lag, watched.catch_up_estimate().brief) == (lag, "not known")

@@ -1,0 +1,20 @@
+"""The first line of `kcluster group describe`."""
+
+import msgspec
+import pytest
+
+from kcluster.cli.commands.group import _group_headline
+from kcluster.client_core.results import GroupOffset
+from tests.support.tui import group_examples
+
+
+@pytest.mark.parametrize(
+    ("lags", "total"), [([1, 2], "3"), ([0, None], "not known"), ([2, None], "at least 2")]
+)
+def test_the_total_lag_says_when_it_lacks_an_offline_partition(lags, total):
+    partitions = [
+        GroupOffset("orders", index, 0, 0, lag, lag, None, None, None)
+        for index, lag in enumerate(lags)
+    ]
+    group = msgspec.structs.replace(group_examples.group("team", []), partitions=partitions)
+    assert _group_headline(group).endswith(f"  lag {total}")
