@@ -376,3 +376,12 @@ def test_the_name_of_each_group_is_measured_once_for_a_picture(
     monkeypatch.setattr("kcluster.tui.pages.groups.width_of", measure)
     page.draw(120, 40)
     assert sorted(measured) == sorted(page.watch.groups)
+
+
+def test_a_cursor_that_was_never_moved_stays_on_its_group_when_the_order_changes() -> None:
+    page = Groups(Top(examples.view_after_a_kill()))
+    page.watch = group_examples.some()
+    page.draw(80, 24)
+    selected = page.group
+    page.watch.groups_by_urgency().reverse()
+    assert page.group is selected is page.rows()[-1]

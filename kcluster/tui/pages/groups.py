@@ -82,6 +82,8 @@ class Groups(GroupPageBase[WatchedGroup]):
             self.nothing = f"no groups yet; to create one: {command}"
         else:
             self.nothing = "asking the brokers"
+        if self.cursor is None and self.group and self.group.course.lag is not None:
+            self.cursor = self.group.name  # The order changes with the lag, but the cursor stays.
         self._longest = max((width_of(clean(name)) for name in self.watch.groups), default=0)
         lines = super().draw(width, height)
         self._described = frozenset(group.name for group in self.visible_rows())
