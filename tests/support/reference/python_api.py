@@ -50,6 +50,7 @@ def text() -> str:
     parts = [INTRODUCTION, "## pytest fixtures", *_fixtures()]
 
     parts += ["## Clusters", _imports("kcluster", kcluster.__all__)]
+    parts.append("`Faults` and `InjectedFault` are in the module `kcluster.cluster.faults`.")
     for cls in CLUSTER:
         parts += _class(cls)
     for name in kcluster.__all__:
