@@ -207,8 +207,8 @@ def _possible_coordinators(kind: CoordinatorType) -> Operation[tuple[Leaders, li
     """Return the leaders of the internal topic, and the ids of the brokers that may be
     coordinators.
 
-    Without the topic, these are all brokers. Few users may describe it, and some cloud services
-    hide it by saying that it does not exist."""
+    If the internal topic cannot be described, every broker may be a coordinator. That is common:
+    ACLs often forbid describing the topic, and some cloud services say that it does not exist."""
     response = yield from fetch_metadata([kind.topic])
     leaders = _partition_leaders(response)
     ids = {leader for leader, _ in leaders.values()} or {node.node_id for node in response.brokers}

@@ -5,7 +5,8 @@
             catch up, decide again, append, read the records back, respond
 
 The store catches up for each request, so that a request sees what happened to the topic before it.
-The first decision of a write parses and compares schemas, and the second one finds the results.
+A write is decided twice. The first time, schemas are parsed and compared while other writes go on.
+The second time, other writes wait, but the results of that slow work are already cached.
 """
 
 from __future__ import annotations

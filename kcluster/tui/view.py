@@ -84,7 +84,8 @@ class BackgroundLesson(Protocol):
         the page that is shown uses the key x itself."""
 
     def run_step_commands(self) -> None:
-        """Handle the key x, when the page that is shown does not use it."""
+        """Run the commands of the lesson's current step. The key x calls this, unless the page that
+        is shown uses that key itself."""
 
 
 @dataclass(slots=True)

@@ -44,8 +44,9 @@ class LoginModuleConfig:
 
 
 def parse(text: str, warn: Callable[[str], None]) -> LoginModuleConfig:
-    """Parse a value of `sasl.jaas.config`, or raise ValueError. `warn` is called with each reason
-    for which only Java would refuse the text. No message contains a value."""
+    """Parse a value of `sasl.jaas.config`, or raise ValueError. `warn` is called for each mistake
+    that kcluster tolerates but Java's client refuses. Messages never quote the value of an option,
+    which may be a password."""
     tokens = _tokenize(text, warn)
     if not tokens:
         raise ValueError("it is missing or empty")

@@ -200,7 +200,8 @@ class _ReplicaPlacer:
         return moves
 
     def _may_replace(self, replicas: list[int], old: int, new: int) -> bool:
-        """Whether the replicas are spread over the racks as well with `new` as with `old`."""
+        """Whether broker `new` may take over the replica of broker `old`. It must not have a
+        replica already, and the spread over the racks must not get worse."""
         if new in replicas:
             return False
         others = [self.racks[id] for id in replicas if id != old]

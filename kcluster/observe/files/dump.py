@@ -127,7 +127,8 @@ def file_kind(name: str) -> str:
 
 
 def dump_file(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
-    """Yield the entries of a file. `file_kind` must know its name."""
+    """Parse a data file, such as a segment, an index or a checkpoint, and yield its entries. The
+    file's name selects the parser, so it must be a name that `file_kind` recognizes."""
     name = _ADDED_SUFFIX.sub("", path.name)
     if name in _BY_NAME:
         data = path.read_bytes()

@@ -23,7 +23,7 @@ FIRST_PORT: Final = 8081
 
 
 class RegistryPort:
-    """The port of one cluster's registry. It is reserved until `close`."""
+    """Chooses the TCP port of a cluster's schema registry, and listens on it until `close`."""
 
     def __init__(self) -> None:
         self._kept_ports = PortReservations()

@@ -199,8 +199,10 @@ def _lock_dir_unless_running(up: c.Up, starter: ParentChannel) -> Workdir | c.Ru
 def describe_if_running(
     up: c.Up, directory: Path, pid: int | None, cluster: ClusterFile | None
 ) -> c.Running | None:
-    """The cluster that runs in the directory under the supervisor `pid`. None while it starts or
-    stops. Raises UsageError when the supervisor does not respond."""
+    """Describe the cluster that already runs in the directory under the supervisor `pid`, and how
+    it differs from the options in `up`. Returns None while it starts or stops.
+
+    Raises UsageError when the supervisor does not respond."""
     if cluster is None or cluster.supervisor_pid != pid or not cluster.control_endpoint:
         return None
     with ControlClient(cluster.control_endpoint, up.name, pid) as control:

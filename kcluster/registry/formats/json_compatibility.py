@@ -4,7 +4,7 @@ The verdicts are those of Confluent's registry (its package `json.diff`, with th
 so that a change that passes here also passes there. They are not those of logic: for example, they
 ignore `format`, `contains` and `if`, and a new required property may have a `default`.
 
-Each subschema has one shape, such as "string" or "anyOf", and the rules compare pairs of shapes.
+Each subschema becomes one constraint, such as "string" or "anyOf". The rules compare pairs of them.
 A pair counts as compatible until a rule refutes it; the pairs that asked about it are then looked
 at again. So recursive schemas need no special case, shared definitions are compared once, and
 the comparison itself does not recurse.
@@ -61,7 +61,7 @@ _IMPLIED_BY: Final = {
     | {"additionalProperties", "unevaluatedProperties", "dependentRequired", "dependentSchemas"},
     "if": {"if", "then", "else"},
 }
-"""The keywords that give a schema without `type` a shape."""
+"""The keywords that give a schema without `type` a constraint."""
 
 _UNIONS: Final = ("anyOf", "oneOf")
 _COMBINED: Final = ("allOf", *_UNIONS)
@@ -71,7 +71,7 @@ _NESTED: Final = (*_COMBINED, "object", "array", "not")
 @dataclass(frozen=True, eq=False)
 class _Constraint:
     """One constraint of a subschema, such as its type, its enum or its anyOf. Compatibility is
-    decided for pairs of shapes."""
+    decided for pairs of constraints."""
 
     kind: str
     """A type, a keyword such as "enum", "anything" or "nothing"."""
@@ -80,7 +80,7 @@ class _Constraint:
 
     @cached_property
     def content_hash(self) -> int:
-        """A hash that is equal for shapes with the same text."""
+        """A hash that is equal for constraints with the same text."""
         return hash((self.kind, repr(self.node.source)))
 
     @cached_property
@@ -116,7 +116,7 @@ def incompatibilities(reader: SchemaNode, writer: SchemaNode) -> list[str]:
 class _JsonComparison:
     def __init__(self) -> None:
         self._steps = 0
-        self._shapes: dict[int, _Constraint] = {}
+        self._constraints: dict[int, _Constraint] = {}
         self._patterns: dict[str, Any] = {}
         self._refuted: set[_Pair] = set()
         self._askers: dict[_Pair, list[_Pair]] = {}
@@ -154,7 +154,7 @@ class _JsonComparison:
         return list(reasons)
 
     def _is_compatible(self, pair: _Pair) -> bool:
-        """Return whether a (reader, writer) pair of shapes is compatible, as far as is known. A
+        """Return whether a (reader, writer) pair of constraints is compatible, as far as is known. A
         nested pair that is new is queued for comparison, and counts as compatible until it is
         refuted."""
         self._count_steps(1)
@@ -183,13 +183,13 @@ class _JsonComparison:
             return node
         if node.target is not None and node.is_only_ref:
             node = node.target
-        if id(node) not in self._shapes:
-            self._shapes[id(node)] = _constraint_of(node)
-        return self._shapes[id(node)]
+        if id(node) not in self._constraints:
+            self._constraints[id(node)] = _constraint_of(node)
+        return self._constraints[id(node)]
 
-    def _distinct_branches(self, shape: _Constraint) -> list[_Constraint]:
-        self._count_steps(len(shape.members))
-        members = map(self._cached_constraint, shape.members)
+    def _distinct_branches(self, constraint: _Constraint) -> list[_Constraint]:
+        self._count_steps(len(constraint.members))
+        members = map(self._cached_constraint, constraint.members)
         return list({member.content_hash: member for member in members}.values())
 
     def _compare(self, reader: _Constraint, writer: _Constraint) -> _Findings:
@@ -465,16 +465,21 @@ def _describe_new_dependency(name: str, added: list[str]) -> str:
     return f"only the reader requires {_format_values(*added)} if {_format_values(name)} is present"
 
 
-def _describe_constraint(shape: _Constraint) -> str:
-    if shape.kind == "anyOf" and "anyOf" not in shape.node:
-        return f"the types {_format_values(*shape.node['type'][:7])}"
-    if shape.kind == "allOf" and "allOf" not in shape.node:
+def _describe_constraint(constraint: _Constraint) -> str:
+    if constraint.kind == "anyOf" and "anyOf" not in constraint.node:
+        return f"the types {_format_values(*constraint.node['type'][:7])}"
+    if constraint.kind == "allOf" and "allOf" not in constraint.node:
         kinds = [
-            member.kind if isinstance(member, _Constraint) else "$ref" for member in shape.members
+            member.kind if isinstance(member, _Constraint) else "$ref"
+            for member in constraint.members
         ]
         return " with ".join(kinds)
     names = {"anything": "no restriction", "nothing": "the schema false"}
-    return f"the type {shape.kind}" if shape.kind in TYPES else names.get(shape.kind, shape.kind)
+    return (
+        f"the type {constraint.kind}"
+        if constraint.kind in TYPES
+        else names.get(constraint.kind, constraint.kind)
+    )
 
 
 def _format_values(*values: object) -> str:

@@ -80,8 +80,9 @@ input. Each serializer that starts sends the same schemas several times."""
 
 
 class ProtoLinkError(InvalidSchema):
-    """A file has a valid syntax, but lacks an import or a definition, or breaks another rule.
-    Confluent's registry only checks the syntax in the mode IMPORT."""
+    """Raised for a `.proto` file with valid syntax that does not compile, for example because an
+    import is missing. It has its own class because Confluent's registry accepts such a file in the
+    mode IMPORT."""
 
 
 class ProtoSource:

@@ -276,8 +276,9 @@ class ProtobufSchema(Schema):
 
 
 def _schema_fields(message: Descriptor | None, owner: str = "") -> Iterator[SchemaField]:
-    """Yield the fields of a message type. `owner` distinguishes its field numbers from those of the
-    other outermost types."""
+    """Yield the fields of a message type. A field is recognized in other versions of the schema by
+    its number. `owner` is a prefix for these numbers, so that fields of different top-level
+    messages are not confused."""
     if message is None or message.full_name.startswith("google.protobuf."):
         return  # These types have their own forms in JSON, such as the text of a Timestamp.
     if message.GetOptions().map_entry:

@@ -397,7 +397,8 @@ class ProgramRun:
         return self.plan.timeout + self.setup.commit_s
 
     def refresh_progress(self) -> None:
-        """Read what the program has written and committed."""
+        """Poll the end offsets of the program's topics and its committed offsets, to see whether it
+        still makes progress."""
         admin, now_s = self.cluster.own_admin, time.monotonic()
         self.dependencies.check_health()
         accepted = sum(len(sink.results) for sink in self.dependencies.sinks.values())

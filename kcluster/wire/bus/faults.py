@@ -316,8 +316,8 @@ _LINK: Final = re.compile(r"(.+?)(<?->|>|/|-)(.+)")
 
 
 def parse_link(text: str) -> LinkFault:
-    """Read `1-2`, `1>2`, `1,2/3`, `3-coordinator` or `2-all`, as a fault without an effect. Raises
-    UsageError for any other text."""
+    """Parse the two sides of a network link: `1-2`, `1>2`, `1,2/3`, `3-coordinator` or `2-all`. The
+    caller then sets the fault's effect, such as a delay. Raises UsageError for any other text."""
     plain = re.sub(r"broker-|\s", "", text.lower())
     match = _LINK.fullmatch(plain)
     if match is None:
@@ -331,7 +331,7 @@ def parse_link(text: str) -> LinkFault:
 
 
 def parse_disk_target(text: str) -> DiskFault:
-    """Read the `target` of a `DiskFault`, as a fault without an effect."""
+    """Parse the `target` of a `DiskFault`. The caller then sets the fault's effect."""
     return DiskFault(_parse_process_ids(text, text))
 
 

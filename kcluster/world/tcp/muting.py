@@ -37,7 +37,8 @@ class MuteState:
             self._loop.call_at(until, self._unmute_if_due)
 
     def blocks_requests(self, in_flight: int) -> bool:
-        """Whether no further request may be handled while `in_flight` requests are open."""
+        """Whether the connection's next request has to wait. It waits while the connection is muted.
+        Shortly after a mute, it also waits for the `in_flight` requests before it."""
         if self._is_on:
             return True
         return in_flight > 0 and self._loop.time() < self._until + KEEPS_WITHIN_S
