@@ -24,6 +24,8 @@ OnProducerId = Callable[[Turn, ErrorCode, int], None]
 
 ASK_AGAIN_MS: Final = 500
 """How long the broker waits for a block before it repeats its request."""
+OUTSTANDING_MAX: Final = 100
+"""How many unanswered requests are remembered. A response to an older one is ignored."""
 WAIT_MS: Final = 5000
 """How long a producer waits for an id before it gets an error."""
 
@@ -80,6 +82,7 @@ class ProducerIds:
             self._asked_ms = turn.now_ms
             self._request += 1
             self._outstanding.add(self._request)
+            self._outstanding.discard(self._request - OUTSTANDING_MAX)
             turn.send(COORDINATOR, AllocateProducerIds(self._state.broker_epoch, self._request))
 
     def on_block_response(self, message: ProducerIdBlock, turn: Turn) -> None:
