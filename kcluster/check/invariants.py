@@ -339,8 +339,8 @@ class InvariantChecker:
 
     def on_controller_restart(self) -> None:
         """Forget the states of all partitions: decisions that were not synced may be lost."""
-        for truth in self.partitions.values():
-            truth.state = None
+        for committed in self.partitions.values():
+            committed.state = None
 
     def check_partition_state(
         self, tp: TopicPartition, state: PartitionChanged, alive: frozenset[int]

@@ -142,12 +142,13 @@ class DeliveryChecker:
         state.require(bool(lives), "SHR-8", "records are delivered, but the state is deleted")
         if state.decided < asked:
             # Otherwise the leader may have had the state from before or after the change.
-            [life] = lives
-            newest = max((known for known, at in life.epochs.items() if at < asked), default=epoch)
+            [lifetime] = lives
+            earlier = (known for known, at in lifetime.epochs.items() if at < asked)
+            newest = max(earlier, default=epoch)
             state.require(epoch >= newest, "SHR-7", f"epoch {epoch} delivers after {newest}")
-            life.epochs.setdefault(epoch, moment)
+            lifetime.epochs.setdefault(epoch, moment)
             for offset, count in counts.items():
-                self._check_record_deliverable(life, offset, count, asked)
+                self._check_record_deliverable(lifetime, offset, count, asked)
                 lock = locks.get(offset)
                 if lock is not None and lock.asked > state.decided:
                     state.require(
@@ -155,9 +156,9 @@ class DeliveryChecker:
                         f"{session.member} gets offset {offset}, which {lock.session.member} "
                         f"holds until {lock.earliest_ms} ms",
                     )  # fmt: skip
-            self._check_no_record_skipped(life, counts, locks, now_ms)
-        for life in lives:
-            life.deliveries.update(counts.keys())
+            self._check_no_record_skipped(lifetime, counts, locks, now_ms)
+        for lifetime in lives:
+            lifetime.deliveries.update(counts.keys())
         until_ms = now_ms + state.terms.lock_ms
         for offset in counts:
             locks[offset] = AcquisitionLock(session, asked, until_ms, until_ms + TIMER_MS)

@@ -110,7 +110,7 @@ class SharePartitionChecker(msgspec.Struct, eq=False):
         return self.lives[-1] if self.lives and self.lives[-1].ended == NEVER else None
 
     def lifetimes_since(self, moment: int) -> list[ShareStateLifetime]:
-        return [life for life in self.lives if life.ended > moment]
+        return [lifetime for lifetime in self.lives if lifetime.ended > moment]
 
     @property
     def log_start(self) -> int:
@@ -234,7 +234,7 @@ class SharePartitionChecker(msgspec.Struct, eq=False):
         if start is None:
             is_done = not lives or lives[0].began > asked or lives[0].ended != NEVER
         else:
-            is_done = any(life.began > asked and life.first_start == start for life in lives)
+            is_done = start in (later.first_start for later in lives if later.began > asked)
         self.require(is_done, "SHR-8", "a reset or deletion is confirmed, but not committed")
 
     def describe_unfinished(self) -> str:

@@ -136,12 +136,12 @@ class StreamsGroupChecker:
         """
         members = state.members
         had = dict.fromkeys(members, TasksByRole().all_tasks)
-        had |= {id: its.target.all_tasks for id, its in before.members.items()}
-        places = {(its.process, task) for its in members.values() for task in its.target.all_tasks}
-        new = {task for id, its in members.items() for task in its.target.standby - had[id]}
-        for id, its in members.items():
-            kept = its.target.active | its.target.standby & had[id]
-            moved = sorted(task for task in had[id] & new if (its.process, task) not in places)
+        had |= {id: member.target.all_tasks for id, member in before.members.items()}
+        places = {(m.process, task) for m in members.values() for task in m.target.all_tasks}
+        new = {task for id, member in members.items() for task in member.target.standby - had[id]}
+        for id, member in members.items():
+            kept = member.target.active | member.target.standby & had[id]
+            moved = sorted(task for task in had[id] & new if (member.process, task) not in places)
             has_room = len(kept) < len(places) // len(members)
             self.require(not (has_room and moved), "STR-5", id, "has lost", moved, "in", state)
 

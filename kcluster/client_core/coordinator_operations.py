@@ -151,8 +151,8 @@ def keys_by_coordinator(
     Keys without a coordinator are left out. All are, if the broker cannot look up several keys with
     one request (KIP-699)."""
     by_broker: dict[int, list[str]] = {}
-    for broker, some in split_into_chunks({ANY: keys}):
-        request = find_coordinator_request(kind.key_type, some)
+    for broker, chunk in split_into_chunks({ANY: keys}):
+        request = find_coordinator_request(kind.key_type, chunk)
         response = yield from if_supported(
             send_until_response(broker, request, FIND_COORDINATOR_VERSION)
         )

@@ -179,8 +179,8 @@ def _send_describe_requests(listed: Iterable[r.GroupListing]) -> Operation[list[
     for listing in listed:
         names.setdefault((listing.coordinator, listing.type), []).append(listing.group)
     responses = yield [
-        SendRequest(coordinator, describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
-        for (coordinator, type), some in split_into_chunks(names)
+        SendRequest(coordinator, describe_request(type, chunk), timeout_ms=FIRST_TIMEOUT_MS)
+        for (coordinator, type), chunk in split_into_chunks(names)
     ]
     return [group for response in responses if response is not None for group in response.groups]
 
@@ -244,8 +244,8 @@ def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str
         return of.OffsetFetchRequest(groups=groups)
 
     responses = yield [
-        SendRequest(coordinator, build_offset_fetch(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
-        for coordinator, some in split_into_chunks(names)
+        SendRequest(coordinator, build_offset_fetch(chunk), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
+        for coordinator, chunk in split_into_chunks(names)
     ]
     return {
         group.group_id: _committed_partitions(group)
@@ -261,13 +261,13 @@ def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str,
     before Kafka 3.0 need it. `names` has the groups by coordinator. Groups with an error or without
     a response are left out."""
     fetched = {}
-    for coordinator, some in split_into_chunks(names):
-        requests = [offset_fetch_request(name, None, require_stable=False) for name in some]
+    for coordinator, chunk in split_into_chunks(names):
+        requests = [offset_fetch_request(name, None, require_stable=False) for name in chunk]
         responses = yield [
             SendRequest(coordinator, request, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS)
             for request in requests
         ]
-        for name, response in zip(some, responses, strict=True):
+        for name, response in zip(chunk, responses, strict=True):
             if response is not None and not (group := only_group(response)).error_code:
                 fetched[name] = _committed_partitions(group)
     return fetched
@@ -422,8 +422,8 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
     that were not deleted, as `delete_group` raises them."""
     coordinators = yield from keys_by_coordinator(GROUPS, names)
     responses = yield [
-        SendRequest(broker, dg.DeleteGroupsRequest(groups_names=some))
-        for broker, some in split_into_chunks(coordinators)
+        SendRequest(broker, dg.DeleteGroupsRequest(groups_names=chunk))
+        for broker, chunk in split_into_chunks(coordinators)
     ]
     received = [response for response in responses if response is not None]
     results = {result.group_id: result for response in received for result in response.results}

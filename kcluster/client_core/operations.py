@@ -477,7 +477,7 @@ def send_to_leaders(
                     by_leader.setdefault(leaders[tp], []).append(tp)
             asked = sorted(by_leader.items())
             responses = yield [
-                SendRequest(id, build_request(some), timeout_ms=timeout_ms) for id, some in asked
+                SendRequest(id, build_request(chunk), timeout_ms=timeout_ms) for id, chunk in asked
             ]
             for (leader, _), response in zip(asked, responses, strict=True):
                 for tp, part in partition_results(() if response is None else topics_of(response)):

@@ -63,8 +63,8 @@ def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[s
     groups of a coordinator. Groups with an error are left out, such as those whose coordinators
     have moved since they were listed."""
     responses = yield [
-        SendRequest(coordinator, _describe_offsets_request(some), timeout_ms=FIRST_TIMEOUT_MS)
-        for coordinator, some in split_into_chunks(names_by_coordinator(listed))
+        SendRequest(coordinator, _describe_offsets_request(chunk), timeout_ms=FIRST_TIMEOUT_MS)
+        for coordinator, chunk in split_into_chunks(names_by_coordinator(listed))
     ]
     return {
         group.group_id: _parse_start_offsets(group)

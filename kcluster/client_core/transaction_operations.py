@@ -82,7 +82,7 @@ def _describe_matching(
                 if is_wanted(listing):
                     ids.setdefault(listing.coordinator, []).append(listing.transactional_id)
             parts = split_into_chunks(ids)
-            requests = [(id, dt.DescribeTransactionsRequest(some)) for id, some in parts]
+            requests = [(id, dt.DescribeTransactionsRequest(chunk)) for id, chunk in parts]
             responses = yield [
                 SendRequest(*request, timeout_ms=FIRST_TIMEOUT_MS) for request in requests
             ]

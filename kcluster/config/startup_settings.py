@@ -102,9 +102,9 @@ def parse_settings(given: Mapping[str, str]) -> StartupSettings:
         given.items(), key=lambda item: env_to_kafka_name(item[0]) not in RENAMED
     ):
         name = env_to_kafka_name(typed)
-        for todays in RENAMED.get(name, (name,)):
+        for current_name in RENAMED.get(name, (name,)):
             try:
-                why = _add_setting(start, todays, modernize_value(name, value))
+                why = _add_setting(start, current_name, modernize_value(name, value))
             except ApiError as error:
                 why = error.message or error.code.name
             if why:

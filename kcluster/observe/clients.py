@@ -53,8 +53,8 @@ def producer_connections(
     responses = servers.request_all(running, monitoring.DescribeConnections, PRODUCERS_MS)
     for id, (response, _) in responses.items():
         assert isinstance(response, monitoring.Connections)
-        every = response.connections + response.closed
-        connections |= {(id, it.number, it.first_write_ms): it for it in every if it.writes_to}
+        writers = (conn for conn in response.connections + response.closed if conn.writes_to)
+        connections |= {(id, conn.number, conn.first_write_ms): conn for conn in writers}
     return connections
 
 

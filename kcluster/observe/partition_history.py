@@ -408,7 +408,7 @@ class _HistoryBuilder:
         self._left |= dict.fromkeys(gone, event)
         self._joined |= dict.fromkeys(come, event)
         # When several replicas change at once, their chains become one text.
-        chain = causes[0] if len(causes) == 1 else ["; ".join(": ".join(one) for one in causes)]
+        chain = causes[0] if len(causes) == 1 else ["; ".join(": ".join(cause) for cause in causes)]
         self._add_change(event, "isr", f"ISR {format_isr(before)} → {format_isr(isr)}", *chain)
 
     def _removal_causes(self, event: ClusterEvent, id: int, cause: str) -> list[str]:

@@ -288,7 +288,7 @@ class Simulation:
             cluster.journal_digest(),
             self.history,
             find_anomalies(self.history),
-            [surprise for client in self.clients for surprise in client.unexpected_errors],
+            [error for client in self.clients for error in client.unexpected_errors],
             cluster.scheduler.steps,
             self.watch.ledger.checks,
             cluster.now_ms,

@@ -127,8 +127,8 @@ class Top(App[str]):
             self._load_feed.kill()
         if self._page_feed is not None:
             self._page_feed.stop()
-        for do in self._at_end:
-            do()
+        for callback in self._at_end:
+            callback()
 
     def call_in_event_loop(self, callback: Callable[[], object]) -> None:
         """Run `callback` in the event loop and then draw. May be called from any thread."""

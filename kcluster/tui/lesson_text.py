@@ -154,7 +154,7 @@ def earlier_output_lines(printed: Sequence[tuple[int, str]], width: int, height:
     with each line. Later steps get their room first."""
     lines: list[Line] = []
     for step in sorted({step for step, _ in printed}, reverse=True):
-        output = [line for of, line in printed if of == step]
+        output = [line for origin, line in printed if origin == step]
         if shown := output_lines(output, width, height - len(lines) - 1):
             lines = [((f"   Output of the commands of step {step}:", "label"),), *shown, *lines]
     return lines

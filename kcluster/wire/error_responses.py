@@ -1,7 +1,7 @@
 """Builds the error response to any request, with the error for each topic, partition or group in
 it.
 
-Requests and responses of one API name the same things in lists of the same shape, so the functions
+Requests and responses of one API name the same items in lists of the same shape, so the functions
 here need no code for each API:
 
     OffsetCommitRequest   topics[name, partitions[partition_index, committed_offset, ...]]
@@ -120,8 +120,8 @@ def _request_entries_for(cls: Any, request_part: Any) -> list[Any]:
     return entries or [
         entry
         for field in lists
-        for thing in getattr(request_part, field.name) or ()
-        for entry in _request_entries_for(cls, thing)
+        for item in getattr(request_part, field.name) or ()
+        for entry in _request_entries_for(cls, item)
         if isinstance(entry, Struct)
     ]
 
@@ -236,17 +236,17 @@ def split_entries(struct: S, path: str, is_selected: Callable[[Any], bool]) -> t
     list that is null stays so in the second copy."""
     name, _, inner = path.partition(".")
     selected, others = copy.copy(struct), copy.copy(struct)
-    things = getattr(struct, name)
+    items = getattr(struct, name)
     if inner:
-        parts = [split_entries(thing, inner, is_selected) for thing in things]
+        parts = [split_entries(item, inner, is_selected) for item in items]
         setattr(selected, name, [part for part, _ in parts if getattr(part, inner)])
         setattr(others, name, [rest for _, rest in parts])
-    elif things is None:
+    elif items is None:
         setattr(selected, name, [])
     else:
-        marked = [(thing, is_selected(thing)) for thing in things]
-        setattr(selected, name, [thing for thing, is_one in marked if is_one])
-        setattr(others, name, [thing for thing, is_one in marked if not is_one])
+        marked = [(item, is_selected(item)) for item in items]
+        setattr(selected, name, [item for item, is_one in marked if is_one])
+        setattr(others, name, [item for item, is_one in marked if not is_one])
     return selected, others
 
 
@@ -254,8 +254,8 @@ def entries_at(struct: Struct, path: str) -> list[Any]:
     """Return the entries of the list at `path`, which is written as for `split_entries`. A null
     list has none."""
     name, _, inner = path.partition(".")
-    things = getattr(struct, name) or []
-    return [entry for thing in things for entry in entries_at(thing, inner)] if inner else things
+    items = getattr(struct, name) or []
+    return [entry for item in items for entry in entries_at(item, inner)] if inner else items
 
 
 def merge_responses(response: Message, more: Message) -> None:
@@ -282,8 +282,8 @@ def request_positions(request: Message) -> dict[str | bytes, int]:
     """Return the position of each name and topic id in the request's lists, for `sort_results`."""
     places: dict[str | bytes, int] = {}
     for field in fields_of(type(request)):
-        for place, thing in enumerate((field.is_array and getattr(request, field.name)) or ()):
-            for key in _entry_keys(thing):
+        for place, item in enumerate((field.is_array and getattr(request, field.name)) or ()):
+            for key in _entry_keys(item):
                 places.setdefault(key, place)
     return places
 

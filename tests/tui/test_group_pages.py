@@ -166,12 +166,12 @@ def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
         FetchedGroups(121_000, None, {"g": {tp: at}}, []),
         group_examples.snapshot({tp: at + 100}, start=at + 60),
     )
-    assert watch.groups["g"].course.lag == 40
+    assert watch.groups["g"].history.lag == 40
     assert [row[4 if row[0] == "no" else 3] for row in rows_of(watch, "g")] == ["40", "40"]
     text = shown((80, 24), [], watch)
     assert "60 records were deleted before they were read: orders-0" in text
     preview = actions.preview_reset(
-        {tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted_unread_counts
+        {tp: at}, {tp: at + 100}, watch.groups["g"].history.deleted_unread_counts
     )
     assert preview[-1] == "40 records will be skipped"
 

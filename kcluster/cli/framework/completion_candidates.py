@@ -38,16 +38,16 @@ def print_candidates(words: list[str]) -> int:
         words[-2:] = [words[-2] + words[-1]]
         prefix_length = words[-1].rindex(":") + 1
     with contextlib.suppress(Exception):
-        for word, about in dict(_candidates(resolve_aliases(words[:-1]), words[-1])).items():
-            sys.stdout.write(word[prefix_length:] + (f"\t{about}\n" if about else "\n"))
+        for word, description in dict(_candidates(resolve_aliases(words[:-1]), words[-1])).items():
+            sys.stdout.write(word[prefix_length:] + (f"\t{description}\n" if description else "\n"))
     return 0
 
 
 def _candidates(before: Sequence[str], current: str) -> Candidates:
     name, _, value = current.partition("=")
     if current.startswith("--") and "=" in current:
-        for word, about in _candidates([*before, name], value):
-            yield f"{name}={word}", about
+        for word, description in _candidates([*before, name], value):
+            yield f"{name}={word}", description
         return
     command = next((word for word in before if not word.startswith("-")), "")
     if not command:
@@ -57,7 +57,7 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
         options = _command_candidates(command, before, current)
     else:
         return
-    yield from ((word, about) for word, about in options if word.startswith(current))
+    yield from ((word, description) for word, description in options if word.startswith(current))
 
 
 def _command_candidates(name: str, before: Sequence[str], current: str) -> Candidates:
@@ -216,7 +216,7 @@ def _topic_candidates(cluster: str, current: str, *, only_partitions: bool) -> C
         if not only_partitions:
             yield topic, f"{count} partition{'s' if count > 1 else ''}"
         if only_partitions or current.startswith(f"{topic}-"):
-            yield from ((f"{topic}-{number}", "") for of, number in partitions if of == topic)
+            yield from ((f"{topic}-{number}", "") for name, number in partitions if name == topic)
 
 
 def _partitions_on_disk(directory: Path) -> Iterator[tuple[str, int]]:

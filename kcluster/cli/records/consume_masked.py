@@ -47,11 +47,11 @@ def open_masker(
     def refuse_or_warn(
         warnings: list[MaskWarning], what: str, *, is_strict: bool = strict is not False
     ) -> None:
-        if refusals := [doubt for doubt in warnings if doubt.is_mistake or is_strict]:
-            why = "\n".join(f"{doubt.topic}: {doubt.text}" for doubt in refusals)
-            hints = (doubt.hint for doubt in refusals if doubt.hint)
+        if refusals := [warning for warning in warnings if warning.is_mistake or is_strict]:
+            why = "\n".join(f"{warning.topic}: {warning.text}" for warning in refusals)
+            hints = (warning.hint for warning in refusals if warning.hint)
             raise _mask_error(what, why, next(hints, "--no-strict, which makes this a warning"))
-        warn_once((doubt.topic, doubt.text) for doubt in warnings)
+        warn_once((warning.topic, warning.text) for warning in warnings)
 
     def mask_record(consumed: ConsumerRecord) -> ConsumerRecord:
         change = masks.mask_function(consumed.topic)
@@ -65,8 +65,8 @@ def open_masker(
 
     def mask_records(taken: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:
         records = list(map(mask_record, taken))
-        doubts = masks.current_rule_warnings(names)
-        refuse_or_warn(doubts, "the output is incomplete: later records are refused")
+        warnings = masks.current_rule_warnings(names)
+        refuse_or_warn(warnings, "the output is incomplete: later records are refused")
         return records
 
     with connect_admin(source.brokers) as admin:

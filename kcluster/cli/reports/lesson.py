@@ -103,7 +103,7 @@ class LessonDialog:
         printed = self._session.printed
         for step in sorted({step for step, _ in printed}):
             output.print_line(f"  Output of the commands of step {step}:")
-            for line in [line for of, line in printed if of == step][-LINES_SHOWN:]:
+            for line in [line for origin, line in printed if origin == step][-LINES_SHOWN:]:
                 output.print_line(f"    {clean(line)}")
         output.print_document(completion.text)
 

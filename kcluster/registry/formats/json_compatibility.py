@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import zip_longest
+from operator import attrgetter
 from typing import Any, Final
 
 from kcluster.registry.formats import json_patterns
@@ -154,7 +155,7 @@ class _JsonComparison:
         return list(reasons)
 
     def _is_compatible(self, pair: _Pair) -> bool:
-        """Return whether a (reader, writer) pair of constraints is compatible, as far as is known. A
+        """Whether a (reader, writer) pair of constraints is compatible, as far as is known. A
         nested pair that is new is queued for comparison, and counts as compatible until it is
         refuted."""
         self._count_steps(1)
@@ -269,7 +270,8 @@ class _JsonComparison:
         if all(map(self._is_compatible, in_order)):
             return []
         readers = {
-            one: [other for other in new if self._is_compatible((other, one))] for one in old
+            branch: [other for other in new if self._is_compatible((other, branch))]
+            for branch in old
         }
         partner: dict[_Constraint, _Constraint] = {}
         for start in old:  # Kuhn's algorithm, with a breadth-first search for each path
@@ -285,9 +287,9 @@ class _JsonComparison:
                 further = [other for other in readers[partner[end]] if other not in before]
                 before.update(dict.fromkeys(further, end))
                 reached += further
-        matched = set(partner.values())
-        left = sorted((one for one in new if one not in partner), key=lambda one: one.kind)
-        right = sorted((one for one in old if one not in matched), key=lambda one: one.kind)
+        matched, by_kind = set(partner.values()), attrgetter("kind")
+        left = sorted((branch for branch in new if branch not in partner), key=by_kind)
+        right = sorted((branch for branch in old if branch not in matched), key=by_kind)
         return list(zip(left, right, strict=False))
 
     def _compare_properties(self, new: SchemaNode, old: SchemaNode) -> _Findings:
@@ -417,7 +419,7 @@ def _constraint_of(node: SchemaNode) -> _Constraint:
     parts += [_Constraint(word, node, tuple(node[word])) for word in _COMBINED if word in node]
     types = node.get("type")
     if isinstance(types, list):
-        parts.append(_Constraint("anyOf", node, tuple(_Constraint(one, node) for one in types)))
+        parts.append(_Constraint("anyOf", node, tuple(_Constraint(name, node) for name in types)))
     elif types is not None:
         parts.append(_Constraint(types, node))
     for kind, words in _IMPLIED_BY.items():
@@ -466,20 +468,14 @@ def _describe_new_dependency(name: str, added: list[str]) -> str:
 
 
 def _describe_constraint(constraint: _Constraint) -> str:
-    if constraint.kind == "anyOf" and "anyOf" not in constraint.node:
+    kind = constraint.kind
+    if kind == "anyOf" and "anyOf" not in constraint.node:
         return f"the types {_format_values(*constraint.node['type'][:7])}"
-    if constraint.kind == "allOf" and "allOf" not in constraint.node:
-        kinds = [
-            member.kind if isinstance(member, _Constraint) else "$ref"
-            for member in constraint.members
-        ]
+    if kind == "allOf" and "allOf" not in constraint.node:
+        kinds = (sub.kind if isinstance(sub, _Constraint) else "$ref" for sub in constraint.members)
         return " with ".join(kinds)
     names = {"anything": "no restriction", "nothing": "the schema false"}
-    return (
-        f"the type {constraint.kind}"
-        if constraint.kind in TYPES
-        else names.get(constraint.kind, constraint.kind)
-    )
+    return f"the type {kind}" if kind in TYPES else names.get(kind, kind)
 
 
 def _format_values(*values: object) -> str:

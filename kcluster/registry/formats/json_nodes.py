@@ -80,7 +80,7 @@ _KINDS: Final[dict[str, tuple[Callable[[Any], bool], str]]] = {
     "a list": (lambda value: isinstance(value, list), "enum"),
     "a list of strings": (_is_string_list, "required"),
     f"one of {', '.join(TYPES)}, or a list of these": (
-        lambda value: all(one in TYPES for one in (value if isinstance(value, list) else [value])),
+        lambda value: all(t in TYPES for t in (value if isinstance(value, list) else [value])),
         "type",
     ),
     "any value": (lambda value: True, "const default connect.type"),
@@ -364,7 +364,7 @@ def _keywords_as_2020(node: SchemaNode, draft: int) -> Iterator[tuple[str, Any, 
         elif is_tuple and word in ("items", "additionalItems"):
             yield "prefixItems" if word == "items" else "items", value, at
         elif word == "dependencies" and isinstance(value, dict):
-            lists = {name: one for name, one in value.items() if isinstance(one, list)}
+            lists = {name: item for name, item in value.items() if isinstance(item, list)}
             yield "dependentRequired", lists, at
             yield "dependentSchemas", {k: v for k, v in value.items() if k not in lists}, at
         elif word in _KIND_OF and word != _FLAG and draft >= _FIRST_DRAFT.get(word, 4):

@@ -88,8 +88,9 @@ def _schema_fields(start: SchemaNode) -> Iterator[SchemaField]:
         if (others := node.get("additionalProperties")) is not None and "not" not in others:
             named["*"] = others
         for name, child in named.items():
-            declared = [one.get("type", []) for one in _applicable_subschemas(child)]
-            types = {kind for one in declared for kind in ([one] if isinstance(one, str) else one)}
+            declared = [sub.get("type", []) for sub in _applicable_subschemas(child)]
+            lists = ([names] if isinstance(names, str) else names for names in declared)
+            types = {kind for names in lists for kind in names}
             kinds = " ".join(sorted(types - {"null"})) or "any"
             yield SchemaField(name, functools.partial(_schema_fields, child), type=kinds)
 
@@ -100,7 +101,7 @@ def _applicable_subschemas(start: SchemaNode) -> list[SchemaNode]:
     for node in nodes:
         lists = (node.get(word, ()) for word in ("allOf", "anyOf", "oneOf", "prefixItems"))
         single = (node.target, *map(node.get, ("items", "then", "else")))
-        for child in (*single, *(one for some in lists for one in some)):
+        for child in (*single, *(sub for subschemas in lists for sub in subschemas)):
             if child is not None and id(child) not in known:
                 known.add(id(child))
                 nodes.append(child)

@@ -162,4 +162,4 @@ class StreamsMember:
 
 def _task_ids(tasks: frozenset[StreamsTask]) -> list[h.TaskIds]:
     ids = sorted({id for id, _ in tasks})
-    return [h.TaskIds(id, sorted(n for its, n in tasks if its == id)) for id in ids]
+    return [h.TaskIds(id, sorted(n for subtopology, n in tasks if subtopology == id)) for id in ids]

@@ -187,7 +187,7 @@ class RangeReader:
     ) -> Iterator[list[Record]]:
         try:
             for part in read_record_chunks(batch, name_errors="surrogateescape"):
-                inside = part if wanted is None else [one for one in part if one.offset in wanted]
+                inside = [record for record in part if wanted is None or record.offset in wanted]
                 yield from self._rule.filter_and_mask(inside)
         except RemoteProtocolError as error:
             raise self._damage_error(header, str(error)) from None

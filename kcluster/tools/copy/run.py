@@ -206,9 +206,9 @@ class ClusterCopy:
         refusals: list[CopyProblem],
         warnings: list[CopyProblem],
     ) -> None:
-        for doubt in mask_warnings:
-            problems = refusals if doubt.is_mistake or self._request.strict else warnings
-            problems.append(CopyProblem(doubt.topic, doubt.text, doubt.hint))
+        for warning in mask_warnings:
+            problems = refusals if warning.is_mistake or self._request.strict else warnings
+            problems.append(CopyProblem(warning.topic, warning.text, warning.hint))
 
     def _plan_schemas(self) -> SchemaCopy | None:
         one, other = self._from.registry, self._to.registry

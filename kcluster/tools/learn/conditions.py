@@ -286,7 +286,7 @@ def count_idle_members(group: Group) -> int:
 
 class BrokerCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     brokers_down: int
-    """So many brokers do not run, or are paused."""
+    """The number of brokers that must be stopped or paused."""
     also_before: bool = False
 
     def holds(self, now: ClusterView, before: ClusterView) -> bool:

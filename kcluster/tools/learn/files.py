@@ -84,7 +84,8 @@ def read_lesson(path: Path) -> ValidatedLesson:
             raise ValueError(f"it is larger than {FILE_BYTES_MAX >> 10} KiB")
         lesson = msgspec.convert(tomllib.loads(data.decode()), Lesson)
         conditions = [list(_parse_conditions(lesson, step)) for step in range(len(lesson.steps))]
-        said = {name for step in conditions for one in step for name in _placeholder_names(one)}
+        awaited = [condition for step in conditions for condition in step]
+        said = {name for condition in awaited for name in _placeholder_names(condition)}
         for place, problem in _lesson_mistakes(lesson, said):
             raise ValueError(f"{place}: {problem}")
     except msgspec.ValidationError as error:
@@ -92,9 +93,9 @@ def read_lesson(path: Path) -> ValidatedLesson:
     except (OSError, ValueError) as error:  # of TOML and UTF-8, too
         raise _lesson_error(f"{path} is not a lesson", str(error)) from None
     texts = [lesson.end.why, *(text for step in lesson.steps for text in (step.do, step.then))]
-    needs_groups = any(isinstance(one, GroupCondition) for step in conditions for one in step)
+    needs_groups = any(isinstance(condition, GroupCondition) for condition in awaited)
     needs_groups |= any(map(placeholders.has_group_placeholder, texts))
-    own = [one.ran for step in conditions for one in step if isinstance(one, CommandCondition)]
+    own = [condition.ran for condition in awaited if isinstance(condition, CommandCondition)]
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
     return ValidatedLesson(path.stem, lesson, conditions, needs_groups, own)

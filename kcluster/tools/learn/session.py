@@ -48,10 +48,10 @@ class CourseSession:
         """Give the course the new output of the lesson's commands, and the cluster's new state and
         events. Return the step that they complete, if any."""
         noticed = None
-        for news in self.commands.take_events():
-            if isinstance(news, CommandOutput) and self.course.open is not None:
-                self.printed.append((self.course.open.step_of.get(news.command, 0), news.line))
-            noticed = self.course.on_event(news, time.monotonic_ns()) or noticed
+        for event in self.commands.take_events():
+            if isinstance(event, CommandOutput) and self.course.open is not None:
+                self.printed.append((self.course.open.step_of.get(event.command, 0), event.line))
+            noticed = self.course.on_event(event, time.monotonic_ns()) or noticed
         if noticed is not None:
             return noticed
         snapshot, events = self._watch.next_update()

@@ -97,7 +97,7 @@ def _parse_key_value_address(text: str) -> DependencyAddress:
 
 def find_passwords(text: str) -> set[str]:
     """The passwords in an address, as they are written and as a driver decodes them."""
-    found = {one for form in _PASSWORDS for groups in re.findall(form, text) for one in groups}
+    found = {group for form in _PASSWORDS for match in re.findall(form, text) for group in match}
     return (found | {*map(urllib.parse.unquote, found)}) - {""}
 
 

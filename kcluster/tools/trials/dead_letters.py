@@ -60,7 +60,7 @@ def _make_matcher(
 
     def find_inputs(letter: ResultRecord) -> list[Line]:
         present = features(letter)
-        return [line for one in present for line in index.get(one, ()) if wanted[line] <= present]
+        return [line for key in present for line in index.get(key, ()) if wanted[line] <= present]
 
     return find_inputs
 

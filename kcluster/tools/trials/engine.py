@@ -285,14 +285,14 @@ def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) 
         jobs = 1 if is_alone else _max_parallel_runs(setup, reference.first)
         trials = [run for trial in chosen for run in trial.expand_per_target(reference)]
         tried = TrialRunner(setup, reference).run_all(trials, jobs)
-        if any(verdict.needs_third_reference(reference, one) for one in tried):
+        if any(verdict.needs_third_reference(reference, result) for result in tried):
             on_progress("some values are new; running the program once more without faults")
             reference = build_baseline(setup, [*runs, run_reference(setup, 2)])
         report = verdict.with_baseline(report, setup, reference)
         report = verdict.with_verdict(report, setup, reference, tried)
         # Of two runs of a trial, only the one that is reported keeps its cluster.
         kept = {trial.cluster for trial in report.trials}
-        for name in {one.report.cluster for one in tried} - kept - {""}:
+        for name in {result.report.cluster for result in tried} - kept - {""}:
             Workdir.lock_and_load(name).purge()
     except (Unhealthy, TimedOut) as error:
         problem = "\n".join(filter(None, (error.what, error.why)))

@@ -145,7 +145,7 @@ class TopicFeeder:
             TopicPartition(topic.name, part.index)
             for topic in self._cluster.own_admin.topics([*self._partitions])
             for part in topic.partitions
-            if not any(topic.name in one.reads_from for one in clients.get(part.leader, ()))
+            if not any(topic.name in client.reads_from for client in clients.get(part.leader, ()))
         ]
         # A program that assigns its partitions itself is ready when it fetches them.
         is_self_assigned = not self.has_group and len(unread) < len(self.offsets)

@@ -68,7 +68,8 @@ def conclusion(report: Report) -> str:
     for trial in report.trials:
         names[_junit_status(trial)].append(trial.title)
     if names["failure"]:
-        kinds = {one.kind for trial in report.trials for one in trial.findings if one.fails}
+        findings = (finding for trial in report.trials for finding in trial.findings)
+        kinds = {finding.kind for finding in findings if finding.fails}
         what = ", ".join(words for kind, words in WORDS.items() if kind in kinds)
         return f"{report.expect} failed in {join_with_and(names['failure'])}: {what}"
     if names["error"]:
@@ -95,8 +96,9 @@ def _no_verdict_reasons(report: Report) -> Iterator[str]:
         "inconclusive": "{} cannot tell whether records are lost",
         "differs": "in {}, the program did not finish its work after the repair",
     }
+    required = [trial for trial in report.trials if trial.is_needed]
     for kind, sentence in texts.items():
-        if titles := [one.title for one in report.trials if one.is_needed and one.outcome == kind]:
+        if titles := [trial.title for trial in required if trial.outcome == kind]:
             yield sentence.format(join_with_and(titles))
 
 
@@ -125,7 +127,7 @@ def describe_coverage(report: Report) -> Iterator[str]:
         other = "other database or" if failed else "database or other"
         gaps.append(f"no {other} service was compared or made to fail")
     undecided = ("not-provoked", "inconclusive")
-    if titles := [one.title for one in report.trials if one.outcome in undecided]:
+    if titles := [trial.title for trial in report.trials if trial.outcome in undecided]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
     if seconds := max(trial.outlasted_s for trial in report.trials):
         gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
@@ -170,7 +172,7 @@ def _finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tupl
 
 def _explain_finding(trial: TrialReport, finding: TrialFinding) -> Iterator[str]:
     for label, texts in _finding_details(trial, finding):
-        yield from (f"  {'' if index else label:<10} {one}" for index, one in enumerate(texts))
+        yield from (f"  {'' if index else label:<10} {text}" for index, text in enumerate(texts))
 
 
 def _sorted_findings(report: Report) -> list[tuple[TrialReport, TrialFinding]]:

@@ -293,7 +293,7 @@ def with_row_trends(
     changing = {
         field
         for results in history
-        for field, _ in Counter(item for one in results for item in output.compared_fields(one))
+        for field, _ in Counter(item for row in results for item in output.compared_fields(row))
         - final
     }
     output = replace(output, trends=dict.fromkeys(changing, 0))

@@ -416,7 +416,7 @@ class ProgramRun:
             self._changed_s = now_s
             return
         given = self.feeder.offsets
-        ends = {tp: max(one.offset - len(given.get(tp, ())), 0) for tp, one in offsets.items()}
+        ends = {tp: max(end.offset - len(given.get(tp, ())), 0) for tp, end in offsets.items()}
         watched = self.plan.outputs or {tp.topic for tp in ends}
         if any(end != self.ends.get(tp, 0) for tp, end in ends.items() if tp.topic in watched):
             self._changed_s = now_s

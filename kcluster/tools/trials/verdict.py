@@ -67,7 +67,7 @@ def _output_differences(
         output = replace(output, trends={}, earlier=frozenset())
     results = _results_without_malformed(output, tried)
     demanded = None if tried.demanded is None else tried.demanded.get(output.name, [])
-    differences = {one.kind: one for one in compare_results(output, results, demanded)}
+    differences = {diff.kind: diff for diff in compare_results(output, results, demanded)}
     if tried.diverted:
         # A dead letter may also be a result that could not be written.
         known = output.count_by_fields(output.results)
@@ -89,7 +89,7 @@ def _find_loss(
     output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
 ) -> ResultDifference | None:
     differences = compare_results(output, results, demanded)
-    return next((one for one in differences if one.kind is FindingKind.LOST), None)
+    return next((diff for diff in differences if diff.kind is FindingKind.LOST), None)
 
 
 def make_trial_report(
@@ -103,7 +103,9 @@ def make_trial_report(
     if tried.unfinished is not None:
         report, differences = replace(report, is_compared=False), [tried.unfinished]
     else:
-        differences = [one for out in reference.outputs for one in _output_differences(out, tried)]
+        differences = [
+            diff for out in reference.outputs for diff in _output_differences(out, tried)
+        ]
         differences += filter(None, [tried.stall])
     findings, has_feed = [], bool(setup.plan.feed)
     for difference in differences:
@@ -129,7 +131,8 @@ def _inconclusive_if_dead_letters(
     """Make the report inconclusive if dead letters may explain its losses. Records that went to an
     otherwise empty topic may refer to their input in a way that kcluster does not know. If there
     are enough of them for the missing results, these may be lost or not."""
-    losses = {one.output: one.count for one in report.findings if one.kind is FindingKind.LOST}
+    lost = (finding for finding in report.findings if finding.kind is FindingKind.LOST)
+    losses = {finding.output: finding.count for finding in lost}
     if not (losses and tried.diverted):
         return report
     unknown = len(dead_letters.match_dead_letters(tried.diverted, setup.inputs).others)
@@ -183,7 +186,7 @@ def _worst_run_report(runs: Sequence[TrialReport]) -> TrialReport:
     passed."""
     runs = [run for run in runs if run.outcome != "not-applicable"] or runs
     has_failed = [run for run in runs if any(finding.fails for finding in run.findings)]
-    has_lost = [run for run in runs if any(one.kind is FindingKind.LOST for one in run.findings)]
+    has_lost = [run for run in runs if FindingKind.LOST in (f.kind for f in run.findings)]
     unfinished = [run for run in runs if not run.is_compared]
     unclear = [run for run in runs if run.reason]
     passed = sorted(runs, key=lambda run: not run.findings)
@@ -218,7 +221,7 @@ def with_verdict(
         if not (may_need_no_request and result.report.outcome == "not-provoked"):
             run = make_trial_report(setup, reference, result)
             runs.setdefault(run.title, []).append(run)
-    rows = {one.report.title: one.trial for one in tried}
+    rows = {result.report.title: result.trial for result in tried}
     trials = [*map(_worst_run_report, runs.values())]
     findings = [finding for trial in trials for finding in trial.findings]
 

@@ -118,7 +118,7 @@ def _confirm_reset(
 ) -> None:
     """Compute the new offsets of all partitions or of `only`, and ask whether to set them."""
     partitions = group.partitions if only is None else [only]
-    committed, deleted = group.course.committed, group.course.deleted_unread_counts
+    committed, deleted = group.history.committed, group.history.deleted_unread_counts
 
     def fetch_new_offsets() -> dict[TopicPartition, int]:
         with host.view.admin(GROUPS_MS) as admin:
@@ -183,7 +183,7 @@ def ask_to_delete(host: PageHost, group: WatchedGroup) -> None:
         host.view, "group delete", [group.name], f"deleting {group.name}",
         f"{group.name} was deleted", lambda admin: admin.delete_group(group.name),
     )  # fmt: skip
-    partitions = pluralize(len(group.course.committed), "partition")
+    partitions = pluralize(len(group.history.committed), "partition")
     fact = f"its committed offsets in {partitions} cannot be restored"
     do_if_confirmed(host, action, f"delete the group {group.name}?", [fact], "yes, delete it")
 

@@ -104,7 +104,7 @@ def summary_lines(
     """Draw the summary of a group: its state and lag, when it will catch up, why it is behind, what
     it has missed, and why members are idle. `graph_height` is the height of the graph."""
     word, style = state_label(group)
-    course = group.course
+    history = group.history
     assignor = clean(group.described.protocol) if group.described is not None else ""
     facts = [
         "members not known" if group.described is None else pluralize(len(group.members), "member"),
@@ -118,10 +118,10 @@ def summary_lines(
     state = Row().add(left(" state", LABEL), "label").add(word, style)
     rows = [state.add("   " + "   ".join(facts)).line()]
     minutes = graph_width(width - LABEL - 7 - 14)
-    for place, bars in enumerate(lag_graph(course, minutes, symbols, graph_height)):
+    for place, bars in enumerate(lag_graph(history, minutes, symbols, graph_height)):
         row = Row().add(left("" if place else " lag", LABEL), "label")
-        count = "" if place else figures.short_count(course.lag)
-        row.add(left(count, 7), course.lag_style).extend(bars)
+        count = "" if place else figures.short_count(history.lag)
+        row.add(left(count, 7), history.lag_style).extend(bars)
         if place == graph_height - 1:
             row.add(f"  last {minutes * CELL_MS // 60_000} min", "dim")
         rows.append(row.line())
@@ -185,8 +185,8 @@ def rows_by_member(group: WatchedGroup) -> list[GroupRow]:
 
 def rows_by_lag(group: WatchedGroup) -> list[GroupRow]:
     """Return a row for each partition, those with the largest lag first."""
-    owners, course = group.owners(), group.course
-    ordered = sorted(group.partitions, key=lambda tp: (-(course.lag_of(tp) or 0), tp))
+    owners, history = group.owners(), group.history
+    ordered = sorted(group.partitions, key=lambda tp: (-(history.lag_of(tp) or 0), tp))
     if group.is_share_group:
         return _share_group_rows(group, ordered)
     return [GroupRow(owners.get(tp), tp) for tp in ordered]
@@ -244,9 +244,9 @@ def draw_row(
         return _tasks_line(row.member, row.tasks)
     if row.tp is None:
         return _member_line(row, group, wide)
-    tp, course = row.tp, group.course
-    committed = course.committed.get(tp)
-    end, lag = watch.high_watermark(tp), course.lag_of(tp)
+    tp, history = row.tp, group.history
+    committed = history.committed.get(tp)
+    end, lag = watch.high_watermark(tp), history.lag_of(tp)
     indent = "" if with_member or group.is_share_group else "  "
     text = Row().add(left(indent + shorten_partition(*tp, wide - len(indent) - 1), wide))
     text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
@@ -257,19 +257,19 @@ def draw_row(
     else:
         text.add(right(str(end), OFFSET))
     text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
-    text.add(right(format_rate(course.read_rate(tp)), RATE))
+    text.add(right(format_rate(history.read_rate(tp)), RATE))
     if with_member and not group.is_share_group:
         member = "no member" if row.member is None else member_label(row.member)
         text.add(f"  {member}", "warn" if row.member is None else "dim")
-    elif (spare := width - text.width - 2) >= 8 and course.lag:
-        text.add("  " + symbols.fill * round(min(spare, BAR_MAX) * (lag or 0) / course.lag), "bar")
+    elif (spare := width - text.width - 2) >= 8 and history.lag:
+        text.add("  " + symbols.fill * round(min(spare, BAR_MAX) * (lag or 0) / history.lag), "bar")
     return text.line()
 
 
 def _member_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
     """Draw the row of a member. `name_width` is the width of the name column; long details also use
     the space that the name leaves free."""
-    course, member, partitions = group.course, row.member, row.partitions
+    history, member, partitions = group.history, row.member, row.partitions
     who, style = ("no member", "warn") if member is None else (member_label(member), "title")
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
     works = member is None or not is_idle(member)
@@ -277,10 +277,10 @@ def _member_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
     taken = max(0, min(width_of(facts) - 2 * OFFSET, name_width - width_of(who)))
     text = Row().add(left(who, name_width - taken), style)
     text.add(left(facts, 2 * OFFSET + taken), "" if works else "warn")
-    lags = [lag for tp in partitions if (lag := course.lag_of(tp)) is not None]
+    lags = [lag for tp in partitions if (lag := history.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
     text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
-    text.add(right(format_rate(course.read_rate(*partitions) if partitions else 0), RATE))
+    text.add(right(format_rate(history.read_rate(*partitions) if partitions else 0), RATE))
     return text.line()
 
 

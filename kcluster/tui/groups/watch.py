@@ -121,7 +121,7 @@ class GroupFetcher:
 @dataclass(slots=True)
 class WatchedGroup:
     listing: GroupListing
-    course: LagHistory = field(default_factory=LagHistory)
+    history: LagHistory = field(default_factory=LagHistory)
     described: Group | None = None
     """The group's description with its members, or None until it has been fetched."""
     state: str = ""
@@ -140,7 +140,7 @@ class WatchedGroup:
             or {m.member for m in before.members} != {m.member for m in group.members}
             or (before.state in REBALANCES and group.state not in REBALANCES)
         ):
-            self.course.reset_rates()
+            self.history.reset_rates()
         self.described, self.state = group, group.state
 
     @property
@@ -157,9 +157,9 @@ class WatchedGroup:
 
     def catch_up_estimate(self) -> CatchUpEstimate:
         """When the group will have caught up."""
-        if self.described is not None and not self.members and self.course.lag:
+        if self.described is not None and not self.members and self.history.lag:
             return NOBODY_READS
-        return self.course.catch_up_estimate()
+        return self.history.catch_up_estimate()
 
     @property
     def coordinator(self) -> int:
@@ -168,7 +168,7 @@ class WatchedGroup:
     @property
     def partitions(self) -> list[TopicPartition]:
         """The partitions with a committed offset or a member, sorted."""
-        return sorted({*self.course.committed, *self.owners()})
+        return sorted({*self.history.committed, *self.owners()})
 
     def owners(self) -> dict[TopicPartition, GroupMember]:
         return {tp: member for member in self.members for tp in member.partitions}
@@ -183,14 +183,14 @@ class GroupWatch:
         """Monotonic time of the last responses."""
         self.is_known = False
         """Whether the groups have been listed yet."""
-        self.looks = 0
+        self.fetch_count = 0
         """The number of fetch results that have been applied. The TUI redraws several times a
         second, and pages reuse their lines while this number stays the same."""
         self._worst_first: list[WatchedGroup] | None = None
 
     def apply_fetched(self, fetched: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
         self.now_ms = fetched.at_ms
-        self.looks += 1
+        self.fetch_count += 1
         self._worst_first = None
         self.partitions = {status.tp: status for status in snapshot.partitions} if snapshot else {}
         if fetched.listed is not None:
@@ -215,7 +215,7 @@ class GroupWatch:
             own_ends = {tp: ends[tp] for tp in committed if tp in ends}
             own_starts = {tp: starts[tp] for tp in committed if tp in starts}
             unfinished = fetched.unfinished.get(name)
-            watched.course.add(fetched.at_ms, committed, own_ends, own_starts, unfinished)
+            watched.history.add(fetched.at_ms, committed, own_ends, own_starts, unfinished)
             watched.topics = {tp.topic for tp in itertools.chain(committed, watched.owners())}
             if watched.state not in REBALANCES:
                 watched.rebalances_since_ms = None
@@ -227,8 +227,8 @@ class GroupWatch:
         those with the largest lag."""
 
         def urgency(group: WatchedGroup) -> tuple[bool, int, str]:
-            is_losing = group.course.is_growing and bool(group.members)
-            return not is_losing, -(group.course.lag or 0), group.name
+            is_losing = group.history.is_growing and bool(group.members)
+            return not is_losing, -(group.history.lag or 0), group.name
 
         if self._worst_first is None:
             self._worst_first = sorted(self.groups.values(), key=urgency)

@@ -67,13 +67,13 @@ def _explain_rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
 def _explain_no_members(group: WatchedGroup) -> str | None:
     if group.described is None or group.members:
         return None
-    return "it has no members, so nobody reads" if group.course.lag else "it has no members now"
+    return "it has no members, so nobody reads" if group.history.lag else "it has no members now"
 
 
 def _explain_open_transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Name a partition in which the group has read up to the first open transaction, or return
     None."""
-    for tp, at in group.course.committed.items():
+    for tp, at in group.history.committed.items():
         status = watch.partitions.get(tp)
         if status is None or status.held_back is None or at != status.last_stable_offset:
             continue
@@ -85,17 +85,17 @@ def _explain_open_transaction(group: WatchedGroup, watch: GroupWatch) -> str | N
 
 def _explain_stuck_members(group: WatchedGroup) -> str | None:
     """Name the members that commit nothing although there are records to read, or return None."""
-    course = group.course
+    history = group.history
     stopped, moving = [], False
     for member in group.members:
-        stuck = [tp for tp in member.partitions if course.samples and course.is_stuck(tp)]
-        if stuck and not any(map(course.lag_of, set(member.partitions).difference(stuck))):
+        stuck = [tp for tp in member.partitions if history.samples and history.is_stuck(tp)]
+        if stuck and not any(map(history.lag_of, set(member.partitions).difference(stuck))):
             stopped.append((member, stuck))
-        elif not moving and any(course.read_rate(tp) for tp in member.partitions):
+        elif not moving and any(history.read_rate(tp) for tp in member.partitions):
             moving = True
     if not stopped:
         return None
-    seconds = course.sampled_ms // 1000
+    seconds = history.sampled_ms // 1000
     if not moving:
         return f"its members have committed nothing for {seconds} s"
     member, stuck = stopped[0]
@@ -110,14 +110,14 @@ def _explain_stuck_records(group: WatchedGroup) -> str | None:
     None."""
     from kcluster.observe.share_groups import describe_lock_limit_reached, describe_most_redelivered  # noqa: PLC0415 - few have any
 
-    states, course = group.in_flight.values(), group.course
+    states, history = group.in_flight.values(), group.history
     reasons = describe_most_redelivered(states), describe_lock_limit_reached(states)
     if any(reasons):
         return "; ".join(filter(None, reasons))
-    stuck = [tp for tp in sorted(group.owners()) if course.samples and course.is_stuck(tp)]
+    stuck = [tp for tp in sorted(group.owners()) if history.samples and history.is_stuck(tp)]
     if not stuck:
         return None
-    partitions, seconds = format_partitions(stuck), course.sampled_ms // 1000
+    partitions, seconds = format_partitions(stuck), history.sampled_ms // 1000
     return f"the first unfinished record of {partitions} was not accepted for {seconds} s"
 
 
@@ -127,24 +127,24 @@ def _explain_unassigned(group: WatchedGroup) -> str | None:
     if group.listing.type not in KNOWN_TYPES:
         return None
     owners = group.owners()
-    free = [tp for tp in group.partitions if tp not in owners and group.course.lag_of(tp)]
+    free = [tp for tp in group.partitions if tp not in owners and group.history.lag_of(tp)]
     if not free:
         return None
-    lag = figures.short_count(sum(group.course.lag_of(tp) or 0 for tp in free))
+    lag = figures.short_count(sum(group.history.lag_of(tp) or 0 for tp in free))
     verb = "has" if len(free) == 1 else "have"
     return f"{format_partitions(free)} {verb} no member, which is {lag} of its lag"
 
 
 def _explain_rates(group: WatchedGroup) -> str:
-    course = group.course
-    if not course.has_enough_samples:
+    history = group.history
+    if not history.has_enough_samples:
         return ""
-    read, written = course.read_per_s or 0.0, course.written_per_s or 0.0
+    read, written = history.read_per_s or 0.0, history.written_per_s or 0.0
     if not read and not written:
         return "producers write nothing"
     read_text, written_text = format_record_rate(read), format_record_rate(written)
     rates = f"it reads {read_text}, and producers write {written_text}"
-    if not course.is_growing:
+    if not history.is_growing:
         return rates
     working = sum(1 for member in group.members if member.partitions)
     partitions = sum(len(member.partitions) for member in group.members)
@@ -163,7 +163,7 @@ def _explain_rates(group: WatchedGroup) -> str:
 def explain_deleted_unread(group: WatchedGroup) -> str:
     """Say how many records retention or `topic trim` deleted before the group read them. Return ""
     if there are none."""
-    if not (counts := group.course.deleted_unread_counts):
+    if not (counts := group.history.deleted_unread_counts):
         return ""
     return f"{deleted_unread_text(sum(counts.values()))}: {format_partitions(sorted(counts))}"
 

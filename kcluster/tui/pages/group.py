@@ -135,7 +135,7 @@ class GroupPageBase(ListPage[R]):
     def _needs_redraw(self, *more: object) -> bool:
         """Whether `_lines` have to be drawn again, because the groups, the cursor, the filter or
         these further values have changed since the last call."""
-        state = self.watch.looks, self.cursor, self.filter, more
+        state = self.watch.fetch_count, self.cursor, self.filter, more
         before, self._drawn_for = self._drawn_for, state
         return before != state
 

@@ -82,7 +82,7 @@ class Groups(GroupPageBase[WatchedGroup]):
             self.nothing = f"no groups yet; to create one: {command}"
         else:
             self.nothing = "asking the brokers"
-        if self.cursor is None and self.group and self.group.course.lag is not None:
+        if self.cursor is None and self.group and self.group.history.lag is not None:
             self.cursor = self.group.name  # The order changes with the lag, but the cursor stays.
         self._longest = max((width_of(clean(name)) for name in self.watch.groups), default=0)
         lines = super().draw(width, height)
@@ -108,15 +108,15 @@ class Groups(GroupPageBase[WatchedGroup]):
 
     def row_line(self, row: WatchedGroup, width: int) -> Line:
         name, graph, reason = self._column_widths(width)
-        course = row.course
+        history = row.history
         word, style = group_rows.state_label(row)
         text = Row().add(left(clean(row.name), name - 1) + " ").add(left(word, STATE), style)
         members = figures.NONE if row.described is None else str(len(row.members))
         text.add(right(members, MEMBERS))
-        text.add(right(figures.short_count(course.lag), LAG), course.lag_style).add("  ")
-        text.extend(group_rows.lag_graph(course, graph, self.view.symbols)[0])
+        text.add(right(figures.short_count(history.lag), LAG), history.lag_style).add("  ")
+        text.extend(group_rows.lag_graph(history, graph, self.view.symbols)[0])
         is_empty = row.described is not None and not row.members
-        text.add(right(group_rows.format_rate(0.0 if is_empty else course.read_per_s), RATE))
+        text.add(right(group_rows.format_rate(0.0 if is_empty else history.read_per_s), RATE))
         outlook = row.catch_up_estimate()
         text.add("  " + left(outlook.brief, OUTLOOK - 2), outlook.style)
         if reason:

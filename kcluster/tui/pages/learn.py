@@ -325,12 +325,12 @@ class Learn(ListPage[ValidatedLesson]):
         advance the open lesson if they complete its step. This is called for each update, whichever
         page is shown."""
         noticed = []
-        for news in self._commands.take_events() if self._commands is not None else ():
-            if isinstance(news, CommandOutput):
-                self._store_output_line(news)
-            elif news.exit_code and news.command in self._preparing and self.course.open:
-                self._show_preparation_error(news)
-            noticed.append(self.course.on_event(news, time.monotonic_ns()))
+        for event in self._commands.take_events() if self._commands is not None else ():
+            if isinstance(event, CommandOutput):
+                self._store_output_line(event)
+            elif event.exit_code and event.command in self._preparing and self.course.open:
+                self._show_preparation_error(event)
+            noticed.append(self.course.on_event(event, time.monotonic_ns()))
         self._report_keys_to_course()
         noticed.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
         self._show_completed_steps(noticed)

@@ -37,7 +37,7 @@ class MuteState:
             self._loop.call_at(until, self._unmute_if_due)
 
     def blocks_requests(self, in_flight: int) -> bool:
-        """Whether the connection's next request has to wait. It waits while the connection is muted.
+        """Whether the connection's next request has to wait. It always waits during a mute.
         Shortly after a mute, it also waits for the `in_flight` requests before it."""
         if self._is_on:
             return True

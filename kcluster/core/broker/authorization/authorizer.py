@@ -2,7 +2,7 @@
 `required_permissions.py`.
 
     request -> authorize -> a name without the permission: refused, no handler sees the request
-                     -> a list: things without the permission are taken out of it
+                     -> a list: items without the permission are taken out of it
                      `-> handler -> response -> ResponseFilter: adds the errors for what was
                                                 taken out, and leaves out what is hidden
 
@@ -124,11 +124,11 @@ class RequestAuthorizer:
             is_list = _is_list_field(type(request), need.field)
             if is_list and any(map(lacks, entries_at(rest, need.field))):
                 denied, rest = split_entries(rest, need.field, lacks)
-                for thing in entries_at(denied, need.field):
-                    client.fill_topic_name(thing)
+                for item in entries_at(denied, need.field):
+                    client.fill_topic_name(item)
                 refused.add(request, need, denied, rest, version)
-                for thing in entries_at(denied, need.field)[:REPORTED_MAX]:
-                    name = client.resource_name(thing) or ""
+                for item in entries_at(denied, need.field)[:REPORTED_MAX]:
+                    name = client.resource_name(item) or ""
                     client.report_denial(self._refusals, need, name, turn)
         if refused.responses:
             if refused.is_everything and not needs.is_always_handled:
@@ -244,8 +244,8 @@ class ResponseFilter(msgspec.Struct, eq=False):
         name = need.field.partition(".")[0]
         lacks = functools.partial(self._client.lacks_permission, need, None)
         if need.is_joint:
-            things = [self._item_or_error(need, thing) for thing in getattr(response, name)]
-            setattr(response, name, things)
+            items = [self._item_or_error(need, item) for item in getattr(response, name)]
+            setattr(response, name, items)
             return response
         if self._refused.is_everything:
             # In version 0 of Metadata, the handler has taken an empty list for all topics.
@@ -289,11 +289,11 @@ class ResponseFilter(msgspec.Struct, eq=False):
         for within, name in _authorized_ops_fields(type(response)):
             if not within:
                 self._set_operations_field(response, name, CLUSTER_NAME)
-            elif any(getattr(thing, name) != NOT_ASKED for thing in getattr(response, within)):
-                things = [copy.copy(thing) for thing in getattr(response, within)]
-                setattr(response, within, things)
-                for thing in things:
-                    self._set_operations_field(thing, name, name_of(thing))
+            elif any(getattr(item, name) != NOT_ASKED for item in getattr(response, within)):
+                items = [copy.copy(item) for item in getattr(response, within)]
+                setattr(response, within, items)
+                for item in items:
+                    self._set_operations_field(item, name, name_of(item))
 
     def _set_operations_field(self, item: Struct, field: str, name: str) -> None:
         if getattr(item, field) != NOT_ASKED:
@@ -303,15 +303,15 @@ class ResponseFilter(msgspec.Struct, eq=False):
 def _merge_nested_errors(response: Message, result: Message, name: str, inner: str) -> None:
     """Add the errors for denied nested items, such as the topics of a group, to each item of a list
     in the response."""
-    refused = {name_of(thing): getattr(thing, inner) for thing in getattr(result, name)}
-    things = []
-    for thing in getattr(response, name):
-        more = refused.get(name_of(thing))
-        if more and not thing.error_code:
-            thing = copy.copy(thing)
-            setattr(thing, inner, [*getattr(thing, inner), *more])
-        things.append(thing)
-    setattr(response, name, things)
+    refused = {name_of(item): getattr(item, inner) for item in getattr(result, name)}
+    items = []
+    for item in getattr(response, name):
+        more = refused.get(name_of(item))
+        if more and not item.error_code:
+            item = copy.copy(item)
+            setattr(item, inner, [*getattr(item, inner), *more])
+        items.append(item)
+    setattr(response, name, items)
 
 
 def _send_denial(call: Call, request: Message, response: Message, turn: Turn) -> None:

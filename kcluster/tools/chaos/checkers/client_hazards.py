@@ -168,7 +168,7 @@ def _partitions_with_leader(admin: Admin, names: list[str] | None) -> list[Topic
     """The partitions of these topics, or of all, that have a leader."""
     topics = admin.topics(names)
     return admin.partitions_with_leader(
-        TopicPartition(it.name, part.index) for it in topics for part in it.partitions
+        TopicPartition(topic.name, part.index) for topic in topics for part in topic.partitions
     )
 
 

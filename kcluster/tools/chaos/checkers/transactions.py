@@ -177,7 +177,7 @@ class _TransactionChecker:
         history, parts = self._histories[writer], []
         for partition, transactions in enumerate(history.transactions):
             received = self._received[self._workload.stream_index(writer, partition)]
-            flags = [received[sequence] for sequence, of in enumerate(transactions) if of == number]
+            flags = [received[seq] for seq, txn in enumerate(transactions) if txn == number]
             if flags:
                 parts.append(f"{sum(flags)} of {len(flags)} in {self._workload.topic}-{partition}")
         outcome = OUTCOMES[history.outcomes[number]]

@@ -199,13 +199,13 @@ def _is_overridden_by_exact_rule(
         return False
     written = [other.rule for other in searches if other.way is MatchKind.AS_WRITTEN]
     twins = [other for other in written if other is not rule and other.path == rule.path]
-    exact = [twin for twin in twins if twin.spelling[index] == name]
+    exact = [other for other in twins if other.spelling[index] == name]
     if rule.spelling[index] in fields:
         return rule.keeps_value or bool(exact)
     if rule.keeps_value:
-        is_masked = any(twin.topics == rule.topics and not twin.keeps_value for twin in twins)
+        is_masked = any(other.topics == rule.topics and not other.keeps_value for other in twins)
         return bool(exact) or is_masked
-    return any(twin.topics == rule.topics for twin in exact)
+    return any(other.topics == rule.topics for other in exact)
 
 
 def _split_flat_names(names: Iterable[str]) -> FieldPath:

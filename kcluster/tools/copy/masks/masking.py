@@ -92,9 +92,9 @@ class _TopicMaskState:
     """Whether the rules were tried on a record or on a schema."""
     schema_ids: set[tuple[str, int | str]] = field(default_factory=set)
     """The schemas of keys and of values that were compared with their neighbouring versions."""
-    doubts: dict[MaskWarning, None] = field(default_factory=dict)
+    warnings: dict[MaskWarning, None] = field(default_factory=dict)
     """The warnings about its schemas, and about records that cannot be masked."""
-    twins: _BoundedPathSet = field(default_factory=_BoundedPathSet)
+    duplicates: _BoundedPathSet = field(default_factory=_BoundedPathSet)
     """The fields without a rule that have the name or the value of a masked one."""
 
     @property
@@ -149,20 +149,20 @@ class TopicMasker:
         try:
             masker.mask_record(record, list(topic.uses), name)
         except UsageError as error:
-            if not topic.doubts:
+            if not topic.warnings:
                 text = f"{error.what}, so a copy stops there: {error.why}"
-                topic.doubts[MaskWarning(name, text, error.hint)] = None
+                topic.warnings[MaskWarning(name, text, error.hint)] = None
         self._track_rule_matches(topic, masker, is_sample=True)
         for value, rule in masker.replaced.items():
             if rule.kind == "digits" and re.fullmatch(r"[^@\s]*\d[^@\s]*@\S+", value):
                 text = f"{rule} keeps the letters of email addresses in the sample"
-                topic.doubts[MaskWarning(name, text, '"email" or "text" in its place')] = None
+                topic.warnings[MaskWarning(name, text, '"email" or "text" in its place')] = None
 
     def unmasked_duplicates_warning(self, name: str) -> str:
         """Return a sentence about unmasked fields of a topic that may repeat masked data, or "" if
         it has none. It is not a `MaskWarning`, because most records have an `id` or a `name` in
         several places."""
-        paths = join_truncated(map(path_text, self._topic_state(name).twins), NAMED_MAX)
+        paths = join_truncated(map(path_text, self._topic_state(name).duplicates), NAMED_MAX)
         return paths and f"these have the name or the value of a masked field, and no rule: {paths}"
 
     def check_rules(self, names: Collection[str]) -> list[MaskWarning]:
@@ -209,7 +209,7 @@ class TopicMasker:
 
     def _check_topic_rules(self, topic: _TopicMaskState) -> Iterator[MaskWarning]:
         name = topic.name
-        yield from topic.doubts
+        yield from topic.warnings
         if not topic.uses:
             hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
             yield MaskWarning(name, "it has no rule, so it is copied unmasked", hint)
@@ -251,9 +251,9 @@ class TopicMasker:
         masked = masker.mask_record(record, list(topic.uses), topic.name)
         self._track_rule_matches(topic, masker, is_sample=False)
         what = f"the record at offset {record.offset} of {topic.name} cannot be masked"
-        for doubt in topic.doubts if masker.schema_ids else ():
-            if doubt.is_mistake:
-                raise UsageError(what, doubt.text, doubt.hint)
+        for warning in topic.warnings if masker.schema_ids else ():
+            if warning.is_mistake:
+                raise UsageError(what, warning.text, warning.hint)
         for rule in unproven:
             use = topic.uses[rule]
             new = [path for path in masker.clear if path not in use.instead]
@@ -275,7 +275,7 @@ class TopicMasker:
             if is_sample and rule not in masker.found and rule not in masker.elsewhere:
                 use.instead.add(masker.clear)
         if is_sample:
-            topic.twins.add(_unmasked_duplicate_fields(masker))
+            topic.duplicates.add(_unmasked_duplicate_fields(masker))
         for part, id in masker.schema_ids.items():
             if (part, id) not in topic.schema_ids:
                 self._dry_run_on_schemas(topic, part, id)
@@ -296,7 +296,7 @@ class TopicMasker:
         except (RegistryRefused, InvalidSchema) as error:
             if isinstance(error, RegistryRefused) and error.status not in (401, 403):
                 raise
-            topic.doubts[_unreadable_schema_warning(topic.name, "its schemas", str(error))] = None
+            topic.warnings[_unreadable_schema_warning(topic.name, "its schemas", str(error))] = None
         if id is not None:
             topic.schema_ids.add((part, id))
 
@@ -307,9 +307,9 @@ class TopicMasker:
         for version in versions:
             topic.schema_ids.add((part, version.id))
             if version.flaw:
-                topic.doubts[_unreadable_schema_warning(topic.name, version.name, version.flaw)] = (
-                    None
-                )
+                topic.warnings[
+                    _unreadable_schema_warning(topic.name, version.name, version.flaw)
+                ] = None
                 continue
             masker = FieldMasker(self._pseudonyms, lists_fields=True)
             masker.mask_value(version.skeleton_value((part,)), searches, (part,))
@@ -317,7 +317,7 @@ class TopicMasker:
             tried.append((version, masker))
         for rule, text, new in find_renamed_fields(tried):
             warning = MaskWarning(topic.name, text, _suggest_rule(new, rule), is_mistake=True)
-            topic.doubts[warning] = None
+            topic.warnings[warning] = None
 
 
 def _unmasked_duplicate_fields(masker: FieldMasker) -> list[FieldPath]:

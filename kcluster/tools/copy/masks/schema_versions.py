@@ -64,10 +64,10 @@ def find_renamed_fields(versions: list[MaskedVersion]) -> Iterator[tuple[MaskRul
     in another version. Yield the rule, a warning, and the path that lacks a rule."""
     reported = set()
     renames = [*_renames_by_identity(versions), *_renames_by_similar_name(versions)]
-    for rule, one, path, other, new in renames:
+    for rule, version, path, other, new in renames:
         if not any(new[:end] in reported for end in range(len(new) + 1)):
             reported.add(new)
-            text = f"{path_text(path)} of {one.name} may be {path_text(new)} in {other.name}"
+            text = f"{path_text(path)} of {version.name} may be {path_text(new)} in {other.name}"
             yield rule, printable(f"{text}, which has no rule"), new
 
 
@@ -78,25 +78,27 @@ def _renames_by_identity(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
     """Yield the masked fields that an adjacent schema version has under another name, without a
     rule."""
     pairs = (*itertools.pairwise(versions), *itertools.pairwise(reversed(versions)))
-    for (one, ours), (other, theirs) in pairs:
+    for (version, ours), (other, theirs) in pairs:
         for path, rule in ours.masked.items():
-            for new in one.corresponding_paths(other, path):
+            for new in version.corresponding_paths(other, path):
                 if new != path and any(clear[: len(new)] == new for clear in theirs.clear):
-                    yield rule, one, path, other, new
+                    yield rule, version, path, other, new
 
 
 def _renames_by_similar_name(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
     """Yield the unmasked fields whose names resemble a masked one, in the schema versions that lack
     that field. A field is often renamed in two steps, so that a version between has both names."""
-    paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
-    for rule, (one, path) in paths.items():
+    paths = {
+        rule: (version, path) for version, ours in versions for path, rule in ours.masked.items()
+    }
+    for rule, (version, path) in paths.items():
         unmasked = [set(masker.clear) for _, masker in versions if rule in masker.found]
         beside = set.intersection(*unmasked)
         for other, theirs in versions:
             if rule not in theirs.found and rule not in theirs.elsewhere:
                 others = [clear for clear in theirs.clear if clear not in beside]
                 if new := nearest_field(rule, others, has_parent=False):
-                    yield rule, one, path, other, new
+                    yield rule, version, path, other, new
 
 
 def subjects_with_schema(
