@@ -32,7 +32,7 @@ KNOW_EACH_OTHER = {
     ("kcluster.core.log.fsyncs", "kcluster.core.log.log_state"),
     ("kcluster.core.log.segment_indexes", "kcluster.core.log.segment"),
     ("kcluster.core.replication.push_stream", "kcluster.core.replication.leader"),
-    ("kcluster.core.replication.push_stream", "kcluster.core.replication.progress"),
+    ("kcluster.core.replication.push_stream", "kcluster.core.replication.follower_progress"),
     ("kcluster.core.replication.push_stream", "kcluster.core.replication.replica"),
 }
 """Imports between modules of one subject, the second of which also needs the first."""

@@ -7,7 +7,8 @@ What the processes do, compared after every event of a simulation
     share_states, share_deliveries
                     the rules of share groups: what is committed, and what leaders deliver
     streams_groups  the rules of streams groups, in their committed records
-    partition       what is known about one partition
+    committed_records
+                    the committed records of one partition
     observations    the data that these checks get about logs and replicas
 
 What clients sent and received

@@ -30,10 +30,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from kcluster.basics.model import NO_LEADER, TRANSACTIONS_TOPIC, ZERO_TOPIC_ID, TopicPartition
+from kcluster.check.committed_records import TrackedPartition, TrackedReplica
 from kcluster.check.compacted import CommittedRecords
 from kcluster.check.elections import ControllerChecker
 from kcluster.check.observations import InvariantViolated, ObservedBatch, ObservedReplica, require
-from kcluster.check.partition import TrackedPartition, TrackedReplica
 from kcluster.check.producers import check_loaded_producers
 from kcluster.check.transaction_rules import AbortedFilter, TransactionStateChecker
 from kcluster.core.metadata.records import PartitionChanged

@@ -16,9 +16,9 @@ from typing import Final
 
 import msgspec
 
+from kcluster.check.committed_records import TrackedPartition
 from kcluster.check.deletions import NEVER, DeletionChecker
 from kcluster.check.observations import require
-from kcluster.check.partition import TrackedPartition
 from kcluster.wire.bus.share_commands import DecisionPosition, ShareKey
 from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 

@@ -13,7 +13,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     cluster         Cluster: starts and ends it, and brings it back to an earlier state
     spec            the options, the file and the defaults of a start, merged and checked
     starting        starts and fills the cluster of a spec
-    clients         its methods about clients and users
+    client_methods  its methods about clients and users
     fault_methods   its methods that inject faults and repair it
     copying         its method that copies topics from or to another cluster
     waiting         its methods that wait for a state; `timeout_error` has their error
@@ -27,7 +27,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     failure_report  the text about it for a failed test
     connections     the Kafka clients of each thread; `process_connections` has the other
                     connections
-    roles           finds the broker with a role, such as the leader of a partition
+    process_lookup  finds the broker with a role, such as the leader of a partition
     faults          breaks parts of a cluster whose processes keep running
     chaos           breaks it by a scenario
     program_env     the environment with which a program of the user finds it

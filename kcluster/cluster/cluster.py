@@ -22,7 +22,7 @@ from kcluster.cluster.faults import seconds_to_ms
 from kcluster.cluster.maintenance import MaintenanceMethods
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.project.initial_content import InitialContent
-from kcluster.cluster.project.origin import ClusterOrigin
+from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.reset import reset, topic_exists_error
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.cluster.topic import Topic

@@ -11,12 +11,12 @@ from typing import Any, Final, Unpack
 import msgspec
 
 from kcluster.basics.model import COORDINATOR, process_id_for_json
-from kcluster.cluster import roles
+from kcluster.cluster import process_lookup
 from kcluster.cluster.chaos import Chaos
 from kcluster.cluster.faults import Faults, InjectedFault, seconds_to_ms
 from kcluster.cluster.operations import kill
 from kcluster.cluster.operations.repair import ENDED
-from kcluster.cluster.roles import RoleSelector
+from kcluster.cluster.process_lookup import RoleSelector
 from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import ArgumentError, TimedOut
@@ -82,7 +82,7 @@ class FaultInjectionMethods(RunningCluster):
         role: Any = {name: value for name, value in options.items() if name not in _NO_ROLES}
         is_random, is_ahead = options.get("random"), options.get("pause_followers", False)
         if is_ahead:
-            roles.require_one_process_selector(broker=broker, **role)
+            process_lookup.require_one_process_selector(broker=broker, **role)
         is_chosen = is_ahead or (is_random and broker is None and not role)
         plan = kill.KillPlan(
             ids=[*more] if is_chosen else [self._resolve_process(broker, role), *more],
@@ -207,7 +207,7 @@ class FaultInjectionMethods(RunningCluster):
         self, broker: int | None, role: RoleSelector, states: Iterable[str] = ("running",)
     ) -> int:
         """Return the id of the named process. A follower has to be in one of these states."""
-        roles.require_one_process_selector(broker=broker, **role)
+        process_lookup.require_one_process_selector(broker=broker, **role)
         if isinstance(broker, bool | str):
             raise ArgumentError(f"a broker id is a number, not {broker!r}")
         if broker is not None:
@@ -219,6 +219,8 @@ class FaultInjectionMethods(RunningCluster):
             return self.own_admin.coordinator(role["coordinator_of"])
         image = self.image()
         if role.get("leader_of") is not None:
-            return roles.leader_of(role["leader_of"], image)
+            return process_lookup.leader_of(role["leader_of"], image)
         among = self._connections.ids_in_state(*states)
-        return roles.followers_of(role["follower_of"], image, among, " or ".join(states))[0]
+        return process_lookup.followers_of(role["follower_of"], image, among, " or ".join(states))[
+            0
+        ]

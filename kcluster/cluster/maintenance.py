@@ -16,7 +16,7 @@ from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgr
 from kcluster.cluster.operations.reassignment_plan import Move
 from kcluster.cluster.operations.remove_broker import remove_broker
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
-from kcluster.cluster.roles import PartitionName
+from kcluster.cluster.process_lookup import PartitionName
 from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.waiting import WAIT_S
 from kcluster.errors import ArgumentError

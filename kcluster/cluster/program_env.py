@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.cluster.cluster import Cluster
-from kcluster.cluster.project.origin import ClusterOrigin
+from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.client_settings import stale_env_variables
 from kcluster.supervisor_client.find import lock_holder_pid, read_cluster

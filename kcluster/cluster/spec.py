@@ -153,7 +153,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         if not (file or self.topics or self.schemas):
             return
         from kcluster.cluster.project.initial_content import InitialContent  # noqa: PLC0415 - slow to import
-        from kcluster.cluster.project.origin import ClusterOrigin  # noqa: PLC0415
+        from kcluster.cluster.project.start_options import ClusterOrigin  # noqa: PLC0415
 
         self.content = InitialContent.for_start(
             self.name,

@@ -46,7 +46,7 @@ def start(
             f"kcluster logs supervisor -c {description.name}",
         )
     if content:
-        from kcluster.cluster.clients import ClientMethods  # noqa: PLC0415 - slow to import
+        from kcluster.cluster.client_methods import ClientMethods  # noqa: PLC0415 - slow to import
 
         with ClientMethods._connected_to(description.name) as cluster:
             content.apply(cluster, warn or description.warn, on_change)

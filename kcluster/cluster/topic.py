@@ -10,7 +10,7 @@ from kcluster.basics.forks import ProcessBound
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
 from kcluster.cluster.connections import PATIENCE
-from kcluster.cluster.roles import find_partition
+from kcluster.cluster.process_lookup import find_partition
 from kcluster.wire.records.batches import Header
 
 if TYPE_CHECKING:

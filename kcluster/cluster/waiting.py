@@ -16,10 +16,10 @@ from kcluster.basics.model import (
 )
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import SHARE, Group
-from kcluster.cluster import roles
-from kcluster.cluster.clients import ClientMethods
+from kcluster.cluster import process_lookup
+from kcluster.cluster.client_methods import ClientMethods
 from kcluster.cluster.connections import PATIENCE
-from kcluster.cluster.roles import PartitionName
+from kcluster.cluster.process_lookup import PartitionName
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
@@ -41,7 +41,7 @@ class WaitingMethods(ClientMethods):
         """Wait until a running broker leads the partition, and return its id."""
 
         def check_leader(image: ClusterImage) -> int | str:
-            tp, state = roles.find_partition(partition, image)
+            tp, state = process_lookup.find_partition(partition, image)
             if state.leader == NO_LEADER:
                 return f"{tp} has no leader"
             if state.leader not in self._running_ids():
@@ -58,8 +58,8 @@ class WaitingMethods(ClientMethods):
 
         def awaited_partition_states(image: ClusterImage) -> dict[TopicPartition, PartitionChanged]:
             if partition is None:
-                return roles.partition_states(image)
-            return dict([roles.find_partition(partition, image)])
+                return process_lookup.partition_states(image)
+            return dict([process_lookup.find_partition(partition, image)])
 
         def check_in_sync(image: ClusterImage) -> str | None:
             unnoticed = self.broker_sessions_left_s().keys()
@@ -109,7 +109,7 @@ class WaitingMethods(ClientMethods):
             if described.state not in ("Stable", "Empty"):
                 return _add_not_ready_reason(f"group {group} is {described.state}", described)
             rows = {TopicPartition(p.topic, p.partition): p for p in described.partitions}
-            partitions = [tp for tp in roles.partition_states(image) if tp.topic in known]
+            partitions = [tp for tp in process_lookup.partition_states(image) if tp.topic in known]
             behind, is_known = [], False
             for tp, end in sorted(admin.offsets(partitions).items()):
                 row = rows.get(tp)
@@ -143,7 +143,7 @@ class WaitingMethods(ClientMethods):
             nonlocal seen
             if topic not in image.topics:
                 return f"there is no topic {topic}"
-            partitions = [tp for tp in roles.partition_states(image) if tp.topic == topic]
+            partitions = [tp for tp in process_lookup.partition_states(image) if tp.topic == topic]
             if new := [tp.partition for tp in partitions if tp not in consumer.assignment]:
                 consumer.assign(topic, new)
             while records := consumer.poll(READ_MS, stops_at_end=seen >= count):

@@ -6,8 +6,8 @@ snapshot           the state of all brokers and partitions as one value
 build_status       makes a snapshot from what the processes report
 watch              keeps a snapshot up to date with what the processes send
 clients            which Kafka clients are connected to each broker
-problems           what is wrong with a cluster, in words
-shortages          what a broker has run out of, in words
+health_problems    what is wrong with a cluster, in words
+resource_shortages what a broker has run out of, in words
 held_back          open transactions that block read_committed consumers
 held_back_texts    describes those transactions in words
 metrics            a snapshot as Prometheus metrics
@@ -22,7 +22,7 @@ outage_texts       describes an outage in one sentence
 partition_history  why a partition is as it is, from the journal of events
 rebalances         why a group has rebalanced, from the same journal
 redeliveries       which records of share groups came back or were archived, from the same journal
-share_groups       the records that share groups have in flight, and who holds them
+in_flight_records  the records that share groups have in flight, and who holds them
 leaderships        when brokers began to lead a partition, and with which log
 process_history    the last events of each process
 fault_history      the faults in a journal, as causes of what followed

@@ -24,13 +24,13 @@ from kcluster.core.metadata.image import (
 )
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import UsageError
+from kcluster.observe.health_problems import PartitionProblemCounts, describe_problems
 from kcluster.observe.held_back import (
     TransactionsByProducer,
     find_blocking_transaction,
     last_stable_offset,
 )
-from kcluster.observe.problems import PartitionProblemCounts, describe_problems
-from kcluster.observe.shortages import shortage_texts
+from kcluster.observe.resource_shortages import shortage_texts
 from kcluster.observe.snapshot import (
     MIN_ISR,
     SCHEMA,

@@ -5,9 +5,9 @@ nothing of kcluster until a test uses one of the fixtures. The files:
 
     clusters        starts clusters, shares one between tests, and ends them
     existing_kafka  ExistingKafka: a Kafka that the tests did not start, with `--kcluster-bootstrap`
-    authentication  what clients of other libraries need to authenticate there
+    client_config   what clients of other libraries need to authenticate there
     shared_cluster  SharedCluster: resets a cluster, and warns of clients that a test has not closed
-    report          adds the state of the cluster to the report of a failed test
+    failure_report  adds the state of the cluster to the report of a failed test
 """
 
 from __future__ import annotations

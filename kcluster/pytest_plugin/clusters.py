@@ -32,7 +32,7 @@ from kcluster.config.startup_settings import validate_settings
 from kcluster.config.values import stringify_configs
 from kcluster.errors import AuthenticationFailed, KclusterError, UsageError
 from kcluster.pytest_plugin.existing_kafka import ExistingKafka, lock_shared_cluster, skip_test
-from kcluster.pytest_plugin.report import FailureReports
+from kcluster.pytest_plugin.failure_report import FailureReports
 from kcluster.pytest_plugin.shared_cluster import SharedCluster
 from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster

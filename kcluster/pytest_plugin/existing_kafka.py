@@ -32,7 +32,7 @@ from kcluster.cluster.reset import topic_exists_error
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
-from kcluster.pytest_plugin.authentication import external_client_settings, infer_cluster_security
+from kcluster.pytest_plugin.client_config import external_client_settings, infer_cluster_security
 from kcluster.supervisor_client.client_settings import ClientSettings
 
 BREAKS: Final = "the test breaks or inspects brokers"

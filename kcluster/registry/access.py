@@ -35,13 +35,13 @@ from kcluster.client_core.security_operations import describe_acls_at
 from kcluster.config.principal_rules import parse_rules, user_of_subject
 from kcluster.config.settings import Settings
 from kcluster.core.metadata.acls import Acls, AclSubject, Authorizer
-from kcluster.core.sasl.tokens import user_of_token
+from kcluster.core.sasl.json_web_tokens import user_of_token
 from kcluster.errors import KclusterError, UsageError
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.topic import TOPIC
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, security_dir
-from kcluster.supervisor_client.listeners import connectable_host
+from kcluster.supervisor_client.listener_options import connectable_host
 from kcluster.supervisor_client.passwords import registry_token_file
 from kcluster.wire.acl import AclFilter, Operation, Pattern, Resource
 from kcluster.wire.bus.control import ProcessInfo

@@ -180,7 +180,7 @@ def register_schema(
         number = number if given.version == NOT_GIVEN else given.version
         added = _version_to_import(subjects, new, number)
     else:
-        _ensure_valid_next_version(subjects, new, live, number)
+        _ensure_compatible_and_valid(subjects, new, live, number)
         added = replace(new.given, version=number, schema=new.text)
         if not new.is_normalized:
             subjects.parsed.cache_schema(added, new.schema)
@@ -215,7 +215,7 @@ def _find_in_any_subject(subjects: Subjects, new: CandidateSchema) -> SchemaVers
     return None
 
 
-def _ensure_valid_next_version(
+def _ensure_compatible_and_valid(
     subjects: Subjects, new: CandidateSchema, live: list[SchemaVersion], number: int
 ) -> None:
     given = new.given

@@ -90,7 +90,7 @@ class DecodedValue:
         try:
             return _JSON.encode(self.value)
         except UnicodeEncodeError:  # half of a surrogate pair, which JSON can only escape
-            return json_text.write(self.value).encode()
+            return json_text.serialize(self.value).encode()
 
     def encode_replacement(self, value: object) -> bytes:
         """Encode `value` as a replacement for this key or value, with the same schema and message

@@ -10,7 +10,7 @@ The simulated cluster
     compactors                  the compactor processes
 
 What happens in it
-    options                     draws the cluster, its load and its faults from the seed
+    random_options              draws the cluster, its load and its faults from the seed
     clients/                    producers, consumers, members of groups, and an administrator
     admin_changes               changes of topics, settings, partitions and quotas
     faults, disk_faults, leader_faults

@@ -210,7 +210,7 @@ class SimCluster:
             process.restart,
             self.settings,
             len(self.broker_ids),
-            _endpoint(id, incarnation),
+            _bus_endpoint(id, incarnation),
             id in self.silent,
         )
         process.begin_incarnation(incarnation, world, self.make[id](arguments))
@@ -324,7 +324,7 @@ class SimCluster:
             bus.ProcessState(
                 process.id,
                 process.incarnation,
-                _endpoint(process.id, process.incarnation),
+                _bus_endpoint(process.id, process.incarnation),
                 1000 + process.incarnation,
                 process.state,
                 process.id in self.silent,
@@ -518,7 +518,7 @@ def seeded_random(seed: int | str, name: str) -> Random:
     return Random(f"{seed}/{name}")
 
 
-def _endpoint(id: int, incarnation: int) -> str:
+def _bus_endpoint(id: int, incarnation: int) -> str:
     return f"sim://{id}/{incarnation}"
 
 

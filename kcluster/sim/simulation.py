@@ -28,7 +28,7 @@ from kcluster.basics.model import (
 )
 from kcluster.check.anomalies import Anomalies, find_anomalies
 from kcluster.check.history import ClientHistory
-from kcluster.sim import options as drawing
+from kcluster.sim import random_options as drawing
 from kcluster.sim.admin_changes import BRIEF, CHURN, REPLICAS, WIDE, AdminChanges
 from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.checks.exactly_once import check_processed_once
@@ -52,7 +52,7 @@ from kcluster.sim.clients.transactions import (
 from kcluster.sim.clients.writer import SimTopicWriter
 from kcluster.sim.cluster import SimCluster, StateMachineArguments, seeded_random
 from kcluster.sim.faults import SimFaultInjector
-from kcluster.sim.options import SimOptions
+from kcluster.sim.random_options import SimOptions
 from kcluster.sim.scheduler import MS
 from kcluster.sim.state_machines import RACKS, SELECTOR, make_broker, make_controller
 

@@ -5,7 +5,7 @@ saved_clusters     names for Kafka clusters that kcluster does not run
 control            commands for the supervisor, and requests to the server processes
 process_commands   kill, pause, start and stop, as users know them
 cleanup            has the brokers delete old segments and compact logs at once
-listeners          parses the addresses on which brokers accept Kafka clients
+listener_options   parses the addresses on which brokers accept Kafka clients
 sasl_mechanisms    parses the mechanisms with which Kafka clients authenticate
 emulated_release   checks the release of Apache Kafka that a cluster is to be like
 option_names       names the start options in errors, for `up`, `run` and `Cluster`

@@ -22,7 +22,7 @@ import msgspec
 from kcluster.basics.model import COORDINATOR, format_address
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import InvalidInput, NotRunning, UsageError
-from kcluster.supervisor_client.listeners import ExtraListener, connectable_host
+from kcluster.supervisor_client.listener_options import ExtraListener, connectable_host
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:

@@ -37,11 +37,11 @@ def start_action(action: ClusterAction, on_finished: Callable[[str, str], object
     """Run the action in a thread, and then call `on_finished` with the error message and the
     action's result. Each is "" if there was no error, or if the result is not a string."""
 
-    def on_success(result: object) -> None:
+    def on_action_done(result: object) -> None:
         on_finished("", result if isinstance(result, str) else "")
 
     run_in_thread(
-        action.carry_out, on_success, lambda problem: on_finished(problem, ""), lambda do: do()
+        action.carry_out, on_action_done, lambda problem: on_finished(problem, ""), lambda do: do()
     )
 
 

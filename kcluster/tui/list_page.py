@@ -59,7 +59,7 @@ class ListPage(Page, Generic[R]):
 
     # --- rows -----------------------------------------------------------------------------
 
-    def matching_rows(self) -> list[R]:
+    def filtered_rows(self) -> list[R]:
         """Return the rows that contain all words of the filter."""
         words = self.filter.lower().split()
         if not words:
@@ -70,12 +70,12 @@ class ListPage(Page, Generic[R]):
 
     def selected_row(self) -> R | None:
         """Return the row under the cursor, or None if the list is empty."""
-        rows = self.matching_rows()
+        rows = self.filtered_rows()
         return rows[self._cursor_index(rows)] if rows else None
 
     def visible_rows(self) -> list[R]:
         """The rows that were drawn last, beginning with the one under the cursor."""
-        rows = self.matching_rows()
+        rows = self.filtered_rows()
         at = self._cursor_index(rows)
         return rows[at : self._first + self.room] + rows[self._first : at]
 
@@ -87,7 +87,7 @@ class ListPage(Page, Generic[R]):
     # --- keys -----------------------------------------------------------------------------
 
     def move(self, by: int) -> None:
-        rows = self.matching_rows()
+        rows = self.filtered_rows()
         if rows:
             at = max(0, min(len(rows) - 1, self._cursor_index(rows) + by))
             self.cursor = self.key_of(rows[at])
@@ -95,7 +95,7 @@ class ListPage(Page, Generic[R]):
 
     def click(self, x: int, y: int) -> None:
         """Select the clicked row, or open it if it is selected already."""
-        rows, at = self.matching_rows(), self._first + y - self._top
+        rows, at = self.filtered_rows(), self._first + y - self._top
         if not self._top <= y < self._top + self.room or at >= len(rows):
             return
         if at == self._cursor_index(rows):
@@ -123,7 +123,7 @@ class ListPage(Page, Generic[R]):
         lines: list[Line] = [] if head is None else [((("  "), ""), *head)]
         self._top = 1 + len(lines)
         self.room = max(1, height - 2 - len(lines))
-        rows = self.matching_rows()
+        rows = self.filtered_rows()
         at = self._cursor_index(rows) if rows else 0
         self._first = max(0, min(self._first, at, len(rows) - self.room))
         self._first = max(self._first, at - self.room + 1)

@@ -13,6 +13,7 @@ faulty_disk              a disk that can fail: with disk_faults for users, and f
                          which failpoints_file passes to a process
 platform, process_table  what only Linux offers for this process and its files, and for other
                          processes, each with a fallback for other systems
-descriptors, shortages   file descriptors, and resources that are nearly used up
+descriptors, resource_shortages
+                         file descriptors, and resources that are nearly used up
 host_header              checks the header `Host` of HTTP requests
 """

@@ -322,7 +322,7 @@ class Bus:
                     _send(socket, part, flags)
                     continue
                 # ZeroMQ keeps a reference to our memory, so that an arena is not used again before
-                # the last socket has sent the frame (see `arenas.py`).
+                # the last socket has sent the frame (see `receive_arenas.py`).
                 frame = shared.get(id(part))
                 if frame is None:
                     frame = shared[id(part)] = zmq.Frame(part, copy=False)

@@ -5,9 +5,9 @@ import itertools
 import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
+from kcluster.check.committed_records import TrackedPartition
 from kcluster.check.deletions import DeletionChecker
 from kcluster.check.observations import InvariantViolated, ObservedBatch
-from kcluster.check.partition import TrackedPartition
 from kcluster.check.share_deliveries import DeliveryChecker, MemberShareSessions
 from kcluster.check.share_states import ShareGroupSettings, SharePartitionChecker
 from kcluster.wire.bus.share_commands import ShareKey

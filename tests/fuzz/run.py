@@ -54,7 +54,7 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
             "try: make fuzz, or pip install atheris, which has wheels for Linux only"
         )
     with atheris.instrument_imports(include=["kcluster"], enable_loader_override=False):
-        from kcluster.wire.codec.source import FunctionSource
+        from kcluster.wire.codec.source_builder import FunctionSource
 
         plain = FunctionSource.compile_function
 

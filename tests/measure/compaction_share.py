@@ -25,7 +25,7 @@ from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.core.coordinators.groups.records import offset_record
-from kcluster.core.log.compaction import job as files
+from kcluster.core.log.compaction import job_files as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.turn import Append, Sync, SyncCompleted, Turn
@@ -80,7 +80,7 @@ def write_job(root: str, records: int) -> None:
             found = None
         carry_out(disk, log, turn)
     assert found.is_due
-    job = files.encode(found.make_job(1, WALL_MS, MAP_BYTES))
+    job = files.encode_job_or_result(found.make_job(1, WALL_MS, MAP_BYTES))
     Path(root, files.JOB_FILE).write_bytes(job)
     disk.close()
 

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.client import ClientSecurity
 from kcluster.errors import UsageError
-from kcluster.pytest_plugin.authentication import external_client_settings
+from kcluster.pytest_plugin.client_config import external_client_settings
 from kcluster.pytest_plugin.existing_kafka import ExistingKafka
 
 PEM = "-----BEGIN CERTIFICATE-----\n"

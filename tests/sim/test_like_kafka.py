@@ -2,14 +2,14 @@
 
 import pytest
 
-from kcluster.sim import options
+from kcluster.sim import random_options
 from kcluster.sim.simulation import Simulation
 from tests.support.seeds import quick_first
 
 
 @pytest.mark.parametrize("seed", quick_first([3, 5, 7, 9, 14, 27], 1))
 def test_a_cluster_like_kafka_survives_the_faults_of_a_seed(seed, monkeypatch):
-    monkeypatch.setitem(options.SETTINGS, "like.kafka", "4.4")
+    monkeypatch.setitem(random_options.SETTINGS, "like.kafka", "4.4")
     result = Simulation(seed, fault_ms=4000, groups=1, transactions=2).run()
     assert not result.anomalies, result
     # Some seeds have segments of a few hundred bytes, which users cannot set.

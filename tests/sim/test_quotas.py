@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.sim.options import QUOTAS, draw_options
+from kcluster.sim.random_options import QUOTAS, draw_options
 from kcluster.sim.simulation import Simulation
 
 THROTTLING_SEED = 38

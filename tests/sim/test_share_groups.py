@@ -2,7 +2,7 @@
 
 import pytest
 
-from kcluster.sim.options import draw_options
+from kcluster.sim.random_options import draw_options
 from kcluster.sim.simulation import Simulation
 from kcluster.sim.trial import SimTrial, run
 from tests.support.seeds import quick_first

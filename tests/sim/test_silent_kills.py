@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.check.history import ClientHistory
 from kcluster.core import traces as t
-from kcluster.sim import options
+from kcluster.sim import random_options
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.sim_client import SimClient
 from kcluster.sim.cluster import SimCluster
@@ -90,7 +90,9 @@ def test_a_controller_that_restarts_meanwhile_waits_for_a_full_session(is_starte
 
 
 def test_a_seed_with_silent_kills_restarts_brokers_before_their_sessions_end() -> None:
-    seed = next(seed for seed in range(1, 100) if options.draw_options(seed).silent_share == 1)
+    seed = next(
+        seed for seed in range(1, 100) if random_options.draw_options(seed).silent_share == 1
+    )
     result = Simulation(
         seed, fault_ms=4_000, kinds=("kill",), groups=0, transactions=0, share_groups=0
     ).run()

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.listeners import split_hosts
+from kcluster.supervisor_client.listener_options import split_hosts
 from kcluster.supervisor_client.option_names import (
     check_start_configs,
     option_name,

@@ -18,7 +18,7 @@ from kcluster.tools.trials.plan import Line, TrialPlan
 from kcluster.tools.trials.recovery import RawTrialResult
 from kcluster.tools.trials.reference_runs import ReferenceRun
 from kcluster.tools.trials.report import Step
-from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.result_comparison import ResultRecord
 from kcluster.tools.trials.run import SharedSetup
 
 COUNT = 20

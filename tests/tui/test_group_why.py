@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.results import GroupMember, Subtopology, Tasks
 from kcluster.observe.held_back import HeldBack
+from kcluster.tui.groups.lag_reasons import explain_idle_members, explain_lag
 from kcluster.tui.groups.watch import GroupWatch
-from kcluster.tui.groups.why import explain_idle_members, explain_lag
 from tests.support.tui.group_examples import Reading, group, member, partitions, watched
 
 ORDERS = partitions("orders", 4)

@@ -15,8 +15,8 @@ from kcluster.observe.watch import ClusterUpdate
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput
 from kcluster.tools.learn.course import LessonCourse
-from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.learn.lesson import ValidatedLesson
+from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.learn.progress import CourseProgress
 from kcluster.tui.app import Top
 from kcluster.tui.lesson_text import end_lines, quiz_question_lines, step_lines

@@ -5,7 +5,7 @@ import pytest
 
 from kcluster.observe.leaderships import Leadership
 from kcluster.observe.partition_history import PartitionChange, PartitionHistory
-from kcluster.tui.partitions.why import CHANGES_MAX, history_lines, leader_text
+from kcluster.tui.partitions.leader_reasons import CHANGES_MAX, history_lines, leader_text
 from kcluster.tui.widgets.lines import plain_text, width_of
 from tests.support.tui import logs
 from tests.support.tui.examples import NOON_MS

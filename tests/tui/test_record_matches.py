@@ -7,9 +7,9 @@ import random
 import msgspec
 import pytest
 
-from kcluster.tui.records import matches as record_matches
-from kcluster.tui.records.matches import RecordMatches
+from kcluster.tui.records import search_matches as record_matches
 from kcluster.tui.records.reading import ABORTED, OPEN, read_ranges
+from kcluster.tui.records.search_matches import RecordMatches
 from kcluster.tui.records.window import log_extents
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.search import RecordSearch

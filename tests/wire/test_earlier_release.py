@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import pytest
 
-from kcluster.core.log.compaction.job import CompactionJob, CompactionResult
+from kcluster.core.log.compaction.job_files import CompactionJob, CompactionResult
 from kcluster.core.metadata.records import Record
 from kcluster.core.traces import AnyTrace
 from kcluster.observe.files.verify import VerifyReport

@@ -38,7 +38,7 @@ from kcluster.wire.bus.servers import (
 )
 from kcluster.world import bus as bus_module
 from kcluster.world.bus import Bus
-from kcluster.world.tcp.arenas import has_no_views
+from kcluster.world.tcp.receive_arenas import has_no_views
 
 PATIENCE_S = 20
 

@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.core.turn import Append, ConnectionClosed, FileSpan, Request, Turn
 from kcluster.world.process_table import rss_bytes
-from kcluster.world.tcp import arenas, connection, kafka_server
+from kcluster.world.tcp import connection, kafka_server, receive_arenas
 from tests.support.world.frames import METADATA, PRODUCE, echo, frame, large_frames
 
 __all__ = ["large_frames"]
@@ -618,7 +618,7 @@ def test_a_frame_with_a_reference_is_not_overwritten(harness: Any) -> None:
         harness.read(client, 1)
     assert [bytes(view[2:]) for view in held] == [bytes([n]) * 100_000 for n in range(100)]
     held.clear()
-    assert len(server.pool) <= arenas.POOLED_BUFFERS
+    assert len(server.pool) <= receive_arenas.POOLED_BUFFERS
 
 
 def test_an_arena_is_filled_from_its_start_when_its_frames_have_no_references(harness: Any) -> None:

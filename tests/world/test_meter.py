@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.wire.bus.monitoring import REQUEST_BOUNDS_MS, RequestTimes
-from kcluster.world.tcp.meter import RequestMeter
+from kcluster.world.tcp.request_timing import RequestMeter
 
 
 def test_times_are_counted_within_their_bounds() -> None:

@@ -159,12 +159,12 @@ def pause_broker(
 
 
 def _followers_of(cluster: str, text: str) -> list[int]:
-    from kcluster.cluster import roles
+    from kcluster.cluster import process_lookup
     from kcluster.cluster.process_connections import ProcessConnections
 
     tp = parse_partition(text, "kcluster pause-broker --followers-of orders-0")
     with ProcessConnections.for_cluster(cluster) as connections:
-        return roles.followers_of(
+        return process_lookup.followers_of(
             tp, connections.metadata_image(), connections.ids_in_state("running")
         )
 

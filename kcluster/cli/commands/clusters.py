@@ -23,8 +23,8 @@ from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import NotRunning, UsageError
-from kcluster.processes.datadir.directories import suggest_unused_name
-from kcluster.processes.datadir.links import remove_link
+from kcluster.processes.datadir.cluster_symlinks import remove_link
+from kcluster.processes.datadir.directory_choice import suggest_unused_name
 from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.supervisor_client.find import (
     cluster_directory,

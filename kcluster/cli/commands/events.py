@@ -140,7 +140,7 @@ def _print_failed_test_report(name: str) -> None:
 
     from kcluster.cluster import Cluster
     from kcluster.cluster.failure_report import report_lines
-    from kcluster.cluster.project.origin import ClusterOrigin
+    from kcluster.cluster.project.start_options import ClusterOrigin
     from kcluster.supervisor_client.find import running_cluster
 
     is_ephemeral = running_cluster(name).is_ephemeral

@@ -46,9 +46,9 @@ def learn(
     kcluster learn --text
     """
     from kcluster.cli.commands.top import run_tui, why_no_tui
-    from kcluster.tools.learn import files, progress
+    from kcluster.tools.learn import lesson_files, progress
 
-    course = files.read_lessons(lessons or files.builtin_lessons_dir())
+    course = lesson_files.read_lessons(lessons or lesson_files.builtin_lessons_dir())
     if is_list:
         done = progress.load_progress(progress.progress_path()).done
         rows = []

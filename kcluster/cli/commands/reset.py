@@ -20,7 +20,7 @@ from kcluster.cli.framework.parameters import TYPED, option, value_source
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import traits
 from kcluster.cluster.project.initial_content import cluster_named_in
-from kcluster.cluster.project.origin import ClusterOrigin
+from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.reset import consumers_warning
 from kcluster.supervisor_client.find import cluster_directory, running_cluster
 

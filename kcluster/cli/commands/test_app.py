@@ -247,7 +247,7 @@ def _print_report(report: Report, output_format: VerdictFormat) -> None:
         case _:
             is_wide = output_format is VerdictFormat.WIDE
             lines = list(report_formats.report_lines(report, is_wide=is_wide))
-            conclusion = report_formats.conclusion(report)
+            conclusion = report_formats.verdict_sentence(report)
             for line in [conclusion, *lines] if report.problem else [*lines, conclusion]:
                 output.print_line(line)
 

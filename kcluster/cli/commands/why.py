@@ -176,7 +176,10 @@ def _explain_share_in_flight(
     """Print which records block a share group at present. A `group` of None means all groups, and
     an empty `partitions` means all partitions."""
     from kcluster.cli.reports.share_group import request_in_flight_records
-    from kcluster.observe.share_groups import describe_lock_limit_reached, describe_most_redelivered
+    from kcluster.observe.in_flight_records import (
+        describe_lock_limit_reached,
+        describe_most_redelivered,
+    )
 
     try:
         groups = request_in_flight_records(cluster, group)

@@ -38,15 +38,17 @@ def print_candidates(words: list[str]) -> int:
         words[-2:] = [words[-2] + words[-1]]
         prefix_length = words[-1].rindex(":") + 1
     with contextlib.suppress(Exception):
-        for word, description in dict(_candidates(resolve_aliases(words[:-1]), words[-1])).items():
+        for word, description in dict(
+            _complete_word(resolve_aliases(words[:-1]), words[-1])
+        ).items():
             sys.stdout.write(word[prefix_length:] + (f"\t{description}\n" if description else "\n"))
     return 0
 
 
-def _candidates(before: Sequence[str], current: str) -> Candidates:
+def _complete_word(before: Sequence[str], current: str) -> Candidates:
     name, _, value = current.partition("=")
     if current.startswith("--") and "=" in current:
-        for word, description in _candidates([*before, name], value):
+        for word, description in _complete_word([*before, name], value):
             yield f"{name}={word}", description
         return
     command = next((word for word in before if not word.startswith("-")), "")
@@ -105,7 +107,7 @@ def _value_candidates(
 ) -> Candidates:
     from kcluster.cli.framework import parameters
 
-    if choices := parameters.choices(param):
+    if choices := parameters.enum_choices(param):
         yield from ((choice, "") for choice in choices)
         return
     metavar = (param.metavar or "").strip("[].")

@@ -134,7 +134,7 @@ def value_source(context: Any, name: str) -> str:
     return str(getattr(context.get_parameter_source(name), "name", "DEFAULT"))
 
 
-def choices(param: Any) -> list[str]:
+def enum_choices(param: Any) -> list[str]:
     """Return the strings that an enum parameter accepts, or an empty list for any other
     parameter."""
     kind = parser_of(param).declaration.kind
@@ -252,14 +252,14 @@ def _help_option(make_option: Callable[[Any], Any], context: Any) -> Any:
 def _set_help_format(param: Any) -> None:
     """Make `--help` show a parameter in the same way with all releases of Typer."""
     if param.param_type_name == "option":
-        if param.metavar is None and (known := choices(param)):
+        if param.metavar is None and (known := enum_choices(param)):
             param.metavar = f"<{'|'.join(known)}>"
         return
     name = usage = param.metavar or param.name
     if not usage.startswith("["):
         usage = f"{{{usage}}}" if param.required else f"[{usage}]"
     if param.metavar is None:
-        known = choices(param)
+        known = enum_choices(param)
         ending = (f":<{'|'.join(known)}>" if known else "") + "..." * (param.nargs != 1)
         name, usage = name + ending, usage + ending
 

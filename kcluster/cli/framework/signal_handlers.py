@@ -36,13 +36,13 @@ def handle_signals(
     """In the block, `handler` receives these signals. After it, the previous handlers do."""
     terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
 
-    def on_signal(number: int, frame: FrameType | None) -> None:
+    def detach_dead_terminals_and_handle(number: int, frame: FrameType | None) -> None:
         if number in ENDING_SIGNALS and terminals:
             _detach_dead_terminals(terminals.copy())
             terminals.clear()
         handler(number, frame)
 
-    before = {number: signal.signal(number, on_signal) for number in numbers}
+    before = {number: signal.signal(number, detach_dead_terminals_and_handle) for number in numbers}
     try:
         yield
     finally:
@@ -62,13 +62,13 @@ def catch_interrupts() -> Iterator[InterruptEvent]:
     work. A second signal raises KeyboardInterrupt."""
     interrupted = InterruptEvent()
 
-    def on_signal(number: int, _: object) -> None:
+    def set_interrupted_or_raise(number: int, _: object) -> None:
         if interrupted.is_set():
             raise KeyboardInterrupt
         interrupted.signal_number = number
         interrupted.set()
 
-    with handle_signals((signal.SIGINT, signal.SIGTERM), on_signal):
+    with handle_signals((signal.SIGINT, signal.SIGTERM), set_interrupted_or_raise):
         yield interrupted
 
 

@@ -201,10 +201,10 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         yield CommandCandidate(target.split(), rest, tail)
         if count == 1 and not commands.traits(target.split()).deletes:  # `describe orders`
             for kind in ("topic", "group"):
-                verb = _matching_subcommand(typed[0], commands.root.commands[kind])
+                verb = _subcommand_for_synonym(typed[0], commands.root.commands[kind])
                 yield CommandCandidate([kind, verb], rest, tail)
         return
-    word = _matching_subcommand(below[0].lower(), command) if below else ""
+    word = _subcommand_for_synonym(below[0].lower(), command) if below else ""
     if similar := _closest_name(word, command.commands):
         # `group delete-offsets billing` is similar to `group delete billing`, but asks for less.
         is_unsafe = similar != word and commands.traits([*group, similar]).deletes
@@ -226,7 +226,7 @@ def _reorder_verb_and_noun(typed: Words) -> Words:
     return typed
 
 
-def _matching_subcommand(word: str, group: Any) -> str:
+def _subcommand_for_synonym(word: str, group: Any) -> str:
     """Return the command of a group that means the same as `word`, or else the word itself."""
     same = next((verbs for verbs in VERBS if word in verbs), set())
     return next((name for name in group.commands if name in same), word)

@@ -56,7 +56,7 @@ def show_log_recovery(control: ControlClient) -> Iterator[RecoveryProgressLine]:
     """Within the context, show the recovery progress that the supervisor reports."""
     line = RecoveryProgressLine()
 
-    def on_progress(working: Working) -> None:
+    def show_progress(working: Working) -> None:
         for recovery in working.recoveries:
             line.show_recovery(recovery.id, recovery.done_bytes, recovery.total_bytes)
         for id, left_ms in working.sessions_left_ms.items():
@@ -64,7 +64,7 @@ def show_log_recovery(control: ControlClient) -> Iterator[RecoveryProgressLine]:
             activity = f"waits for up to {left}, until the session of its last process has ended"
             line.show_activity(id, activity)
 
-    control.on_working = on_progress
+    control.on_working = show_progress
     try:
         yield line
     finally:

@@ -17,9 +17,9 @@ from kcluster.config.dead_letters import ENABLED, why_topic_is_refused
 from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.group_event_texts import MAYBE_MORE, describe_dead_letters, format_range
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.observe import share_groups
+from kcluster.observe import in_flight_records
+from kcluster.observe.in_flight_records import InFlight
 from kcluster.observe.local_time import format_local_time
-from kcluster.observe.share_groups import InFlight
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import cluster_directory, connect
 
@@ -37,7 +37,7 @@ RANGES_SHOWN: Final = 10
 def request_in_flight_records(cluster: str, group: str | None = None) -> dict[str, InFlight]:
     """Return the records in flight in a running local cluster, by the name of the share group."""
     with connect(cluster) as control, BusClient() as servers:
-        return share_groups.request_in_flight_records(control, servers, group)
+        return in_flight_records.request_in_flight_records(control, servers, group)
 
 
 def read_dead_letter_events(cluster: str, group: str, states: InFlight) -> list[DeadLetterEvent]:
@@ -104,7 +104,7 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
         names = [member_name(member.member, member.client_id, None) for member in members]
         rows.append([
             *tp, partition.committed, partition.log_end, partition.lag,
-            None if state is None else share_groups.count_offsets(state.ranges),
+            None if state is None else in_flight_records.count_offsets(state.ranges),
             join_truncated(names, len(names) if is_wide else 1) or None,
         ])  # fmt: skip
     columns = ["TOPIC", "PARTITION", "START", "LOG END", "LAG", "IN FLIGHT", "MEMBERS"]
@@ -118,14 +118,14 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
 def _print_in_flight_ranges(states: InFlight, *, is_wide: bool) -> None:
     rows, left_out = [], 0
     for tp, state in states.items():
-        ranges = state.ranges if is_wide else share_groups.unfinished_ranges(state)
+        ranges = state.ranges if is_wide else in_flight_records.unfinished_ranges(state)
         shown = ranges if is_wide else ranges[:RANGES_SHOWN]
         left_out += len(ranges) - len(shown)
         rows += [
             [str(tp), format_range(span.first_offset, span.last_offset), span.state,
              f"{span.delivery_count} of {state.delivery_limit}",
-             share_groups.lock_holder(span) or None,
-             duration_text(span.lock_left_ms) if span.state == share_groups.ACQUIRED else None]
+             in_flight_records.lock_holder(span) or None,
+             duration_text(span.lock_left_ms) if span.state == in_flight_records.ACQUIRED else None]
             for span in shown
         ]  # fmt: skip
     if rows:
@@ -134,5 +134,5 @@ def _print_in_flight_ranges(states: InFlight, *, is_wide: bool) -> None:
         output.table(columns, rows, numbers=["DELIVERIES", "LOCK LEFT"])
     if left_out:
         output.note(f"and {pluralize(left_out, 'more range')}; -o wide shows all")
-    if text := share_groups.describe_lock_limit_reached(states.values()):
+    if text := in_flight_records.describe_lock_limit_reached(states.values()):
         output.note(text)

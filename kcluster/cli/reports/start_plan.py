@@ -6,7 +6,7 @@ import msgspec
 
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
-from kcluster.cluster.clients import ClientMethods
+from kcluster.cluster.client_methods import ClientMethods
 from kcluster.cluster.project.plan import ProjectPlan
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.cluster.starting import check_same_options

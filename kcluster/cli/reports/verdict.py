@@ -162,4 +162,6 @@ def print_text_report(report: LoadReport) -> None:
         (output.print_line if has_program and number == len(report.notes) else output.note)(note)
     whole = [replica for replica in report.replicas if not replica.problem]
     replicas = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
-    output.print_line(f"{replicas} read to their high watermark; {wording.conclusion(report)}")
+    output.print_line(
+        f"{replicas} read to their high watermark; {wording.verdict_sentence(report)}"
+    )

@@ -19,7 +19,7 @@ from kcluster.basics import clock
 from kcluster.basics.model import format_duration, process_id_for_json
 from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, kill_leader_ahead_of_isr
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.cluster.roles import PartitionName, leader_of
+from kcluster.cluster.process_lookup import PartitionName, leader_of
 from kcluster.errors import InvalidInput, TimedOut, UsageError, check_choice
 from kcluster.observe.failover import FailoverRunner
 from kcluster.observe.failover_timeline import STAGES, FailoverStep, Timeline

@@ -19,7 +19,7 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition, join_with_and, pluralize
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.cluster.roles import PartitionName, find_partition, leader_of
+from kcluster.cluster.process_lookup import PartitionName, find_partition, leader_of
 from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
 from kcluster.errors import Unhealthy
 from kcluster.observe.event_traces import trace_of

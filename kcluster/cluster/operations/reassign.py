@@ -8,7 +8,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.cluster.operations import reassignment_plan
 from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.reassignment_plan import Assignments, Move
-from kcluster.cluster.roles import PartitionName
+from kcluster.cluster.process_lookup import PartitionName
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, NotFound
 

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 import msgspec
 
 from kcluster.basics.model import TopicPartition, pluralize
-from kcluster.cluster.roles import partition_states
+from kcluster.cluster.process_lookup import partition_states
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
 

@@ -16,7 +16,7 @@ from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR, bus_address_of_id, format_duration
 from kcluster.cluster.operations.reassign import check_brokers
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.cluster.roles import partition_states
+from kcluster.cluster.process_lookup import partition_states
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import Unhealthy
 from kcluster.supervisor_client.control import ControlClient

@@ -8,5 +8,5 @@ plan             finds the changes that a cluster needs for them, and carries th
 schemas          parses and registers the schemas of a file
 seed_records     checks and writes the records of a file
 export           writes the tables for an existing cluster
-origin           stores what a cluster was started with, so that a reset can restore it
+start_options    stores what a cluster was started with, so that a reset can restore it
 """

@@ -17,16 +17,16 @@ from msgspec.structs import replace
 
 from kcluster.cluster.project import broker_configs
 from kcluster.cluster.project.file import Project
-from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.project.plan import OnNote, ProjectPlan
 from kcluster.cluster.project.seed_records import fingerprint
+from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.config.startup_settings import parse_settings
 from kcluster.errors import Unhealthy, UsageError
 from kcluster.observe.files.encodings import read_toml
 from kcluster.supervisor_client.find import ClusterFile
 
 if TYPE_CHECKING:
-    from kcluster.cluster.clients import ClientMethods
+    from kcluster.cluster.client_methods import ClientMethods
 
 
 class InitialContent(msgspec.Struct):

@@ -29,7 +29,7 @@ from kcluster.supervisor_client.find import ClusterFile
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
-    from kcluster.cluster.clients import ClientMethods
+    from kcluster.cluster.client_methods import ClientMethods
     from kcluster.registry.client import RegistryClient
     from kcluster.registry.formats.schema import Schema
 

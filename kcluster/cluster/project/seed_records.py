@@ -14,7 +14,7 @@ from kcluster.errors import ApiError, UsageError
 from kcluster.observe.files.jsonl import InputRecord
 
 if TYPE_CHECKING:
-    from kcluster.cluster.clients import ClientMethods
+    from kcluster.cluster.client_methods import ClientMethods
     from kcluster.registry.client import RegistryClient
     from kcluster.registry.formats.schema import Schema
 

@@ -22,14 +22,14 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
     shares/                              gives records to the members of share groups
     groups, transactions, coordinator_topic
                                          coordinators that keep their state in a topic
-    forwarding, replica_lookup, addresses, combined_response, delayed_responses,
+    forwarding, replica_lookup, advertised_addresses, combined_response, delayed_responses,
     permitted_operations, producer_ids, refused_first_batches, topic_creation
                                          what several APIs need
     roles, replicas, checkpoints         the partitions that this broker leads or follows
     replication_quotas                   limits for replicas that are not in sync
     controller_channel                   registration, heartbeats and ISR changes
     inter_broker_client                  requests to other brokers
-    peers, liveness                      which other processes are running
+    peer_liveness, liveness_probes       which other processes are running
     connections, connection, quotas/     clients: their open requests and their quotas
     client_usage                         how each client produces and fetches
     pending_work                         what a turn has changed, until its end

@@ -27,7 +27,9 @@ from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.purgatory import Deadlines, DelayedCall
-from kcluster.core.sasl.exchange import (
+from kcluster.core.sasl.json_web_tokens import TokenRules
+from kcluster.core.sasl.jwt_keys import JsonWebKey
+from kcluster.core.sasl.mechanism_results import (
     AuthFailure,
     AuthSuccess,
     Challenge,
@@ -35,11 +37,9 @@ from kcluster.core.sasl.exchange import (
     SlowCredentialCheck,
     StepResult,
 )
-from kcluster.core.sasl.jwt_keys import JsonWebKey
 from kcluster.core.sasl.oauth import OauthExchange
 from kcluster.core.sasl.plain import PlainExchange
 from kcluster.core.sasl.scram import NONCE_BYTES, ScramExchange
-from kcluster.core.sasl.tokens import TokenRules
 from kcluster.core.turn import Timer
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.apis import API_VERSIONS, APIS, SASL_AUTHENTICATE, SASL_HANDSHAKE
@@ -279,7 +279,7 @@ class Authentication(msgspec.Struct, eq=False):
             response = SaslAuthenticateResponse(auth_bytes=token, session_lifetime_ms=lifetime_ms)
             call.respond(later, response)
 
-        def refuse(later: Turn, text: str) -> None:
+        def fail_authentication(later: Turn, text: str) -> None:
             again = "" if self._ends_ms is None else "re-"
             # It must not tell whether the user exists.
             text = text or (
@@ -289,7 +289,9 @@ class Authentication(msgspec.Struct, eq=False):
             error = ErrorCode.SASL_AUTHENTICATION_FAILED
             call.respond(later, SaslAuthenticateResponse(error_code=error, error_message=text))
 
-        self._handle_step_result(self._evaluate_token(token, turn), turn, send_token, refuse)
+        self._handle_step_result(
+            self._evaluate_token(token, turn), turn, send_token, fail_authentication
+        )
 
     def _handle_headerless_token(self, token: bytes, turn: Turn) -> None:
         asked = HeaderlessToken(self)

@@ -36,9 +36,9 @@ from kcluster.core.broker.first_fetch_events import FirstFetchReporter
 from kcluster.core.broker.forwarding import RequestForwarder
 from kcluster.core.broker.groups import GroupCoordinator
 from kcluster.core.broker.inter_broker_client import InterBrokerClient
-from kcluster.core.broker.liveness import BrokerLiveness
+from kcluster.core.broker.liveness_probes import BrokerLiveness
 from kcluster.core.broker.metadata_updates import MetadataUpdates
-from kcluster.core.broker.peers import PeerProcesses
+from kcluster.core.broker.peer_liveness import PeerProcesses
 from kcluster.core.broker.pending_work import PendingWork
 from kcluster.core.broker.periodic_tasks import PeriodicTasks
 from kcluster.core.broker.producer_ids import ProducerIds

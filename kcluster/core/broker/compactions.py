@@ -27,7 +27,7 @@ import msgspec
 
 from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.core import traces
-from kcluster.core.log.compaction import job as files
+from kcluster.core.log.compaction import job_files as files
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage, delete_cleaned_files
 from kcluster.core.turn import Delete, MessageReceived, Replace, Timer, Turn
@@ -187,7 +187,7 @@ class Compactions:
         # The compactor writes the outcome file. Delete the previous one, which this process may
         # still have open.
         turn.disk.append(Delete(files.OUTCOME_FILE))
-        turn.disk.append(Replace(files.JOB_FILE, files.encode(job)))
+        turn.disk.append(Replace(files.JOB_FILE, files.encode_job_or_result(job)))
         self._request_compactor(turn, self._number)
 
     def _request_compactor(self, turn: Turn, number: int) -> None:

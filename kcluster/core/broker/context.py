@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.groups import GroupCoordinator
     from kcluster.core.broker.inter_broker_client import InterBrokerClient
-    from kcluster.core.broker.liveness import BrokerLiveness
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.liveness_probes import BrokerLiveness
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
     from kcluster.core.broker.quotas.quotas import ClientQuotas

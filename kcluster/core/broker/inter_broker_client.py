@@ -27,7 +27,7 @@ from kcluster.wire.codec.frame import SIZE, parse_response_header, request_frame
 from kcluster.wire.codec.message import Message, decode
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.state import BrokerState
 
 RESPONSE_MS: Final = 3_000

@@ -138,7 +138,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         turn.set_aligned_timer(PROBE_INTERVAL_MS, event)
         self._outgoing.queue_empty_pushes(turn.now_ms)
         self._incoming.acknowledge_idle_streams(turn)
-        self._context.producer_ids.request_block_if_needed(turn)
+        self._context.producer_ids.retry_block_request(turn)
         self._context.transactions.ended.report_totals(turn)
         self._channel.report_offline_logs(turn, self._roles.is_leader_or_in_isr)
         if not self._is_flush_armed and any(

@@ -70,7 +70,7 @@ class ProducerIds:
             self._deadlines.add(turn, WAIT_MS, request)
             self._request_block(turn)
 
-    def request_block_if_needed(self, turn: Turn) -> None:
+    def retry_block_request(self, turn: Turn) -> None:
         if self._waiting:
             self._request_block(turn)
 

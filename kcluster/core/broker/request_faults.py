@@ -26,7 +26,7 @@ import msgspec
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.broker import replica_lookup
-from kcluster.core.broker.addresses import leader_endpoints
+from kcluster.core.broker.advertised_addresses import leader_endpoints
 from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
@@ -48,7 +48,7 @@ from kcluster.wire.messages import fetch, produce
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.fetch_sessions import FetchSession, FetchSessions
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Turn

@@ -25,8 +25,8 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.core import traces
 from kcluster.core.log import damage
+from kcluster.core.replication.follower_progress import NEVER
 from kcluster.core.replication.leader import LeaderState
-from kcluster.core.replication.progress import NEVER
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import MessageReceived, Timer, Turn
 from kcluster.errors import ErrorCode
@@ -34,7 +34,7 @@ from kcluster.wire.bus import servers as bus
 
 if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.replicas import LocalReplicas
     from kcluster.core.broker.state import BrokerState

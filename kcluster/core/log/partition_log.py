@@ -270,7 +270,7 @@ class PartitionLog(LogState):
 
     # --- functions of other files, as methods ---------------------------------------------
 
-    read = reading.read
+    read = reading.read_file_spans
     headers = reading.read_headers
     read_bytes = reading.read_bytes
     read_records = reading.read_records

@@ -33,7 +33,7 @@ class ReadResult(NamedTuple):
     """Exclusive end of the batches: the offset for the next read."""
 
 
-def read(
+def read_file_spans(
     log: LogState,
     offset: int,
     max_bytes: int,
@@ -65,8 +65,8 @@ def locate_batches(
     at_least_one: bool,
     skips_empty: bool = False,
 ) -> ReadResult:
-    """Find the file ranges of the batches from `offset` to `upto`. Unlike `read`, this does not
-    check `offset`, and the log stays online after an error."""
+    """Find the file ranges of the batches from `offset` to `upto`. Unlike `read_file_spans`, this
+    does not check `offset`, and the log stays online after an error."""
     chain = log.chain
     spans: list[FileSpan] = []
     total = 0
@@ -149,9 +149,9 @@ def read_headers(log: LogState, offset: int, upto: int) -> Iterator[Header]:
 
 
 def read_bytes(log: LogState, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:
-    """Read batches from `offset` on, within the limits of `read`, but at least one if there is one.
-    Returns (the bytes, the next offset)."""
-    result = read(log, offset, max_bytes, upto)
+    """Read batches from `offset` on, within the limits of `read_file_spans`, but at least one if
+    there is one. Returns (the bytes, the next offset)."""
+    result = read_file_spans(log, offset, max_bytes, upto)
     parts = [log.files.read(span.path, span.position, span.size) for span in result.spans]
     data = parts[0] if len(parts) == 1 else b"".join(parts)
     if len(data) != result.size:

@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 import msgspec
 
 from kcluster.core.purgatory import OffsetWaitQueue
-from kcluster.core.replication.progress import NEVER, FollowerProgress
+from kcluster.core.replication.follower_progress import NEVER, FollowerProgress
 from kcluster.core.turn import Buffer
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus.servers import IsrChange, IsrOutcome

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 if TYPE_CHECKING:
+    from kcluster.core.replication.follower_progress import FollowerProgress
     from kcluster.core.replication.leader import LeaderState
-    from kcluster.core.replication.progress import FollowerProgress
     from kcluster.core.replication.replica import Replica
 
 

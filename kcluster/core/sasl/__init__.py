@@ -3,8 +3,9 @@
     token of the client --> exchange.evaluate --> Challenge, AuthSuccess, AuthFailure
                                                   or SlowCredentialCheck
 
-exchange    these results
+mechanism_results
+            these results
 scram       SCRAM-SHA-256 and SCRAM-SHA-512
 plain       PLAIN
-oauth       OAUTHBEARER; `tokens` reads its tokens, and `jwt_keys` checks who has signed them
+oauth       OAUTHBEARER; `json_web_tokens` reads its tokens, and `jwt_keys` checks their signatures
 """

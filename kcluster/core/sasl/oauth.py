@@ -14,9 +14,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge
+from kcluster.core.sasl.json_web_tokens import TokenRules, validate_token
 from kcluster.core.sasl.jwt_keys import InvalidToken
-from kcluster.core.sasl.tokens import TokenRules, validate_token
+from kcluster.core.sasl.mechanism_results import AuthFailure, AuthSuccess, Challenge
 
 _FIRST: Final = re.compile(
     r"n,(?:a=(?P<authorized>(?:[\x01-+\--<>-\x7f]|=2C|=3D)+))?,\x01"

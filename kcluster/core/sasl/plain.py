@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.core.access_events import NAME_CHARACTERS
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess
+from kcluster.core.sasl.mechanism_results import AuthFailure, AuthSuccess
 from kcluster.core.sasl.scram import HASHES, derive_credential, fake_credential
 
 INVALID: Final = "Authentication failed: Invalid username or password"

@@ -24,7 +24,7 @@ from typing import Final
 
 from kcluster.core.access_events import NAME_CHARACTERS
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge, StepResult
+from kcluster.core.sasl.mechanism_results import AuthFailure, AuthSuccess, Challenge, StepResult
 
 ITERATIONS: Final = 4096
 """How often a new password is hashed, as by Kafka's tools."""

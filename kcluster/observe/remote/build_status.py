@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from kcluster.basics.model import format_address, printable, topic_id_text
-from kcluster.observe.problems import PartitionProblemCounts, partition_problems
+from kcluster.observe.health_problems import PartitionProblemCounts, partition_problems
 from kcluster.observe.remote import offsets
 from kcluster.observe.remote.state import ClusterState, PolledPartition
 from kcluster.observe.snapshot import (

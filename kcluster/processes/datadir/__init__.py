@@ -1,8 +1,8 @@
 """This package keeps the directory of a cluster, and the files in it that are not Kafka's logs.
 
 workdir                locks the directory, and reads and writes cluster.json: begin here
-directories            decides which directory a cluster uses
-links                  symbolic links from the name of a cluster to a directory elsewhere
+directory_choice       decides which directory a cluster uses
+cluster_symlinks       symbolic links from the name of a cluster to a directory elsewhere
 mounts                 tells whether the disk of a directory is mounted
 ephemeral              the directories of ephemeral clusters
 journal                the journal of events on disk

@@ -26,7 +26,7 @@ import msgspec
 
 from kcluster.basics import interpreter
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.listeners import WILDCARDS
+from kcluster.supervisor_client.listener_options import WILDCARDS
 
 if TYPE_CHECKING:
     from kcluster.supervisor_client.find import ClusterFile

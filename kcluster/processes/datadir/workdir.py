@@ -8,7 +8,7 @@
       snapshots/                     see `snapshot_files.py`
       security/                      certificates, keys and passwords; only its owner may read it
 
-`directories.py` decides which directory a cluster uses. `processes/network/` has its sockets.
+`directory_choice.py` decides which directory a cluster uses. `processes/network/` has its sockets.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.directories import (
+from kcluster.processes.datadir.cluster_symlinks import (
+    ClusterInUse,
+    create_cluster_link,
+    record_mounted_disk,
+    remove_link,
+)
+from kcluster.processes.datadir.directory_choice import (
     adjust_for_move_or_copy,
     check_directory_usable,
     choose_directory,
     refuse_other_clusters_dir,
 )
 from kcluster.processes.datadir.ephemeral import remove_left_over_data
-from kcluster.processes.datadir.links import (
-    ClusterInUse,
-    create_cluster_link,
-    record_mounted_disk,
-    remove_link,
-)
 from kcluster.processes.datadir.small_files import replace_file, write_secret
 from kcluster.processes.datadir.snapshot_files import (
     PASSWORDS,

@@ -1,7 +1,7 @@
 """Computes the sockets of a broker from the listeners of its cluster.
 
-`supervisor_client/listeners.py` parses and stores the options of the user. This module has what
-depends on the machine: its addresses, its bridges to containers, and whether ports are free.
+`supervisor_client/listener_options.py` parses and stores the options of the user. This module has
+what depends on the machine: its addresses, its bridges to containers, and whether ports are free.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from kcluster.core.turn import Listener
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.network.ports import port_problem
 from kcluster.supervisor_client.find import ClusterFile
-from kcluster.supervisor_client.listeners import (
+from kcluster.supervisor_client.listener_options import (
     WILDCARDS,
     ExtraListener,
-    parse_advertise,
+    parse_advertised_host,
     parse_listen,
     split_hosts,
 )
@@ -150,7 +150,7 @@ def normalize_listeners(up: Up) -> Up:
     return msgspec.structs.replace(
         up,
         host=None if up.host is None else ",".join(split_hosts(up.host)),
-        advertise=up.advertise and parse_advertise(up.advertise),
+        advertise=up.advertise and parse_advertised_host(up.advertise),
         listen=up.listen and [parse_listen(text).text for text in up.listen if text],
     )
 

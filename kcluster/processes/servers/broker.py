@@ -17,7 +17,7 @@ from kcluster.processes.servers.shutdown_marker import clear_lossy_mark, detect_
 from kcluster.wire.bus.servers import Recovering
 from kcluster.world import platform
 from kcluster.world.descriptors import divide_descriptors
-from kcluster.world.shortages import find_shortages
+from kcluster.world.resource_shortages import find_shortages
 from kcluster.world.tcp.kafka_server import KafkaServer
 
 REGISTRATION_POLL_S = 0.1

@@ -12,7 +12,7 @@ commands           carries out those commands
 metadata_requests  requests the cluster's metadata from the controller
 faults             keeps the active faults, and sends them to the servers
 power_failure      drops unsynced data of a process that has exited
-clock              moves the clock of the cluster forward
+advance_clock      moves the clock of the cluster forward
 snapshots          saves and restores the state of the cluster
 event_recorder     turns traces and the supervisor's own actions into events
 deletion_watch     notices when sockets or the cluster's directory are deleted

@@ -19,7 +19,7 @@ from kcluster.basics.model import COORDINATOR, REGISTRY, bus_address_of_id
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
-from kcluster.processes.supervisor.clock import ClockCommands
+from kcluster.processes.supervisor.advance_clock import ClockCommands
 from kcluster.processes.supervisor.event_recorder import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.snapshots import SnapshotCommands

@@ -27,7 +27,7 @@ from kcluster.basics.model import SUPERVISOR
 from kcluster.config.principal_settings import stored_setting_warnings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.datadir import certificates
-from kcluster.processes.datadir.links import ClusterInUse
+from kcluster.processes.datadir.cluster_symlinks import ClusterInUse
 from kcluster.processes.datadir.small_files import open_process_log
 from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.processes.inherited_state import detach_stdin_and_stdout

@@ -63,7 +63,7 @@ class _AvroComparison:
             tried = [self.find_incompatibilities(reader, branch, depth) for branch in writer.inner]
             return [reason for reasons in tried for reason in reasons]
         if reader.kind == "union":
-            if not (branches := self._matching_branches(reader, writer)):
+            if not (branches := self._branches_for_writer(reader, writer)):
                 reason = f"the reader's union {reader} has no branch for the writer's {writer}"
                 return [("", reason)]
             tried = [self.find_incompatibilities(branch, writer, depth) for branch in branches]
@@ -108,7 +108,7 @@ class _AvroComparison:
                 reasons += [(f".{name}{path}", why) for path, why in inner]
         return reasons
 
-    def _matching_branches(self, union: AvroType, writer: AvroType) -> list[AvroType]:
+    def _branches_for_writer(self, union: AvroType, writer: AvroType) -> list[AvroType]:
         """Return the branches of the reader's union whose kind and name fit the writer's type. An
         index keeps large unions quick to compare."""
         if union not in self._branches:

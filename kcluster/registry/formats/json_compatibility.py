@@ -23,7 +23,7 @@ from typing import Any, Final
 
 from kcluster.registry.formats import json_patterns
 from kcluster.registry.formats.json_nodes import TYPES, SchemaNode, json_pointer
-from kcluster.registry.formats.json_text import is_multiple, write
+from kcluster.registry.formats.json_text import is_multiple, serialize
 
 STEPS_MAX: Final = 500_000
 """A step looks at one pair of subschemas, one property or one value, and takes microseconds."""
@@ -89,7 +89,8 @@ class _Constraint:
         """The values of an "enum" or a "const", by keys for which 1 is 1.0 and is not true."""
         values = self.node["enum"] if self.kind == "enum" else [self.node["const"]]
         return {
-            (write(v, sort=True),) if isinstance(v, dict | list | bool) else v: v for v in values
+            (serialize(v, sort=True),) if isinstance(v, dict | list | bool) else v: v
+            for v in values
         }
 
 
@@ -479,7 +480,7 @@ def _describe_constraint(constraint: _Constraint) -> str:
 
 
 def _format_values(*values: object) -> str:
-    return _shorten_text(", ".join(map(write, values)), 100)
+    return _shorten_text(", ".join(map(serialize, values)), 100)
 
 
 def _shorten_text(text: str, chars: int) -> str:

@@ -18,7 +18,7 @@ from typing import Any, Final
 from urllib.parse import unquote, urljoin
 
 from kcluster.registry.formats.json_patterns import has_balanced_brackets
-from kcluster.registry.formats.json_text import write
+from kcluster.registry.formats.json_text import serialize
 from kcluster.registry.formats.schema import InvalidSchema
 
 SUBSCHEMAS_MAX: Final = 50_000
@@ -204,7 +204,7 @@ class SchemaGraph:
                 continue
             _check_keyword_value(node, at, value, kind := _KIND_OF[word])
             patterns = {"pattern": [value], "patternProperties": value}.get(word, ())
-            if wrong := [write(text) for text in patterns if not has_balanced_brackets(text)]:
+            if wrong := [serialize(text) for text in patterns if not has_balanced_brackets(text)]:
                 raise InvalidSchema(f"{node.location}{at}: {wrong[0]:.60} has unpaired brackets")
             if word == "$id":
                 _join_uri(outer.base, value)
@@ -295,11 +295,11 @@ class SchemaGraph:
                 return SchemaNode(True, None, address)
             else:
                 raise InvalidSchema(
-                    f"{node.location} refers to {write(name)}, which is not among the references "
-                    "of the schema; nothing is fetched from an address"
+                    f"{node.location} refers to {serialize(name)}, which is not among the "
+                    "references of the schema; nothing is fetched from an address"
                 )
         start, scope = target
-        nothing = InvalidSchema(f"the $ref {write(address)} leads to nothing")
+        nothing = InvalidSchema(f"the $ref {serialize(address)} leads to nothing")
         if fragment and not fragment.startswith("/"):
             if anchored := self._named.get((scope.document, f"{scope.base}#{fragment}")):
                 return anchored[0]
@@ -374,7 +374,7 @@ def _keywords_as_2020(node: SchemaNode, draft: int) -> Iterator[tuple[str, Any, 
 def _check_keyword_value(node: SchemaNode, step: str, value: object, kind: str) -> None:
     is_right, _ = _KINDS[kind]
     if not is_right(value):
-        raise InvalidSchema(f"{node.location}{step} must be {kind}, and is {write(value):.60}")
+        raise InvalidSchema(f"{node.location}{step} must be {kind}, and is {serialize(value):.60}")
 
 
 def _base_uri(document: SchemaDocument) -> str:
@@ -389,7 +389,7 @@ def _join_uri(base: str, address: str) -> str:
     try:
         joined = urljoin(base, address).removeprefix("./")
     except ValueError as error:
-        raise InvalidSchema(f"{write(address)} is not an address: {error}") from None
+        raise InvalidSchema(f"{serialize(address)} is not an address: {error}") from None
     if len(joined) > 2 * ADDRESS_CHARS_MAX:
         raise InvalidSchema(f"the address {joined:.60}… is too long")
     return joined

@@ -32,7 +32,7 @@ class JsonSchema(Schema):
             self._graph = SchemaGraph(self._document)
         except InvalidSchema as error:  # Values are JSON, so they can be read without the graph.
             self._graph, self.flaw = SchemaGraph(SchemaDocument(True, {})), str(error)
-        self.text = json_text.write(self._document.root)
+        self.text = json_text.serialize(self._document.root)
 
     @classmethod
     def reference_names(cls, text: str) -> list[str]:
@@ -45,7 +45,7 @@ class JsonSchema(Schema):
         return [name for name, is_needed in _missing_references(text).items() if not is_needed]
 
     def normalized(self) -> str:
-        return json_text.write(self._document.root, sort=True)
+        return json_text.serialize(self._document.root, sort=True)
 
     def type_names(self) -> list[str]:
         root = self._document.root
@@ -63,7 +63,7 @@ class JsonSchema(Schema):
         is not validated, just as Confluent's deserializer for Java does not validate it by
         default."""
         try:
-            return json_text.read(data, json_text.float_if_exact)
+            return json_text.parse(data, json_text.float_if_exact)
         except ValueError as error:
             raise InvalidValue(f"the value is not JSON: {error}") from None
 
@@ -71,7 +71,7 @@ class JsonSchema(Schema):
         if self.flaw and original is None:  # A replacement is accepted without validation.
             raise InvalidValue(f"an invalid schema cannot validate the value: {self.flaw}")
         try:
-            text = json_text.write(value)
+            text = json_text.serialize(value)
         except ValueError as error:
             raise InvalidValue(f"the value is not JSON: {error}") from None
         # The registry encodes nothing, and so it saves the 8 MiB of the library that validates.
@@ -116,6 +116,6 @@ def _missing_references(text: str) -> dict[str, bool]:
 
 def _parse_schema_json(text: str) -> object:
     try:
-        return json_text.read(text.removeprefix("\ufeff"))
+        return json_text.parse(text.removeprefix("\ufeff"))
     except ValueError as error:
         raise InvalidSchema(f"the schema cannot be read as JSON: {error}") from None

@@ -20,7 +20,7 @@ class ExactNumber(Decimal):
     __repr__ = Decimal.__str__
 
 
-def read(text: str | bytes, parse_float: Callable[[str], object] = ExactNumber) -> Any:
+def parse(text: str | bytes, parse_float: Callable[[str], object] = ExactNumber) -> Any:
     """Parse JSON that is nested at most DEPTH_MAX levels deep. `parse_float` converts the numbers
     that have a fraction or an exponent. Raises ValueError."""
     try:
@@ -48,18 +48,18 @@ def float_if_exact(text: str) -> float | Decimal:
     return number if Decimal(repr(number)) == exact else exact
 
 
-def write(value: object, *, sort: bool = False) -> str:
+def serialize(value: object, *, sort: bool = False) -> str:
     """Serialize a value as JSON without spaces. Raises ValueError."""
 
-    def serialize(value: object, depth: int) -> str:
+    def serialize_value(value: object, depth: int) -> str:
         if depth > DEPTH_MAX:
             raise ValueError(_TOO_DEEP)
         if isinstance(value, dict) and all(isinstance(key, str) for key in value):
             keys = sorted(value) if sort else value
-            members = [f"{_quoted(key)}:{serialize(value[key], depth + 1)}" for key in keys]
+            members = [f"{_quoted(key)}:{serialize_value(value[key], depth + 1)}" for key in keys]
             return "{" + ",".join(members) + "}"
         if isinstance(value, list | tuple):
-            return "[" + ",".join([serialize(item, depth + 1) for item in value]) + "]"
+            return "[" + ",".join([serialize_value(item, depth + 1) for item in value]) + "]"
         if isinstance(value, Decimal) and value.is_finite():
             return str(value)
         if isinstance(value, str | int | float | None):
@@ -67,7 +67,7 @@ def write(value: object, *, sort: bool = False) -> str:
         raise ValueError(f"JSON cannot hold this {type(value).__name__}")
 
     # UTF-8 has no bytes for half of a surrogate pair, so such a character stays an escape.
-    return serialize(value, 0).encode(errors="backslashreplace").decode()
+    return serialize_value(value, 0).encode(errors="backslashreplace").decode()
 
 
 def is_multiple(number: int | Decimal, of: int | Decimal) -> bool:

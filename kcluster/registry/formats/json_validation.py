@@ -45,7 +45,7 @@ def validate(graph: SchemaGraph, text: str) -> None:
     registry: Any = Registry(retrieve=lambda uri: Resource.opaque(graph.targets[uri]))  # type: ignore[call-arg]
     validator = validators.extend(Draft202012Validator, keywords)(graph.root, registry=registry)
     try:
-        errors = validator.iter_errors(json_text.read(text, _parse_number))
+        errors = validator.iter_errors(json_text.parse(text, _parse_number))
         error = best_match(itertools.islice(errors, 10))
     except re.error as problem:
         raise InvalidValue(f"a pattern of the schema cannot be evaluated: {problem}") from None

@@ -7,17 +7,19 @@ The whole copy
     request       the two clusters, and the options
     task          what is copied of each topic, and how far it has come
     report        the plan, the progress and the result
-    topics        creates and alters the topics of the target; `settings` chooses their settings
+    topics        creates and alters the target's topics; `topic_configs` chooses their settings
     groups        copies the committed offsets of consumer groups
-    transactions  names the open transactions at which a copy ends
+    open_transactions
+                  names the open transactions at which a copy ends
     acls          copies ACLs, and finds the users that the target lacks
 
 Records
     records       `RecordCopier` copies, translates and compares the records of all topics
     partition     copies one partition; `start_offsets` chooses its first offset, `reading` reads
-                  and selects records, and `packing` makes the batches for the target
+                  and selects records, and `batch_packing` makes the batches for the target
     checkpoints   the offsets that are saved in the target; `resuming` continues from them
-    translation   finds the target's offset for one of the source
+    offset_translation
+                  finds the target's offset for one of the source
     comparison    finds what differs between both sides
 
 Schemas and masks

@@ -20,6 +20,7 @@ from kcluster.client_core.partition_requests import EARLIEST, LATEST
 from kcluster.client_core.request_batcher import GIVE_UP_MS, PartitionRequestBatcher
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
 from kcluster.tools.copy import resuming
+from kcluster.tools.copy.batch_packing import BATCH_BYTES_MAX, BatchPacker, PackedBatch
 from kcluster.tools.copy.checkpoints import (
     GROUP,
     LOAD,
@@ -28,7 +29,6 @@ from kcluster.tools.copy.checkpoints import (
     OffsetCheckpoints,
     fingerprint,
 )
-from kcluster.tools.copy.packing import BATCH_BYTES_MAX, BatchPacker, PackedBatch
 from kcluster.tools.copy.reading import RangeReader, RecordFilter, has_committed_records
 from kcluster.tools.copy.resuming import DELETE_IT, foreign_write_error
 from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask

@@ -22,10 +22,10 @@ from kcluster.client_core.request_batcher import PATIENCE, PartitionRequestBatch
 from kcluster.errors import UsageError
 from kcluster.tools.copy.comparison import PartitionComparison
 from kcluster.tools.copy.masks.sampling import sample_records
+from kcluster.tools.copy.offset_translation import translate_offset
 from kcluster.tools.copy.partition import AGAIN, PartitionCopy
 from kcluster.tools.copy.start_offsets import choose_start_offsets
 from kcluster.tools.copy.task import CopyProgress, PartitionProblem, TopicCopyTask
-from kcluster.tools.copy.translation import translate_offset
 from kcluster.wire.records.batches import Record
 
 TURNS: Final = 16

@@ -33,6 +33,7 @@ from kcluster.errors import (
 from kcluster.tools.copy import acls, groups
 from kcluster.tools.copy.groups import SourceGroupOffsets
 from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
+from kcluster.tools.copy.open_transactions import describe_open_transactions
 from kcluster.tools.copy.records import RecordCopier
 from kcluster.tools.copy.report import CopyPlan, CopyProblem, CopyReport, CopyResult, CopyWatcher
 from kcluster.tools.copy.request import CopyEndpoint, CopyRequest
@@ -41,7 +42,6 @@ from kcluster.tools.copy.schema_follower import SchemaFollower
 from kcluster.tools.copy.schemas import SchemaCopy
 from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
 from kcluster.tools.copy.topics import TargetTopics, TopicPlan, final_alter_cli_args, is_internal
-from kcluster.tools.copy.transactions import describe_open_transactions
 from kcluster.wire.acl import Acl
 
 STEP_MS: Final = 200

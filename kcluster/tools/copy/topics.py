@@ -19,9 +19,9 @@ from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation, Pause
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
-from kcluster.tools.copy import settings
+from kcluster.tools.copy import topic_configs
 from kcluster.tools.copy.request import CopyRequest
-from kcluster.tools.copy.settings import MIN_ISR, POLICY, RETENTION, Values
+from kcluster.tools.copy.topic_configs import MIN_ISR, POLICY, RETENTION, Values
 
 PROBE: Final = "kcluster-copy-defaults"
 """The name of a topic that is never created. Validating it shows the defaults of the target."""
@@ -71,7 +71,9 @@ def is_internal(topic: Topic) -> bool:
 def final_alter_cli_args(plan: TopicPlan) -> list[str]:
     """Return the options of `kcluster topic alter` that give a topic its final cleanup and
     timestamp settings."""
-    late = [f"{name}={value}" for name, value in plan.settings.items() if name in settings.OPEN]
+    late = [
+        f"{name}={value}" for name, value in plan.settings.items() if name in topic_configs.OPEN
+    ]
     words = [("-X", x) for x in late] + [("--delete-config", x) for x in plan.settings_reset]
     return [word for pair in words for word in pair]
 
@@ -143,16 +145,18 @@ class TargetTopics:
         present = defaults | {config.name: config.value or "" for config in there or ()}
         own = {config.name for config in there or () if config.source == "topic"}
         # A value that the topic has in the target hides the default, unless it is ours.
-        hidden = {name for name in own if present[name] != settings.OPEN.get(name)}
-        last = settings.final_settings(source or (), defaults | dict.fromkeys(hidden, ""), given)
-        least = settings.int_setting(present | last, MIN_ISR)
+        hidden = {name for name in own if present[name] != topic_configs.OPEN.get(name)}
+        last = topic_configs.final_settings(
+            source or (), defaults | dict.fromkeys(hidden, ""), given
+        )
+        least = topic_configs.int_setting(present | last, MIN_ISR)
         if least > plan.replicas > 0:
             last[MIN_ISR] = str(plan.replicas)
             replicas = pluralize(plan.replicas, "replica")
             plan.notes.append(f"{MIN_ISR} is lowered from {least}, since the topic has {replicas}")
-        first = settings.settings_during_copy(last, present, given)
+        first = topic_configs.settings_during_copy(last, present, given)
         if source is None and plan.partitions_before:
-            first = {name: value for name, value in first.items() if name not in settings.OPEN}
+            first = {name: value for name, value in first.items() if name not in topic_configs.OPEN}
             plan.notes.append("this user may not read its settings, so the target keeps its own")
         elif source is None:
             plan.notes.append(
@@ -171,13 +175,13 @@ class TargetTopics:
             refused |= {name: first[name] for name in limited if source is None}
         during = present | plan.settings_during
         if source is not None:
-            opened = (own | plan.settings_during.keys()) & settings.OPEN.keys()
+            opened = (own | plan.settings_during.keys()) & topic_configs.OPEN.keys()
             stay = {name for name, value in last.items() if value == during.get(name)}
             plan.settings_reset = sorted(opened - stay - plan.settings.keys())
         reset = {name: defaults.get(name, UNKNOWN) for name in plan.settings_reset}
         after = during | reset | plan.settings
         known = {name: value for name, value in after.items() if value != UNKNOWN}
-        risky = settings.settings_risking_loss(refused, known)
+        risky = topic_configs.settings_risking_loss(refused, known)
         plan.settings_unprotected = {name: refused[name] for name in risky if name in refused}
         if plan.settings_unprotected:
             plan.notes.append(_data_loss_warning(plan.settings_unprotected, "refuses"))
@@ -213,7 +217,7 @@ class TargetTopics:
             found = self._source.offsets(partitions, at).items()
             return sum(max(0, ends[tp].offset - x.offset) for tp, x in found if x.offset >= 0)
 
-        chosen, age_ms = self._request.selection, settings.retention_ms(values)
+        chosen, age_ms = self._request.selection, topic_configs.retention_ms(values)
         plan.offsets = count_offsets_since(ops.EARLIEST)
         if age_ms < 0 or not plan.offsets:
             return
@@ -302,20 +306,22 @@ class TargetTopics:
         if POLICY in plan.settings_reset and POLICY in self._default_configs:
             final[POLICY] = self._default_configs[POLICY]
         wanted = {name: final[name] for name in names if name in final}
-        lacking = {x: wanted[x] for x in wanted if x in settings.CLEANUP_DEFAULTS and x in refused}
+        lacking = {
+            x: wanted[x] for x in wanted if x in topic_configs.CLEANUP_DEFAULTS and x in refused
+        }
 
         def await_visible_configs() -> Operation[None]:
             nonlocal lacking
             while True:
                 configs = yield from ops.configs(plan.name)
                 actual = {config.name: config.value or "" for config in configs}
-                names = settings.settings_risking_loss(final, actual)
+                names = topic_configs.settings_risking_loss(final, actual)
                 lacking = {name: wanted[name] for name in names if name in wanted}
                 if all(name in refused for name in lacking):
                     return
                 yield Pause(why=f"the target does not show the new settings of {plan.name} yet")
 
-        if not wanted.keys().isdisjoint(settings.CLEANUP_DEFAULTS):
+        if not wanted.keys().isdisjoint(topic_configs.CLEANUP_DEFAULTS):
             try:
                 self._target.do(await_visible_configs(), SHOWN_MS)
             except ApiError as error:

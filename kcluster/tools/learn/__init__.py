@@ -2,7 +2,7 @@
 
 lessons/      the lessons, one text file each, in a directory for each language
 lesson        what such a file contains
-files         reads and checks the files of a directory
+lesson_files  reads and checks the files of a directory
 conditions    what a step of a lesson waits for: an event, a state, a command or a key
 placeholders  puts the figures of this cluster into the texts
 course        the state machine: which lesson is open, and which step was noticed; begin here
@@ -13,5 +13,5 @@ billing       a program for lessons, which `test-app` tests with the input `orde
 session       all of that on a running cluster, for plain text and tests
 
 `docs/internals/lessons.md` describes the format for people who write lessons. Only `progress`,
-`files`, `commands`, `hold`, `billing` and `session` touch files or processes.
+`lesson_files`, `commands`, `hold`, `billing` and `session` touch files or processes.
 """

@@ -284,7 +284,7 @@ def count_idle_members(group: Group) -> int:
     return sum(not member.partitions for member in group.members)
 
 
-class BrokerCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class BrokersDownCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     brokers_down: int
     """The number of brokers that must be stopped or paused."""
     also_before: bool = False
@@ -297,12 +297,12 @@ class BrokerCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 HappeningCondition = EventCondition | CommandCondition | KeyPressCondition
-StateCondition = TopicCondition | GroupCondition | BrokerCondition
+StateCondition = TopicCondition | GroupCondition | BrokersDownCondition
 Condition = HappeningCondition | StateCondition
 
 KINDS: Final[Mapping[str, type[Condition]]] = {
     "event": EventCondition, "ran": CommandCondition, "did": KeyPressCondition,
-    "group": GroupCondition, "topic": TopicCondition, "brokers_down": BrokerCondition,
+    "group": GroupCondition, "topic": TopicCondition, "brokers_down": BrokersDownCondition,
 }  # fmt: skip
 """The class of each kind of condition, by the field that a condition of this kind has. The first
 one that a condition has counts."""

@@ -12,14 +12,15 @@ reference_runs    runs the program without faults, and learns what it reads and 
 run               one cluster with the program: waits for it, kills it, and reads its results
 program_instance  one instance of the program, with its directory and its output
 dependencies      the databases and HTTP services of a run, with their relays
-addresses         finds the host and the port in the address of a dependency
+dependency_addresses
+                  finds the host and the port in the address of a dependency
 relay             the TCP relay to a dependency, which holds, resets or refuses on demand
 http_sink         the HTTP service of --http-sink, whose requests are results
 break_and_repair  runs the commands of --break and --repair
 feeders           give the program its input, through topics or a command, and see what it has
                   committed
 schemas           encodes the input and decodes the results, if the cluster has a schema registry
-results           learns which fields vary, and compares results with those of the references
+result_comparison learns which fields vary, and compares results with those of the references
 dead_letters      finds the input records in dead letters
 verdict           turns the differences into findings with a cause, and the findings into a verdict
 causes            the cause of a finding, and its fix in the words of the program's library

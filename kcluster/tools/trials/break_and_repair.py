@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.addresses import without_passwords
+from kcluster.tools.trials.dependency_addresses import without_passwords
 from kcluster.tools.trials.program_instance import command_error
 from kcluster.tools.trials.run import ProgramRun
 

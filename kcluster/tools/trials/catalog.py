@@ -23,7 +23,7 @@ from kcluster.tools.trials import (
 from kcluster.tools.trials.dependencies import REGISTRY, DependencyFaultMethod
 from kcluster.tools.trials.reference_runs import Baseline
 from kcluster.tools.trials.relay import RelayFailure
-from kcluster.tools.trials.results import FindingKind
+from kcluster.tools.trials.result_comparison import FindingKind
 from kcluster.tools.trials.run import STATE, SharedSetup
 from kcluster.tools.trials.trial_context import TrialContext, TrialNotApplicable
 

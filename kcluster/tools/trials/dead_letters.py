@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Sequence
 import msgspec
 
 from kcluster.tools.trials.plan import InputFile, Line
-from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.result_comparison import ResultRecord
 
 Features = Callable[[ResultRecord], set[Hashable]]
 

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from kcluster.errors import InvalidInput, Unhealthy
-from kcluster.tools.trials import addresses
+from kcluster.tools.trials import dependency_addresses
 from kcluster.tools.trials.http_sink import BYTES_MAX, HttpSink
 from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
 from kcluster.tools.trials.relay import TcpRelay
@@ -26,7 +26,7 @@ REGISTRY: Final = "$SCHEMA_REGISTRY_URL"
 BREAK: Final = "--break"
 """The name of the dependency that the command of `--break` makes fail."""
 
-_LOCAL: Final = ("localhost", *addresses.LOOPBACK)
+_LOCAL: Final = ("localhost", *dependency_addresses.LOOPBACK)
 
 
 class DependencyFaultMethod(enum.Enum):
@@ -76,7 +76,7 @@ def _parse_dependency(option: str, text: str) -> Dependency:
         what = f"the variable {variable} of --dependency is not set"
         raise InvalidInput(what, "it has to have the real address", example)
     try:
-        address = addresses.parse_address(RUN_NUMBER.sub("1", value))
+        address = dependency_addresses.parse_address(RUN_NUMBER.sub("1", value))
     except ValueError as error:
         hint = f"{example}, or --break and --repair for what has no such address"
         raise InvalidInput(f"${variable} cannot be given a relay", str(error), hint) from None
@@ -123,7 +123,7 @@ class DependencyRelays(contextlib.ExitStack[None]):
             port = self._named[name].port if name in self._named else 0
             if not (port and name in self.relays):
                 try:
-                    self.relays[name] = TcpRelay(addresses.parse_address(text), port)
+                    self.relays[name] = TcpRelay(dependency_addresses.parse_address(text), port)
                 except OSError as error:
                     what = f"the relay of {name} cannot listen on port {port}"
                     raise InvalidInput(what, os.strerror(error.errno or 0)) from None

@@ -32,8 +32,8 @@ from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.trials import dead_letters, dependencies, report_formats, verdict
-from kcluster.tools.trials.addresses import without_passwords
 from kcluster.tools.trials.catalog import NAMES, ROWS, TrialSpec
+from kcluster.tools.trials.dependency_addresses import without_passwords
 from kcluster.tools.trials.feeders import CommandFeeder
 from kcluster.tools.trials.plan import Line, TrialPlan, read_input_file
 from kcluster.tools.trials.recovery import ProgramRecovery, RawTrialResult
@@ -47,7 +47,7 @@ from kcluster.tools.trials.reference_runs import (
     run_reference,
 )
 from kcluster.tools.trials.report import Report, TrialReport
-from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.result_comparison import ResultRecord
 from kcluster.tools.trials.run import CONFIG, POLL_S, ProgramExited, SharedSetup, open_run
 from kcluster.tools.trials.trial_context import FaultNotTriggered, TrialContext, TrialNotApplicable
 from kcluster.world import platform
@@ -238,7 +238,7 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
         return report
     kind = CheckFailed if report.verdict == "broken" else Unhealthy
     why = "\n".join(map(printable, report_formats.report_lines(report)))
-    raise kind(printable(report_formats.conclusion(report)), why)
+    raise kind(printable(report_formats.verdict_sentence(report)), why)
 
 
 def _make_cluster_spec(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:

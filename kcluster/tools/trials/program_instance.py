@@ -18,7 +18,7 @@ from typing import IO, Final
 
 from kcluster.errors import Unhealthy
 from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
-from kcluster.tools.trials.addresses import without_passwords
+from kcluster.tools.trials.dependency_addresses import without_passwords
 
 OUTPUT_BYTES: Final = 4_000
 OUTPUT_LINES: Final = 8

@@ -14,7 +14,7 @@ import msgspec
 from kcluster.tools.trials.catalog import TrialSpec
 from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.report import TrialReport
-from kcluster.tools.trials.results import (
+from kcluster.tools.trials.result_comparison import (
     ExpectedOutput,
     FindingKind,
     ResultDifference,

@@ -1,7 +1,8 @@
 """Runs the program without faults, and learns what it reads and writes.
 
 The references differ in what must not matter: in their offsets, and in the portions in which the
-input comes. What differs in their results then is left out of the comparison (`results.py`).
+input comes. What differs in their results then is left out of the comparison
+(`result_comparison.py`).
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.dependencies import BREAK, DependencyFaultMethod
 from kcluster.tools.trials.feeders import CommandFeeder, TopicFeeder
 from kcluster.tools.trials.plan import Line, TrialPlan
-from kcluster.tools.trials.results import (
+from kcluster.tools.trials.result_comparison import (
     FIELDS_NAMED,
     ExpectedOutput,
     ResultRecord,

@@ -17,7 +17,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final, TypeVar
 
-from kcluster.tools.trials.addresses import LOOPBACK, DependencyAddress
+from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
 
 T = TypeVar("T")
 

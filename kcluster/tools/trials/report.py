@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 from kcluster.tools.trials.plan import Expectation
-from kcluster.tools.trials.results import FindingKind
+from kcluster.tools.trials.result_comparison import FindingKind
 
 
 class Step(msgspec.Struct, frozen=True):

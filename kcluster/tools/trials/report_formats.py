@@ -8,10 +8,10 @@ from typing import Final
 
 from kcluster.basics.model import join_truncated, join_with_and, pluralize
 from kcluster.tools.chaos.reports import html_page, junit
-from kcluster.tools.chaos.reports.markup import escape_text
+from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.trials.dependencies import BREAK, REGISTRY
 from kcluster.tools.trials.report import OutputReport, Report, TrialFinding, TrialReport
-from kcluster.tools.trials.results import FIELDS_NAMED, FindingKind
+from kcluster.tools.trials.result_comparison import FIELDS_NAMED, FindingKind
 from kcluster.tools.trials.run import STATE
 
 WORDS: Final = {
@@ -61,7 +61,7 @@ def _junit_status(trial: TrialReport) -> str:
     return "system-out" if trial.findings else ""
 
 
-def conclusion(report: Report) -> str:
+def verdict_sentence(report: Report) -> str:
     if report.problem:
         return f"no verdict: {report.problem.splitlines()[0]}"
     names: dict[str, list[str]] = {status: [] for status in MARKS}
@@ -221,7 +221,7 @@ def junit_document(report: Report) -> str:
         status = _junit_status(trial)
         lines = [describe_outcome(trial), *details] if status else []
         cases.append(junit.JUnitCase(f"{trial.title}: {trial.about}", status, lines))
-    status, lines = "system-out", [conclusion(report), *describe_coverage(report)]
+    status, lines = "system-out", [verdict_sentence(report), *describe_coverage(report)]
     if report.verdict == "incomplete":
         status, lines = "error", [*lines, *_describe_program(report)]
     cases.append(junit.JUnitCase("there is a verdict", status, lines))
@@ -229,7 +229,7 @@ def junit_document(report: Report) -> str:
 
 
 def html_document(report: Report) -> str:
-    title = conclusion(report)
+    title = verdict_sentence(report)
     summary = [*describe_coverage(report), *_describe_program(report)]
     trial_rows = [
         (MARKS[_junit_status(trial)], trial.title, trial.about, describe_outcome(trial))

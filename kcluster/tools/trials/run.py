@@ -23,14 +23,14 @@ from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.user_programs import ProgramRunner
 from kcluster.supervisor_client.find import data_home
-from kcluster.tools.trials.addresses import find_passwords
 from kcluster.tools.trials.causes import ClientProfile
 from kcluster.tools.trials.dependencies import Dependency, DependencyRelays
+from kcluster.tools.trials.dependency_addresses import find_passwords
 from kcluster.tools.trials.feeders import CommandFeeder, Item, TopicFeeder
 from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
 from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.report import Step
-from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.result_comparison import ResultRecord
 from kcluster.tools.trials.schemas import SchemaCodec
 
 STATE: Final = "the state"

@@ -9,7 +9,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import local_registry_client
 from kcluster.registry.record_serde import topic_encoder
 from kcluster.registry.values import Undecodable, ValueDecoder
-from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.result_comparison import ResultRecord
 
 if TYPE_CHECKING:
     from kcluster.client import ConsumerRecord

@@ -20,7 +20,7 @@ from kcluster.errors import KclusterError
 from kcluster.tools.trials import dead_letters
 from kcluster.tools.trials.feeders import Item
 from kcluster.tools.trials.reference_runs import Baseline, InputPhases
-from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.result_comparison import ResultRecord
 from kcluster.tools.trials.run import QUIET_S, ProgramRun
 
 COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit")

@@ -18,7 +18,7 @@ from kcluster.tools.trials.report import (
     TrialFinding,
     TrialReport,
 )
-from kcluster.tools.trials.results import (
+from kcluster.tools.trials.result_comparison import (
     ExpectedOutput,
     FindingKind,
     ResultDifference,

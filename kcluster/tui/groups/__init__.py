@@ -2,7 +2,7 @@
 
 watch        fetches the groups, their members and their offsets
 lag_history  computes the lag of a group, its rate, and when it will have caught up
-why          says why a group is behind, and why members are idle
+lag_reasons  says why a group is behind, and why members are idle
 rebalances   says why a group has rebalanced
 rows         draws the summary of a group, and the rows of its members and partitions
 actions      has the actions on groups, with their menus and confirmations

@@ -10,14 +10,14 @@ from kcluster.basics.model import TopicPartition, duration_text, pluralize, stre
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.core.group_event_texts import format_range
 from kcluster.tui.groups.lag_history import CELL_MS, LagHistory
-from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
-from kcluster.tui.groups.why import (
+from kcluster.tui.groups.lag_reasons import (
     explain_deleted_unread,
     explain_idle_members,
     explain_lag,
     is_idle,
     member_label,
 )
+from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
     Line,
@@ -195,7 +195,7 @@ def rows_by_lag(group: WatchedGroup) -> list[GroupRow]:
 def _share_group_rows(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[GroupRow]:
     """Return the rows of a share group: each partition with its unfinished records, and then the
     members."""
-    from kcluster.observe.share_groups import unfinished_ranges  # noqa: PLC0415 - few have share groups
+    from kcluster.observe.in_flight_records import unfinished_ranges  # noqa: PLC0415 - few have share groups
 
     rows = []
     for tp in partitions:
@@ -295,13 +295,13 @@ def _tasks_line(member: GroupMember, tasks: Tasks) -> Line:
 
 def _share_group_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
     """The line of a member of a share group, or of records in flight."""
-    from kcluster.observe import share_groups  # noqa: PLC0415 - few have share groups
+    from kcluster.observe import in_flight_records  # noqa: PLC0415 - few have share groups
 
     if (member := row.member) is not None:
         facts = pluralize(len(row.partitions), "partition")
         if group.in_flight:
             ranges = (span for state in group.in_flight.values() for span in state.ranges)
-            held = share_groups.count_offsets(
+            held = in_flight_records.count_offsets(
                 span for span in ranges if span.member_id == member.member
             )
             facts += f", holds {pluralize(held, 'record')}"
@@ -310,17 +310,19 @@ def _share_group_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Li
     if row.records is None or row.tp is None:
         return ((f"  and {pluralize(row.more, 'more range')}", "dim"),)
     records, limit = row.records, group.in_flight[row.tp].delivery_limit
-    is_held = records.state == share_groups.ACQUIRED
+    is_held = records.state == in_flight_records.ACQUIRED
     text = Row().add(f"  {format_range(records.first_offset, records.last_offset):<12} ")
     deliveries = f"delivery {records.delivery_count} of {limit}"
     text.add(deliveries, "warn" if records.delivery_count > is_held else "")
     if not is_held:
         awaited = "a member"
-        if records.state == share_groups.ARCHIVING:
-            awaited = clean(share_groups.describe_dead_letter_write(group.in_flight[row.tp]))
+        if records.state == in_flight_records.ARCHIVING:
+            awaited = clean(in_flight_records.describe_dead_letter_write(group.in_flight[row.tp]))
         return text.add(f" has ended; waits for {awaited}", "dim").line()
     lock = duration_text(records.lock_left_ms)
-    return text.add(f"  lock {lock:>6}  held by {clean(share_groups.lock_holder(records))}").line()
+    return text.add(
+        f"  lock {lock:>6}  held by {clean(in_flight_records.lock_holder(records))}"
+    ).line()
 
 
 def rows_that_fit(rows: Sequence[GroupRow], room: int) -> tuple[Sequence[GroupRow], int]:

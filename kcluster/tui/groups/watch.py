@@ -27,7 +27,7 @@ from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.view import View
 
 if TYPE_CHECKING:
-    from kcluster.observe.share_groups import InFlight
+    from kcluster.observe.in_flight_records import InFlight
 
 EVERY_S: Final = 1.0
 EXTERNAL_EVERY_S: Final = 2.0
@@ -109,7 +109,7 @@ class GroupFetcher:
     def _fetch_in_flight_records(self, names: list[str]) -> dict[str, InFlight]:
         if not names or self._view.is_external:
             return {}
-        from kcluster.observe.share_groups import request_in_flight_records  # noqa: PLC0415 - few have share groups
+        from kcluster.observe.in_flight_records import request_in_flight_records  # noqa: PLC0415 - few have share groups
 
         only_group = names[0] if len(names) == 1 else None
         by_group = request_in_flight_records(
@@ -226,12 +226,12 @@ class GroupWatch:
         """Return the groups sorted by urgency: first those that have members but fall behind, then
         those with the largest lag."""
 
-        def urgency(group: WatchedGroup) -> tuple[bool, int, str]:
+        def urgency_sort_key(group: WatchedGroup) -> tuple[bool, int, str]:
             is_losing = group.history.is_growing and bool(group.members)
             return not is_losing, -(group.history.lag or 0), group.name
 
         if self._worst_first is None:
-            self._worst_first = sorted(self.groups.values(), key=urgency)
+            self._worst_first = sorted(self.groups.values(), key=urgency_sort_key)
         return self._worst_first
 
     def high_watermark(self, tp: TopicPartition) -> int | None:

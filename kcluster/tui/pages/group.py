@@ -13,11 +13,11 @@ from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui import keys
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
+from kcluster.tui.groups.lag_reasons import member_label
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.rebalances import cached_group_history, event_rows, history_rows
 from kcluster.tui.groups.rows import GroupRow
 from kcluster.tui.groups.watch import FetchedGroups, GroupFetcher, GroupWatch, WatchedGroup
-from kcluster.tui.groups.why import member_label
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.list_page import ListPage, R
 from kcluster.tui.page import PageHost
@@ -240,7 +240,7 @@ class GroupDetailPage(GroupPageBase[GroupRow]):
         """Draw the latest rebalances. They get the space that the list does not need, or a third of
         the page."""
         lines = self._rebalances.lines(width - 3)
-        spare = height - max(LIST_MIN, len(self.matching_rows()) + 3)
+        spare = height - max(LIST_MIN, len(self.filtered_rows()) + 3)
         tall = min(len(lines) + 2, max(spare, height // 3, REBALANCES_MIN))
         if not lines or height - tall < LIST_MIN:
             return []

@@ -10,9 +10,9 @@ from kcluster.tui import keys
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
 from kcluster.tui.groups.lag_history import CELL_MS
+from kcluster.tui.groups.lag_reasons import explain_lag
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
-from kcluster.tui.groups.why import explain_lag
 from kcluster.tui.page import PageHost
 from kcluster.tui.pages.group import GROUP_KEYS, GroupDetailPage, GroupPageBase
 from kcluster.tui.widgets import figures

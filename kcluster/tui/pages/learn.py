@@ -20,8 +20,8 @@ from kcluster.tools.learn import progress
 from kcluster.tools.learn.commands import CommandRunner
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, LearnerAction
 from kcluster.tools.learn.course import LessonCourse, OpenLesson, StepCompleted
-from kcluster.tools.learn.files import builtin_lessons_dir, read_lessons
 from kcluster.tools.learn.lesson import ValidatedLesson
+from kcluster.tools.learn.lesson_files import builtin_lessons_dir, read_lessons
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.lesson_text import (
     DONE,

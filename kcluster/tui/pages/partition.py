@@ -17,8 +17,8 @@ from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.event_panel import STYLES
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
+from kcluster.tui.partitions.leader_reasons import history_lines, leader_text
 from kcluster.tui.partitions.log_diagram import ROLES, draw_log_diagram, lagging_tail_size
-from kcluster.tui.partitions.why import history_lines, leader_text
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled_lines, paragraph, wrap_lines

@@ -11,8 +11,8 @@ from kcluster.tui import keys
 from kcluster.tui.keys import COPY, FORMAT, KeyBinding
 from kcluster.tui.page import PageHost
 from kcluster.tui.records.list import DENIED, RecordListPage
-from kcluster.tui.records.matches import RecordMatches
 from kcluster.tui.records.reading import EXCERPT_BYTES, FetchedRange, RecordRow
+from kcluster.tui.records.search_matches import RecordMatches
 from kcluster.tui.records.text import BYTES, TEXT
 from kcluster.tui.records.window import CLOSE, LATEST_MS, ROWS_MAX, PlannedRead
 from kcluster.tui.widgets.dialog import Prompt

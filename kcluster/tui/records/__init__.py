@@ -3,7 +3,8 @@ one record.
 
 reading    reads ranges of offsets from the leaders
 window     keeps the part of a topic that is around the cursor
-matches    searches a whole topic, the newest records first
+search_matches
+           searches a whole topic, the newest records first
 decoding   applies the schemas of keys and values
 list       has the columns and the reading thread of both lists of records
 text       shows keys, values and headers as text, JSON or bytes

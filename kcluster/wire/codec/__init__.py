@@ -5,6 +5,6 @@ frame               the frames and headers around requests and responses
 types               the types of the protocol, with which message classes declare their fields
 fields              reads these declarations
 encoding, decoding  generate one function for each class and version
-source              collects the source code of such a function, and compiles it
+source_builder      collects the source code of such a function, and compiles it
 varint              integers of variable length
 """

@@ -31,7 +31,7 @@ from kcluster.wire.codec.fields import (
     flexible_versions,
     min_encoded_size,
 )
-from kcluster.wire.codec.source import FunctionSource
+from kcluster.wire.codec.source_builder import FunctionSource
 from kcluster.wire.codec.types import WireType
 
 Decoder = Callable[[memoryview, int, int, int], tuple[Any, int, int]]

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from kcluster.wire.codec import varint
 from kcluster.wire.codec.fields import Message, MessageField, Struct, fields_of, flexible_versions
-from kcluster.wire.codec.source import FunctionSource
+from kcluster.wire.codec.source_builder import FunctionSource
 from kcluster.wire.codec.types import WireType
 
 Encoder = Callable[[Any], list[Any]]

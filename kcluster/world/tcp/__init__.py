@@ -6,7 +6,7 @@ connection                  cuts the bytes of one client into requests, and send
 socket_stream               the bytes of a socket
 tls_stream, tls_handshakes  the bytes of a connection with TLS, and how it begins
 faulty_stream               a stream on which requests and responses are lost or late
-arenas                      the memory that sockets receive into
+receive_arenas              the memory that sockets receive into
 large_reads, muting         which connection is read when
-meter                       measures how long requests take
+request_timing              measures how long requests take
 """

@@ -40,10 +40,10 @@ from kcluster.wire.bus.faults import ClientFault
 from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import Cancellable, Loop
 from kcluster.world.tcp.acceptor import Acceptor, ListenAddress
-from kcluster.world.tcp.arenas import BufferPool, ReceiveArena
 from kcluster.world.tcp.connection import TcpConnection
 from kcluster.world.tcp.large_reads import PAUSE_S, LargeReadQueue
-from kcluster.world.tcp.meter import RequestMeter
+from kcluster.world.tcp.receive_arenas import BufferPool, ReceiveArena
+from kcluster.world.tcp.request_timing import RequestMeter
 from kcluster.world.tcp.socket_stream import ByteStream, SocketStream
 
 if TYPE_CHECKING:

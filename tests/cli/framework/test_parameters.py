@@ -46,6 +46,6 @@ def test_a_number_outside_its_range_is_refused(value: str) -> None:
 
 def test_choices_are_known_without_running_a_command() -> None:
     status: Any = command_loader.load_commands("status").commands["status"]
-    known = {param.name: parameters.choices(param) for param in status.params}
+    known = {param.name: parameters.enum_choices(param) for param in status.params}
     assert known["output_format"] == ["table", "wide", "json"]
     assert known["cluster"] == []

@@ -14,7 +14,7 @@ import pytest
 from kcluster.tools.trials import causes
 from kcluster.tools.trials.causes import SPRING, FindingCause
 from kcluster.tools.trials.report import Report, TrialFinding
-from kcluster.tools.trials.results import FindingKind
+from kcluster.tools.trials.result_comparison import FindingKind
 from tests.compat.clients import install
 from tests.compat.clients.services import AMOUNTS, tried, write_records
 

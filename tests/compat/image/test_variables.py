@@ -6,7 +6,7 @@ import pytest
 
 from examples.docker.entrypoint import UP, Refused, translate
 from kcluster.config.startup_settings import parse_settings
-from kcluster.supervisor_client.listeners import parse_listen
+from kcluster.supervisor_client.listener_options import parse_listen
 
 DEFAULT = ["--listen=0.0.0.0:19092", "--listen=0.0.0.0:9092=localhost:9092"]
 

@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces
 from kcluster.core.log.compaction.cleaning import run_compactor
-from kcluster.core.log.compaction.job import JOB_FILE
+from kcluster.core.log.compaction.job_files import JOB_FILE
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import MessageReceived, Request, SyncCompleted
 from kcluster.errors import ErrorCode

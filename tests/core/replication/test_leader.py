@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kcluster.config import LogConfig
 from kcluster.core.metadata.records import PartitionChanged
+from kcluster.core.replication.follower_progress import FollowerProgress
 from kcluster.core.replication.leader import LeaderState
-from kcluster.core.replication.progress import FollowerProgress
 from kcluster.wire.bus.servers import IsrOutcome
 from tests.support.core.log.bench import Bench
 

@@ -10,12 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess
+from kcluster.core.sasl.json_web_tokens import TokenRules
 from kcluster.core.sasl.jwt_keys import read_keys
+from kcluster.core.sasl.mechanism_results import AuthFailure, AuthSuccess
 from kcluster.core.sasl.oauth import OauthExchange
 from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
 from kcluster.core.sasl.scram import ScramExchange
-from kcluster.core.sasl.tokens import TokenRules
 from tests.support.core.sasl import token_maker
 
 RULES = TokenRules(read_keys(token_maker.key_set()))

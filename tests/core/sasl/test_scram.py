@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge, StepResult
+from kcluster.core.sasl.mechanism_results import AuthFailure, AuthSuccess, Challenge, StepResult
 from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
 from kcluster.core.sasl.scram import ScramExchange, derive_credential, salted_password
 from tests.support.core.sasl import first_messages

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.tools.learn import progress
-from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_lessons
+from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.trials.recovery import LATE_S
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.learner import Learner

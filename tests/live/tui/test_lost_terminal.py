@@ -23,7 +23,7 @@ import psutil
 import pytest
 
 from kcluster.supervisor_client.find import cluster_directory, lock_holder_pid
-from kcluster.tools.learn import commands, files
+from kcluster.tools.learn import commands, lesson_files
 from kcluster.tui.web import tab
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
@@ -214,7 +214,7 @@ def test_a_signal_ends_a_tui_that_waits_for_its_terminal_at_the_start(
 def test_the_commands_of_a_lesson_end_with_the_course(
     cluster: LiveCluster, start: Start, tmp_path: Path, is_text: bool
 ) -> None:
-    shutil.copy(next(files.builtin_lessons_dir().glob("*-high-watermark.toml")), tmp_path)
+    shutil.copy(next(lesson_files.builtin_lessons_dir().glob("*-high-watermark.toml")), tmp_path)
     words = ["learn", "-c", "live", "--lessons", str(tmp_path), *["--text"] * is_text]
     course = start(*words, XDG_STATE_HOME=str(tmp_path))
     course.until_seen(b"guess" if is_text else b"0 of 1 done")

@@ -17,7 +17,7 @@ from kcluster.processes.datadir import certificate_authority, certificates
 from kcluster.processes.datadir.certificate_authority import issue_for_brokers, issue_for_client
 from kcluster.processes.network import listeners
 from kcluster.supervisor_client.find import ClusterFile
-from kcluster.supervisor_client.listeners import ExtraListener
+from kcluster.supervisor_client.listener_options import ExtraListener
 
 
 def hosts_in(directory: Path) -> list[object]:

@@ -13,7 +13,7 @@ import pytest
 
 from kcluster.basics import interpreter
 from kcluster.errors import UsageError
-from kcluster.processes.datadir import links
+from kcluster.processes.datadir import cluster_symlinks
 from kcluster.processes.datadir import workdir as w
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.network import ports
@@ -415,7 +415,7 @@ def unwritable_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "file").touch(0o444)
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "file" / "home"))
     monkeypatch.setattr(find, "SPARE_HOMES", str(tmp_path))
-    monkeypatch.setattr(links, "SPARE_HOMES", str(tmp_path))
+    monkeypatch.setattr(cluster_symlinks, "SPARE_HOMES", str(tmp_path))
     return tmp_path
 
 

@@ -16,11 +16,11 @@ from kcluster.client_core.request_batcher import PRODUCE_BYTES, PartitionRequest
 from kcluster.errors import ErrorCode
 from kcluster.tools.copy.checkpoints import LOAD, SAVE
 from kcluster.tools.copy.comparison import PartitionComparison
+from kcluster.tools.copy.offset_translation import translate_offset
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.records import TURNS
 from kcluster.tools.copy.start_offsets import choose_start_offsets
 from kcluster.tools.copy.task import TopicCopyTask
-from kcluster.tools.copy.translation import translate_offset
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
 from kcluster.wire.messages.produce import PartitionProduceResponse
 from kcluster.wire.records.batches import (

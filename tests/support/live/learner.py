@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from kcluster.tools.learn.course import LessonCourse, StepCompleted
-from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_lessons
+from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.learn.progress import CourseProgress
 from kcluster.tools.learn.session import CourseSession
 

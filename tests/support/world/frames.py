@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Request, Turn
-from kcluster.world.tcp import arenas
+from kcluster.world.tcp import receive_arenas
 
 PRODUCE = 0
 
@@ -30,4 +30,4 @@ def echo(event: Any, turn: Turn) -> None:
 def large_frames(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Runs the test with reserved addresses, and without, because a system may refuse them."""
     if request.param == "grown":
-        monkeypatch.setattr(arenas.platform, "reserve_address_space", lambda size: None)
+        monkeypatch.setattr(receive_arenas.platform, "reserve_address_space", lambda size: None)

@@ -65,7 +65,7 @@ def test_a_record_may_be_archived_after_its_last_permitted_delivery() -> None:
     history.deliver(POISON, 3)
     report = history.report()
     assert (exit_code(report), report.share) == (0, ShareCounts(3, accepted=9, archived=1))
-    assert "proven" not in wording.conclusion(report)
+    assert "proven" not in wording.verdict_sentence(report)
 
 
 def test_a_delivery_after_a_confirmed_acceptance_is_found() -> None:
@@ -99,7 +99,7 @@ def test_a_record_may_come_again_after_an_acceptance_with_an_unknown_result() ->
     history.on_accept_start(0, ORDINARY)
     report = history.report()
     assert (exit_code(report), report.share) == (0, ShareCounts(3, 9, probably_accepted=1))
-    assert "for 1 that cannot be proven" in wording.conclusion(report)
+    assert "for 1 that cannot be proven" in wording.verdict_sentence(report)
     history.deliver(ORDINARY, 2)
     history.accept(ORDINARY)
     assert (exit_code(history.report()), history.report().share) == (0, ShareCounts(3, 10))
@@ -149,7 +149,7 @@ def test_each_lost_response_of_its_partition_excuses_one_missing_delivery(
 def test_a_record_that_the_group_has_not_passed_makes_the_verdict_incomplete() -> None:
     report = History(without=ORDINARY).report(FinalLog(TOKENS, 0, ORDINARY))
     assert (exit_code(report), report.share) == (10, ShareCounts(3, 9, unfinished=1))
-    assert "not every record" in wording.conclusion(report)
+    assert "not every record" in wording.verdict_sentence(report)
     assert "<dt>unfinished</dt><dd>1" in html_page.render_html(report)
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from kcluster.client_core import partition_apis as apis
 from kcluster.errors import ErrorCode, UsageError
-from kcluster.tools.copy import comparison, packing
+from kcluster.tools.copy import batch_packing, comparison
 from kcluster.tools.copy.checkpoints import PAIRS_MAX, CopyFingerprint, OffsetCheckpoints
 from kcluster.tools.copy.partition import TRANSACTION_WAIT_MS
 from kcluster.tools.copy.records import TURNS
@@ -63,7 +63,7 @@ def mixed(chance: Random, batches: int) -> Log:
 
 @pytest.fixture
 def passes_all(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(packing, "PASS_BYTES_MIN", 0)
+    monkeypatch.setattr(batch_packing, "PASS_BYTES_MIN", 0)
 
 
 # --- batches

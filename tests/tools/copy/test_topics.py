@@ -10,7 +10,7 @@ import pytest
 from kcluster.client_core.admin import Pause
 from kcluster.client_core.results import Config, Offset, Partition, Topic
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.tools.copy import settings
+from kcluster.tools.copy import topic_configs
 from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.copy.topics import TargetTopics
 from kcluster.wire.messages import create_topics as ct
@@ -18,9 +18,9 @@ from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import incremental_alter_configs as ac
 from kcluster.wire.messages.metadata import MetadataRequest
 
-BEFORE, AFTER, DIFFERENCE = settings.TIMESTAMP_LIMITS
-DEFAULTS = settings.CLEANUP_DEFAULTS | {"message.timestamp.type": "CreateTime"}
-NEW_LIMITS = {BEFORE: settings.UNLIMITED, AFTER: settings.UNLIMITED}
+BEFORE, AFTER, DIFFERENCE = topic_configs.TIMESTAMP_LIMITS
+DEFAULTS = topic_configs.CLEANUP_DEFAULTS | {"message.timestamp.type": "CreateTime"}
+NEW_LIMITS = {BEFORE: topic_configs.UNLIMITED, AFTER: topic_configs.UNLIMITED}
 TOPIC = Topic("t", "id", False, [Partition(0, 1, 0, [1], [1], [])])
 YEAR = "31536000000"
 
@@ -100,7 +100,7 @@ def copied(source: Any, target: Any) -> str:
 
 
 def ever_deletes(target: Cluster) -> bool:
-    return any(settings.retention_ms(each) >= 0 for each in target.history)
+    return any(topic_configs.retention_ms(each) >= 0 for each in target.history)
 
 
 def policy_only_when_new(name: str, _value: object, is_new: bool) -> bool:
@@ -175,7 +175,7 @@ def test_the_old_limit_for_timestamps_is_lifted_during_the_copy(newer: dict[str,
     target = Cluster(limits={DIFFERENCE: "1000"} | newer)
     topics = TargetTopics(Cluster({}), target, CopyRequest())
     topics.prepare_topic(plan := topics.plan_topic(TOPIC, None))
-    assert (target.own[DIFFERENCE], plan.notes) == (settings.UNLIMITED, [])
+    assert (target.own[DIFFERENCE], plan.notes) == (topic_configs.UNLIMITED, [])
     assert (topics.apply_final_configs(plan), target.own) == (([], ""), {})
 
 

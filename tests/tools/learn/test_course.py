@@ -20,7 +20,7 @@ from kcluster.observe.snapshot import (
 )
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, LearnerAction
 from kcluster.tools.learn.course import LessonCourse, StepCompleted
-from kcluster.tools.learn.files import read_lesson
+from kcluster.tools.learn.lesson_files import read_lesson
 from kcluster.tools.learn.progress import CourseProgress
 from kcluster.wire.bus.events import ClusterEvent
 

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.tools.trials import causes, verdict
 from kcluster.tools.trials.catalog import ROWS
-from kcluster.tools.trials.results import FindingKind, ResultDifference
+from kcluster.tools.trials.result_comparison import FindingKind, ResultDifference
 from kcluster.wire.bus.monitoring import ClientConnection
 
 GO_READER = "app@host (github.com/segmentio/kafka-go)"

@@ -11,7 +11,7 @@ import pytest
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.tools.trials.dead_letters import match_dead_letters
 from kcluster.tools.trials.plan import InputFile
-from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.result_comparison import ResultRecord
 
 ORDERS = [
     {"id": number, "user": f"usér {number % 3}", "amount": 100 + number} for number in range(9)

@@ -10,7 +10,7 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
-from kcluster.tools.trials.results import FindingKind, ResultDifference, ResultRecord
+from kcluster.tools.trials.result_comparison import FindingKind, ResultDifference, ResultRecord
 from kcluster.tools.trials.trial_context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results
 

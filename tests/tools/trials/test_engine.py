@@ -17,7 +17,7 @@ from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, Inva
 from kcluster.tools.trials import engine
 from kcluster.tools.trials.catalog import NAMES
 from kcluster.tools.trials.reference_runs import ReferenceRun
-from kcluster.tools.trials.results import FindingKind, ResultDifference, ResultRecord
+from kcluster.tools.trials.result_comparison import FindingKind, ResultDifference, ResultRecord
 from kcluster.tools.trials.run import ProgramExited
 from kcluster.tools.trials.trial_context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of

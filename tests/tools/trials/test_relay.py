@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from kcluster.tools.trials import addresses, http_sink
+from kcluster.tools.trials import dependency_addresses, http_sink
 from kcluster.tools.trials import relay as relay_module
 from kcluster.tools.trials.http_sink import HttpSink
 from kcluster.tools.trials.relay import RelayFailure, TcpRelay
@@ -25,7 +25,7 @@ def sink() -> Iterator[HttpSink]:
 
 @pytest.fixture
 def relay(sink: HttpSink) -> Iterator[TcpRelay]:
-    with contextlib.closing(TcpRelay(addresses.parse_address(sink.url))) as relay:
+    with contextlib.closing(TcpRelay(dependency_addresses.parse_address(sink.url))) as relay:
         yield relay
 
 
@@ -105,7 +105,7 @@ def test_a_connection_above_the_limit_is_reset(send, monkeypatch) -> None:
 def test_a_relay_says_when_no_server_listens() -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
-        address = addresses.parse_address(f"127.0.0.1:{unused.getsockname()[1]}")
+        address = dependency_addresses.parse_address(f"127.0.0.1:{unused.getsockname()[1]}")
     with (
         contextlib.closing(TcpRelay(address)) as relay,
         socket.create_connection(("127.0.0.1", relay.port)) as client,

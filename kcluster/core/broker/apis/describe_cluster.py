@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.addresses import address_for, broker_for_admin_requests
+from kcluster.core.broker.advertised_addresses import address_for, broker_for_admin_requests
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.describe_cluster import (
     DescribeClusterBroker,

@@ -41,7 +41,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.core.broker import replica_lookup
-from kcluster.core.broker.addresses import leader_endpoints
+from kcluster.core.broker.advertised_addresses import leader_endpoints
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.fetch import (

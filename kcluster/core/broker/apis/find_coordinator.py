@@ -14,10 +14,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics.model import NO_LEADER
-from kcluster.core.broker.addresses import address_for
+from kcluster.core.broker.advertised_addresses import address_for
 from kcluster.core.broker.coordinator_topic import CREATED_MS
 from kcluster.core.broker.delayed_responses import SendResponse
-from kcluster.core.broker.liveness import ELECTION_MS
+from kcluster.core.broker.liveness_probes import ELECTION_MS
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.find_coordinator import (
     Coordinator,

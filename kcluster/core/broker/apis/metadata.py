@@ -13,8 +13,8 @@ says "not yet":
   not wait, and the topics are unknown in this response (Kafka's AutoTopicCreationManager).
 - The request names topics that other brokers lead. Its client may have just lost its connection to
   a leader, and a new leader will be elected within milliseconds. So the broker checks whether those
-  leaders are running (see `liveness.py`), and responds when each of them has replied or has a
-  successor, or after `ELECTION_MS`.
+  leaders are running (see `liveness_probes.py`), and responds when each of them has replied or has
+  a successor, or after `ELECTION_MS`.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.addresses import broker_for_admin_requests, build_endpoints
-from kcluster.core.broker.liveness import ELECTION_MS
+from kcluster.core.broker.advertised_addresses import broker_for_admin_requests, build_endpoints
+from kcluster.core.broker.liveness_probes import ELECTION_MS
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
 from kcluster.errors import ErrorCode
@@ -241,11 +241,11 @@ def _respond_after_probe(
         silent = others.unresponsive_brokers(probe)
         return not silent or silent.isdisjoint(_requested_leaders(broker, version, request))
 
-    def reply(later: Turn) -> None:
+    def send_metadata(later: Turn) -> None:
         others.end_probe(probe)
         call.respond(later, build_response(broker, call, request, later))
 
-    broker.delayed_responses.add(turn, ELECTION_MS, has_live_leaders, reply)
+    broker.delayed_responses.add(turn, ELECTION_MS, has_live_leaders, send_metadata)
 
 
 def _requested_leaders(broker: BrokerContext, version: int, request: MetadataRequest) -> set[int]:

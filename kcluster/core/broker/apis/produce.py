@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.core.broker import replica_lookup
-from kcluster.core.broker.addresses import leader_endpoints
+from kcluster.core.broker.advertised_addresses import leader_endpoints
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.broker.shares import acknowledging
 from kcluster.core.broker.shares.fetching import DelayedShareFetch, ShareFetchResult
+from kcluster.core.broker.shares.record_selection import FetchLimits
 from kcluster.core.broker.shares.responses import PartitionResponses
-from kcluster.core.broker.shares.selection import FetchLimits
 from kcluster.core.broker.shares.sessions import CLOSES, OPENS, MemberShareSession
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.share_fetch import (

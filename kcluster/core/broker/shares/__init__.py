@@ -8,7 +8,7 @@ data partition, locks each record for one member at a time. Begin with `partitio
     shares                      has the sessions and the share-partitions of this broker
     sessions                    the share session of one member
     partition                   one share-partition: locks, acknowledgements, and storing them
-    selection                   chooses the records for a fetch from the log
+    record_selection            chooses the records for a fetch from the log
     in_flight                   the states and delivery counts of records, as ranges
     dead_letters                writes to the dead-letter topic of a group (KIP-1191)
     dead_letter_batch           the records that such a topic gets
@@ -23,7 +23,7 @@ A record takes this path:
 3. `SharePartition.request_state_check` lets the share coordinator confirm the leader's state,
    because a replaced leader could otherwise deliver accepted records again. The first time, it
    reads the state, which fences earlier leaders.
-4. `selection.select_records` chooses free records, which are locked for the member.
+4. `record_selection.select_records` chooses free records, which are locked for the member.
 5. The member acknowledges them, usually with its next fetch.
 6. `ShareStateShard.execute_commands` in `core/coordinators/share_state.py` appends the partition's
    whole state to `__share_group_state`. When that is committed, the member gets its response. This

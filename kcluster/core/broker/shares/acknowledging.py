@@ -62,7 +62,7 @@ def acknowledge(
     def acknowledge_partition(
         part: TopicIdPartition, respond: Callable[[Turn, ApiError | None], None]
     ) -> None:
-        def on_stored(later: Turn, code: ErrorCode) -> None:
+        def on_state_stored(later: Turn, code: ErrorCode) -> None:
             respond(later, ApiError(code) if code else None)
 
         runs = _parse_ack_ranges(batches[part], renews=renews)
@@ -76,7 +76,7 @@ def acknowledge(
             text = "Renewing acquisition locks is not enabled for the group."
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, text)
         else:
-            partition.acknowledge(session, runs, turn, on_stored)
+            partition.acknowledge(session, runs, turn, on_state_stored)
 
     for index, part in enumerate(batches):
         respond = combined.part_callback(index)

@@ -39,7 +39,7 @@ from kcluster.wire.messages.create_topics import (
 if TYPE_CHECKING:
     from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.inter_broker_client import InterBrokerClient
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.shares.in_flight import ArchivingRange
     from kcluster.core.broker.shares.partition import PendingDeadLetters, ShareContext
     from kcluster.core.broker.state import BrokerState
@@ -105,7 +105,9 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
         return self._state.settings.topic_value(name, overrides)
 
     def _create_topic(self, turn: Turn, letters: PendingDeadLetters) -> None:
-        def on_created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+        def on_topic_created(
+            later: Turn, error: ErrorCode, results: list[CreatableTopicResult]
+        ) -> None:
             if letters.topic in self._state.image.topics:
                 self.enqueue(letters)
             elif error:
@@ -122,7 +124,7 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
         topic = CreatableTopic(
             name=letters.topic, num_partitions=-1, replication_factor=-1, configs=configs
         )
-        create_topics(self._forwards, turn, [topic], TIMEOUT_MS, on_created)
+        create_topics(self._forwards, turn, [topic], TIMEOUT_MS, on_topic_created)
 
     def _produce(self, turn: Turn, letters: PendingDeadLetters) -> None:
         topic, replica = self._state.image.topics[letters.topic], letters.replica

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from kcluster.core.broker.shares.selection import FetchLimits
+from kcluster.core.broker.shares.record_selection import FetchLimits
 from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError

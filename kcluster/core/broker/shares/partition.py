@@ -44,7 +44,7 @@ from kcluster.core.broker.shares.in_flight import (
     LockHolder,
     RecordLock,
 )
-from kcluster.core.broker.shares.selection import FetchLimits, select_records
+from kcluster.core.broker.shares.record_selection import FetchLimits, select_records
 from kcluster.core.coordinators.shard import OnAppended, PendingCommit
 from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
 from kcluster.core.event_rate_limit import EventRateLimit

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicId
-from kcluster.core.broker import addresses, replica_lookup
+from kcluster.core.broker import advertised_addresses, replica_lookup
 from kcluster.wire.messages.share_acknowledge import LeaderIdAndEpoch, NodeEndpoint
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.consumer.member import TopicIdPartition
 
@@ -43,4 +43,6 @@ class PartitionResponses(Generic[T]):
     def leader_endpoints(self, connection: Connection) -> list[NodeEndpoint]:
         """The addresses of the leaders that `add` has returned."""
         origin = connection.origin
-        return addresses.leader_endpoints(self._state, origin, self._leaders, NodeEndpoint)
+        return advertised_addresses.leader_endpoints(
+            self._state, origin, self._leaders, NodeEndpoint
+        )

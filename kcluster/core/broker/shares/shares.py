@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.inter_broker_client import InterBrokerClient
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.shares.dead_letters import DeadLetterWriter
     from kcluster.core.broker.state import BrokerState

@@ -26,7 +26,7 @@ from kcluster.wire.bus.share_commands import Command, Initialize, ShareCommandRe
 if TYPE_CHECKING:
     from kcluster.core.broker.forwarding import RequestForwarder
     from kcluster.core.broker.inter_broker_client import InterBrokerClient
-    from kcluster.core.broker.peers import PeerProcesses
+    from kcluster.core.broker.peer_liveness import PeerProcesses
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.shard import ShardLog
@@ -127,7 +127,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
             self._send_commands(turn, place, commands)
 
     def _send_commands(self, turn: Turn, partition: int | None, queued: QueuedCommands) -> None:
-        def on_response(later: Turn, payload: memoryview | None) -> None:
+        def on_coordinator_response(later: Turn, payload: memoryview | None) -> None:
             results = [ShareCommandResult(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
             if payload is not None:
                 results = share_commands.decode_results(payload)
@@ -137,10 +137,10 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         if partition is not None:
             leader, _ = self._peers.current_leader(self.name, partition)
         if leader == NO_LEADER:
-            on_response(turn, None)
+            on_coordinator_response(turn, None)
         else:
             payload = share_commands.encode([command for command, _ in queued])
-            self._bus_requests.send_share_commands(turn, leader, payload, on_response)
+            self._bus_requests.send_share_commands(turn, leader, payload, on_coordinator_response)
 
     def _deliver_results(
         self,

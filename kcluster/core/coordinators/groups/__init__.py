@@ -7,7 +7,8 @@ the group and stores its state there. Begin with `shard.py`, which has the group
     sessions, settings               sessions of members; settings
     group, joining, rebalance        groups of the classic protocol (KIP-62)
     offsets, commits, records        committed offsets; the records of groups and offsets
-    rebalance_tracking, tracing      traces that explain a rebalance
+    rebalance_tracking, rebalance_tracing
+                                     traces that explain a rebalance
     consumer/                        groups of the consumer protocol (KIP-848)
     streams/                         streams groups (KIP-1071), which build on `consumer/`
     share/                           share groups (KIP-932)

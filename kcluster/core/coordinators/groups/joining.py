@@ -20,7 +20,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.coordinators.groups import rebalance, records, tracing
+from kcluster.core.coordinators.groups import rebalance, rebalance_tracing, records
 from kcluster.core.coordinators.groups.consumer import classic_members, conversion
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.patterns import MaySeeTopic
@@ -129,7 +129,7 @@ def _join_classic_group(
     group.protocol_type = request.protocol_type
     group.add(member)
     shard.deadlines.add(turn, NEW_MEMBER_JOIN_MS, member)
-    tracing.trace_join(member, turn)
+    rebalance_tracing.trace_join(member, turn)
     rebalance.rebalance_or_complete_join(shard, group, turn, f"{member_id} joined")
 
 
@@ -154,7 +154,7 @@ def _check_group_size(
     if id in group.pending:
         rebalance.remove_pending_member(shard, group, id, turn)
     elif member is not None:
-        tracing.trace_removal(member, MemberChangeKind.NO_ROOM, turn)
+        rebalance_tracing.trace_removal(member, MemberChangeKind.NO_ROOM, turn)
         rebalance.remove_and_rebalance(shard, member, turn, "the group has too many members")
     raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
@@ -177,7 +177,7 @@ def _join_again(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn:
         respond(turn, rebalance.join_response(group, member))
         return
     properties = properties._replace(client_id=member.client_id, client_host=member.client_host)
-    tracing.trace_rejoin(member, properties.protocols, request.reason or "", turn)
+    rebalance_tracing.trace_rejoin(member, properties.protocols, request.reason or "", turn)
     group.update_member(member, properties)
     if has_too_many_duplicates(member.join):
         rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
@@ -201,7 +201,7 @@ def _replace_static(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, t
     member.is_new = False
     before = member.join_properties
     group.update_member(member, properties)
-    tracing.trace_static_rejoin(member, turn)
+    rebalance_tracing.trace_static_rejoin(member, turn)
     rebalance.renew_session(shard, member, turn)
     # If a rebalance begins or another client takes its place before the write is committed, that
     # responds to this request.
@@ -219,7 +219,7 @@ def _replace_static(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, t
             rebalance.refuse_join(member, later, error)
             return
         member.join = None
-        tracing.trace_assignment(shard, group, later)
+        rebalance_tracing.trace_assignment(shard, group, later)
         response = rebalance.join_response(group, member)
         if version >= SKIPS_ASSIGNMENT_VERSION:
             # The response says that the member leads the group, but has nothing to assign

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.basics.model import pluralize
 from kcluster.core import traces
-from kcluster.core.coordinators.groups import records, tracing
+from kcluster.core.coordinators.groups import rebalance_tracing, records
 from kcluster.core.coordinators.groups.group import (
     ClassicGroup,
     ClassicGroupState,
@@ -78,7 +78,7 @@ class SyncDeadline(Waiter):
         late = [group.members[id] for id in sorted(group.not_synced) if id in group.members]
         waited_ms = group.rebalance_timeout_ms
         for member in late:
-            tracing.trace_removal(
+            rebalance_tracing.trace_removal(
                 member, MemberChangeKind.SYNCED_TOO_LATE, turn, waited_ms=waited_ms
             )
             _remove_member(self.shard, member, turn)
@@ -121,7 +121,7 @@ def session_expired(shard: GroupTable, member: ClassicMember, turn: Turn) -> Non
         # The member waits for a response, and sends no heartbeats meanwhile.
         renew_session(shard, member, turn)
         return
-    tracing.trace_removal(member, MemberChangeKind.SESSION_EXPIRED, turn)
+    rebalance_tracing.trace_removal(member, MemberChangeKind.SESSION_EXPIRED, turn)
     remove_and_rebalance(shard, member, turn, "its session has expired")
 
 
@@ -228,7 +228,9 @@ def _complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     late = [m for m in group.members.values() if m.join is None and m.instance_id is None]
     waited_ms = group.rebalance_timeout_ms
     for member in late:
-        tracing.trace_removal(member, MemberChangeKind.JOINED_TOO_LATE, turn, waited_ms=waited_ms)
+        rebalance_tracing.trace_removal(
+            member, MemberChangeKind.JOINED_TOO_LATE, turn, waited_ms=waited_ms
+        )
         _remove_member(shard, member, turn)
     if group.members and not group.elect_joined_leader():
         # Only absent static members are left. They return, or their sessions expire.
@@ -241,9 +243,9 @@ def _complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
         member.is_new = False
         member.is_absent = member.join is None
         if member.is_absent:
-            tracing.trace_absent_static_member(member, waited_ms, turn)
+            rebalance_tracing.trace_absent_static_member(member, waited_ms, turn)
     if group.is_empty:
-        tracing.trace_assignment(shard, group, turn)
+        rebalance_tracing.trace_assignment(shard, group, turn)
     if late or group.is_empty:
         _write_members(shard, group, turn)
     for member in group.members.values():
@@ -346,7 +348,7 @@ def _store_assignment(
         group.settled = generation
         group.transition_to(ClassicGroupState.STABLE, later.wall_ms)
         later.trace(traces.GroupStable(group.id, generation, len(group.members)))
-        tracing.trace_assignment(shard, group, later)
+        rebalance_tracing.trace_assignment(shard, group, later)
         for member in group.members.values():
             if member.sync is not None:
                 renew_session(shard, member, later)
@@ -418,7 +420,7 @@ def handle_leave(
         # An administrator names a static member by its instance (KIP-345).
         member_id = group.static.get(instance_id, "")
     member = group.find_member(member_id, instance_id)
-    tracing.trace_removal(member, MemberChangeKind.LEFT, turn, reason)
+    rebalance_tracing.trace_removal(member, MemberChangeKind.LEFT, turn, reason)
     remove_and_rebalance(shard, member, turn, leaving_cause(reason))
 
 

@@ -5,8 +5,8 @@ them.
     or sends its last request                         reads it --trace_end--> no member wants it
 
 `kcluster why group:NAME` shows these traces. Nothing else depends on them, and no record stores
-this state: a new group coordinator begins without it. `tracing.py` calls it for classic groups, and
-`consumer/tracing.py` for those of the consumer protocol.
+this state: a new group coordinator begins without it. `rebalance_tracing.py` calls it for classic
+groups, and `consumer/rebalance_tracing.py` for those of the consumer protocol.
 """
 
 from __future__ import annotations

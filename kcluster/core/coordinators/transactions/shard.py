@@ -211,14 +211,16 @@ class TransactionShard(Shard):
         `retry`, because the transaction's state may have changed meanwhile. Errors go to
         `respond`."""
 
-        def refuse(later: Turn, error: ErrorCode) -> None:
+        def fail_init_producer_id(later: Turn, error: ErrorCode) -> None:
             respond(later, error, None)
 
         def on_producer_id(later: Turn, error: ErrorCode, new_id: int) -> None:
             if error:
-                refuse(later, error)
+                fail_init_producer_id(later, error)
             else:
-                self.serve_when_loaded(later, lambda now, _: retry(now, new_id), refuse)
+                self.serve_when_loaded(
+                    later, lambda now, _: retry(now, new_id), fail_init_producer_id
+                )
 
         self._new_producer_id(turn, on_producer_id)
 

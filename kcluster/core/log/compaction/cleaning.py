@@ -40,14 +40,14 @@ import msgspec
 
 from kcluster.config import LONG_MAX, LogConfig
 from kcluster.core.log.compaction.cleaned_transactions import CleanedTransactions
-from kcluster.core.log.compaction.job import (
+from kcluster.core.log.compaction.job_files import (
     OUTCOME_FILE,
     CompactionJob,
     CompactionResult,
     MergedSegment,
     SourceSegment,
     cleaned_paths,
-    encode,
+    encode_job_or_result,
     read_job,
 )
 from kcluster.core.log.index import OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES
@@ -104,7 +104,7 @@ def run_compactor(files: Files) -> Operations:
         outcome = yield from compact_segments(job, files)
     except CorruptLogError as error:
         outcome = CompactionResult(job.number, damage=str(error))
-    yield Replace(OUTCOME_FILE, encode(outcome), durable=True)
+    yield Replace(OUTCOME_FILE, encode_job_or_result(outcome), durable=True)
 
 
 def compact_segments(

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.config import LONG_MAX
 from kcluster.core.log import write_times
-from kcluster.core.log.compaction.job import CompactionJob, SourceSegment
+from kcluster.core.log.compaction.job_files import CompactionJob, SourceSegment
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import Turn
 

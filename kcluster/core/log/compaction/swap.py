@@ -19,7 +19,7 @@ from collections.abc import Container, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.core import traces
-from kcluster.core.log.compaction.job import (
+from kcluster.core.log.compaction.job_files import (
     CLEANED,
     SWAP,
     CompactionResult,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.core.log.compaction.job import CLEANED, SWAP
+from kcluster.core.log.compaction.job_files import CLEANED, SWAP
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import DELETED, INDEX, LOG, TIME_INDEX, TXN_INDEX, file_name
 from kcluster.core.turn import Delete, DiskOperation, Files, Rename, VolumeInfo

@@ -7,7 +7,7 @@ transactions    checks what consumers with read_committed received
 share_groups    checks what the members of a share group received
 client_hazards  finds what brokers can see of the mistakes of a program of the user
 check_result    the anomalies, and where they are
-findings        the cause of each anomaly, from the journal of the cluster
+anomaly_causes  the cause of each anomaly, from the journal of the cluster
 fault_periods   what was broken when, from the same journal
 timeline_marks  how the cluster reacted, from the same journal
 """

@@ -22,10 +22,10 @@ from kcluster.errors import CorruptLogError
 from kcluster.observe.fault_history import count_injected_faults
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.find import cluster_directory
-from kcluster.tools.chaos.checkers import findings
+from kcluster.tools.chaos.checkers import anomaly_causes
+from kcluster.tools.chaos.checkers.anomaly_causes import FINDINGS_MAX
 from kcluster.tools.chaos.checkers.check_result import CheckResult
 from kcluster.tools.chaos.checkers.fault_periods import faults_during
-from kcluster.tools.chaos.checkers.findings import FINDINGS_MAX
 from kcluster.tools.chaos.checkers.records import RecordChecker, ReplicaToCheck
 from kcluster.tools.chaos.checkers.replicas import (
     BEHIND_S,
@@ -133,8 +133,8 @@ def check_load(
     begun_ms, samples = load.meter.begun_ms, load.meter.sampler.samples()
     until_ms = samples.timeline_end_ms(settings.seconds)
     faults = faults_during(events, begun_ms, until_ms, format_time_of_day)
-    producer = findings.ProducerGuarantees(settings.acks, settings.is_idempotent)
-    found = findings.explain_anomalies(
+    producer = anomaly_causes.ProducerGuarantees(settings.acks, settings.is_idempotent)
+    found = anomaly_causes.explain_anomalies(
         verdict, plan.topic, producer, events, begun_ms, format_time_of_day, faults
     )
     marks = timeline_marks(events, found, plan.topic, begun_ms, until_ms)
@@ -146,7 +146,9 @@ def check_load(
     if has_unchecked:
         unread = pluralize(verdict.expired_unread, "record")
         notes.append(f"{unread} could not be checked: they expired before a reader received them")
-    unclean_share_state = findings.uncleanly_elected_partitions(events, SHARE_STATE_TOPIC, begun_ms)
+    unclean_share_state = anomaly_causes.uncleanly_elected_partitions(
+        events, SHARE_STATE_TOPIC, begun_ms
+    )
     report = make_report(
         settings,
         load.meter,
@@ -158,7 +160,9 @@ def check_load(
         transactions=transactions,
         findings=found[:FINDINGS_MAX],
         timeline=LoadTimeline(begun_ms, samples, faults, marks),
-        unclean_partitions=findings.uncleanly_elected_partitions(events, plan.topic, begun_ms),
+        unclean_partitions=anomaly_causes.uncleanly_elected_partitions(
+            events, plan.topic, begun_ms
+        ),
         share=share,
         has_lost_share_state=bool(unclean_share_state),
         command=load.command,

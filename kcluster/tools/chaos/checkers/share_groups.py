@@ -17,8 +17,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from kcluster.tools.chaos.checkers.anomaly_causes import WORDS
 from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult
-from kcluster.tools.chaos.checkers.findings import WORDS
 from kcluster.tools.chaos.load.record_generator import sequence_of_record_id
 from kcluster.tools.chaos.load.share_deliveries import DeliveryTracker, PartitionDeliveries
 from kcluster.tools.chaos.reports.report import ShareCounts

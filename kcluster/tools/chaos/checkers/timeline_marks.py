@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.chaos.checkers.findings import AnomalyFinding
+from kcluster.tools.chaos.checkers.anomaly_causes import AnomalyFinding
 from kcluster.wire.bus.events import ClusterEvent
 
 SLOTS: Final = 300

@@ -15,7 +15,7 @@ send_outcomes       the outcome of every send, and the figures of all clients
 consumed_records    the records that the readers received
 share_deliveries    what the members of a share group have seen
 latencies           a histogram of latencies
-samples             throughput and latencies over time
+throughput_samples  throughput and latencies over time
 service_gaps        the times in which writers or readers had no service
 status_files        lets the TUI show the figures and the verdict
 """

@@ -16,8 +16,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.tools.chaos.load.latencies import LatencyHistogram, latency_bucket
-from kcluster.tools.chaos.load.samples import LoadSampler
 from kcluster.tools.chaos.load.service_gaps import ReaderGapTracker, ServiceGapCollector
+from kcluster.tools.chaos.load.throughput_samples import LoadSampler
 
 UNKNOWN: Final = 0
 OK: Final = 1

@@ -6,5 +6,5 @@ last_verdict  stores the report for `kcluster chaos report`
 junit         the report as JUnit XML
 html_page     the report as one HTML page
 chart         the time line on that page, as SVG
-markup        escapes text for HTML and XML
+escaping      escapes text for HTML and XML
 """

@@ -14,7 +14,7 @@ from kcluster.basics.clock import format_time_of_day
 from kcluster.observe.process_history import format_duration_ms
 from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
 from kcluster.tools.chaos.checkers.timeline_marks import ANOMALY
-from kcluster.tools.chaos.reports.markup import escape_text
+from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import writer_and_reader_outages
 

@@ -12,19 +12,19 @@ from typing import Final
 
 from kcluster.basics.model import pluralize
 from kcluster.observe.process_history import format_duration_ms
-from kcluster.tools.chaos.checkers.findings import AnomalyFinding
+from kcluster.tools.chaos.checkers.anomaly_causes import AnomalyFinding
 from kcluster.tools.chaos.checkers.timeline_marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
-from kcluster.tools.chaos.reports.markup import escape_text
+from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import (
     anomaly_heading,
-    conclusion,
     counts_scope_note,
     fault_count_sentence,
     few_faults_warning,
     share_outcome_rows,
     sorted_anomalies,
+    verdict_sentence,
     writer_and_reader_outages,
 )
 
@@ -121,7 +121,7 @@ def wrap_page(title: str, body: Iterable[str]) -> str:
 
 
 def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]:
-    load, sentence = report.load, conclusion(report)
+    load, sentence = report.load, verdict_sentence(report)
     yield f'<header class="{escape_text(style)}">'
     if few_faults_warning(report):
         yield f'<p class="warning">Warning: {escape_text(few_faults_warning(report))}.</p>'

@@ -14,17 +14,17 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from kcluster.tools.chaos.checkers.findings import OF_SHARE_GROUPS
-from kcluster.tools.chaos.reports.markup import escape_text
+from kcluster.tools.chaos.checkers.anomaly_causes import OF_SHARE_GROUPS
+from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport
 from kcluster.tools.chaos.reports.wording import (
     anomaly_details,
     anomaly_heading,
-    conclusion,
     counts_scope_note,
     describe_exit,
     fault_count_sentence,
     few_faults_warning,
+    verdict_sentence,
 )
 
 CASES: Final = {
@@ -100,7 +100,7 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
                 lines += anomaly_details(name, anomaly, report)
         yield JUnitCase(title, "failure", lines)
     is_incomplete = report.verdict == "incomplete"
-    lines = [conclusion(report), *report.notes] if is_incomplete else []
+    lines = [verdict_sentence(report), *report.notes] if is_incomplete else []
     yield JUnitCase(COMPLETE, "error", lines)
     if about := counts_scope_note(report):
         warnings = [f"warning: {hazard.text}" for hazard in report.program_warnings]

@@ -15,15 +15,15 @@ from msgspec.structs import replace
 
 from kcluster.basics.model import pluralize
 from kcluster.check.anomalies import JEPSEN
+from kcluster.tools.chaos.checkers.anomaly_causes import MAY_FOLLOW, OF_SHARE_GROUPS, AnomalyFinding
 from kcluster.tools.chaos.checkers.check_result import CheckResult
 from kcluster.tools.chaos.checkers.client_hazards import Hazard
 from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
-from kcluster.tools.chaos.checkers.findings import MAY_FOLLOW, OF_SHARE_GROUPS, AnomalyFinding
 from kcluster.tools.chaos.checkers.records import is_anomaly_forbidden
 from kcluster.tools.chaos.checkers.timeline_marks import TimelineMark
-from kcluster.tools.chaos.load.samples import LoadSamples, round_figure
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.service_gaps import OutageSummary
+from kcluster.tools.chaos.load.throughput_samples import LoadSamples, round_figure
 
 SCHEMA: Final = 1
 

@@ -9,7 +9,7 @@ import msgspec
 
 from kcluster.basics.model import pluralize
 from kcluster.observe.process_history import format_duration_ms
-from kcluster.tools.chaos.checkers.findings import OF_SHARE_GROUPS, WORDS
+from kcluster.tools.chaos.checkers.anomaly_causes import OF_SHARE_GROUPS, WORDS
 from kcluster.tools.chaos.load.service_gaps import SERVICE_MS, OutageSummary
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
 
@@ -69,7 +69,7 @@ def describe_exit(code: int | None) -> str:
     return f"the program exited with code {code}"
 
 
-def conclusion(report: LoadReport) -> str:
+def verdict_sentence(report: LoadReport) -> str:
     match report.verdict:
         case "untested":
             return "no acknowledged record is missing, but too few faults were triggered"

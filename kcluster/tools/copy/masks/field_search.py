@@ -181,7 +181,7 @@ def _has_rule_field(search: RulePathSearch, value: Any) -> bool:
         steps = ((step, name) for name in value for step in _step_into_field(search, name, value))
         return any(_has_rule_field(step, value[name]) for step, name in steps)
     with contextlib.suppress(ValueError):
-        return looks_like_json(value) and _has_rule_field(search, json_text.read(value))
+        return looks_like_json(value) and _has_rule_field(search, json_text.parse(value))
     return False
 
 

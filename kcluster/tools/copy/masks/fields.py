@@ -112,7 +112,7 @@ class FieldMasker:
                 return {"true": True, "false": False}[text]
             if isinstance(value, str):
                 return text
-            constant = json_text.read(text, json_text.float_if_exact)
+            constant = json_text.parse(text, json_text.float_if_exact)
             if type(constant) in (int, float, Decimal):
                 return constant
         except (ValueError, KeyError):
@@ -151,14 +151,14 @@ class FieldMasker:
         written = [search for search in searches if search.way is MatchKind.AS_WRITTEN]
         if looks_like_json(value):
             try:
-                inner = json_text.read(value)
+                inner = json_text.parse(value)
             except ValueError:
                 if written:
                     why = f"{written[0].rule} leads into a text that is not valid JSON"
                     raise MaskingError(why) from None
             else:
                 new = self.mask_value(inner, searches, place, keep)
-                return json_text.write(new) if written or new != inner else value
+                return json_text.serialize(new) if written or new != inner else value
         is_empty = value is None or value == "" or isinstance(value, bool)
         for search in () if is_empty else searches:
             is_inside = isinstance(value, str) and text_has_field(search, value)

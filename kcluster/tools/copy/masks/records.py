@@ -102,12 +102,12 @@ class RecordMasker(FieldMasker):
             self.schema_ids[place[0]] = decoded.id
             return self._mask_and_encode(decoded, searches, place)
         try:
-            value = json_text.read(content)
+            value = json_text.parse(content)
         except ValueError:
             value = None
         if isinstance(value, dict | list | str):
             if whole or not isinstance(value, str) or looks_like_json(value):
-                return json_text.write(self.mask_value(value, searches, place)).encode()
+                return json_text.serialize(self.mask_value(value, searches, place)).encode()
         elif whole and not whole.keeps_value:
             text = content.decode(errors="surrogateescape")
             if whole.kind in ("digits", "date") and not text.isprintable():

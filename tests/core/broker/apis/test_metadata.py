@@ -5,7 +5,7 @@ import pytest
 from kcluster.config import Settings
 from kcluster.core.broker import topic_creation
 from kcluster.core.broker.apis import metadata
-from kcluster.core.broker.liveness import ELECTION_MS
+from kcluster.core.broker.liveness_probes import ELECTION_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode

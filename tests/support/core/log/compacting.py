@@ -8,7 +8,7 @@ from random import Random
 from kcluster.config import LogConfig
 from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.cleaning import compact_segments
-from kcluster.core.log.compaction.job import CompactionJob, CompactionResult
+from kcluster.core.log.compaction.job_files import CompactionJob, CompactionResult
 from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage
 from kcluster.core.turn import DiskOperation
 from kcluster.sim.disk import SimDisk

@@ -6,8 +6,8 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+from kcluster.core.sasl.json_web_tokens import TokenRules, validate_token
 from kcluster.core.sasl.jwt_keys import InvalidToken, read_keys
-from kcluster.core.sasl.tokens import TokenRules, validate_token
 from tests.support.core.sasl import token_maker as maker
 
 REFUSED: Final = "refused"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from kcluster.core import traces as t
 from kcluster.observe.process_history import UNKNOWN
-from kcluster.tools.chaos.checkers import findings
+from kcluster.tools.chaos.checkers import anomaly_causes
+from kcluster.tools.chaos.checkers.anomaly_causes import AnomalyFinding, ProducerGuarantees
 from kcluster.tools.chaos.checkers.check_result import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.checkers.fault_periods import FaultPeriod
-from kcluster.tools.chaos.checkers.findings import AnomalyFinding, ProducerGuarantees
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 ONE = ProducerGuarantees(1, is_idempotent=False)
@@ -48,7 +48,7 @@ class Case:
             self.verdict.add("lost-write", "", AnomalyLocation(0, offset, brokers, at_ms))
 
     def find(self, *faults: FaultPeriod) -> list[AnomalyFinding]:
-        return findings.explain_anomalies(
+        return anomaly_causes.explain_anomalies(
             self.verdict, "orders", self.producer, self.journal.events, NOON_MS, clock, faults
         )
 
@@ -250,11 +250,14 @@ def test_findings_with_the_most_records_come_first() -> None:
 def test_partitions_with_unclean_elections_are_known() -> None:
     case = Case()
     case.elect(5_000, 1, 3, 1, 812, "unclean")
-    assert findings.uncleanly_elected_partitions(case.journal.events, "orders", NOON_MS) == {0}
+    assert anomaly_causes.uncleanly_elected_partitions(case.journal.events, "orders", NOON_MS) == {
+        0
+    }
     assert (
-        findings.uncleanly_elected_partitions(case.journal.events, "orders", NOON_MS + 6_000)
+        anomaly_causes.uncleanly_elected_partitions(case.journal.events, "orders", NOON_MS + 6_000)
         == frozenset()
     )
     assert (
-        findings.uncleanly_elected_partitions(case.journal.events, "clicks", NOON_MS) == frozenset()
+        anomaly_causes.uncleanly_elected_partitions(case.journal.events, "clicks", NOON_MS)
+        == frozenset()
     )

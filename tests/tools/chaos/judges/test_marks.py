@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from kcluster.core import traces as t
-from kcluster.tools.chaos.checkers.findings import AnomalyFinding
+from kcluster.tools.chaos.checkers.anomaly_causes import AnomalyFinding
 from kcluster.tools.chaos.checkers.timeline_marks import timeline_marks
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
 

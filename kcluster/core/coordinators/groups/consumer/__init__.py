@@ -6,6 +6,6 @@ Begin with `heartbeat.py`, which handles the only request that members send, and
     group, member, records, group_update  the state of a group, and how decisions change it
     reconcile, assignors, patterns   assigning partitions, and moving them between members
     deadlines                        sessions and rebalance timeouts
-    tracing                          traces that explain a rebalance
+    rebalance_tracing                traces that explain a rebalance
     classic_members, conversion      classic members; a group that changes its protocol
 """

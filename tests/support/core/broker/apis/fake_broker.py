@@ -10,7 +10,7 @@ from typing import Any
 
 from kcluster.config import Settings
 from kcluster.core.broker.connection import Connection
-from kcluster.core.broker.liveness import BrokerLiveness
+from kcluster.core.broker.liveness_probes import BrokerLiveness
 from kcluster.core.broker.state import BrokerState
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage

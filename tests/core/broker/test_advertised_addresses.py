@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.broker.addresses import address_for
+from kcluster.core.broker.advertised_addresses import address_for
 from kcluster.core.metadata.image import BrokerImage
 from kcluster.core.turn import ON_THE_BUS, Listener, RequestOrigin
 

@@ -17,8 +17,8 @@ import shutil
 from pathlib import Path
 
 from kcluster.errors import UsageError
+from kcluster.processes.datadir.cluster_symlinks import remove_link, was_directory_deleted
 from kcluster.processes.datadir.ephemeral import make_ephemeral_directory
-from kcluster.processes.datadir.links import remove_link, was_directory_deleted
 from kcluster.supervisor_client.find import (
     ClusterFile,
     cluster_directory,

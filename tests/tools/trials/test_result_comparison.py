@@ -10,7 +10,7 @@ import pytest
 
 from kcluster.errors import Unhealthy
 from kcluster.observe.files.record_file import RECORDS_MAX
-from kcluster.tools.trials.results import (
+from kcluster.tools.trials.result_comparison import (
     EXAMPLE_CHARACTERS,
     EXAMPLES_MAX,
     ExpectedOutput,

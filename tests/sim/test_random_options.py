@@ -8,7 +8,7 @@ from kcluster.sim.admin_changes import JUMP_LENGTHS_MS, JUMPS
 from kcluster.sim.disk_faults import CORRUPT, POWER
 from kcluster.sim.faults import CLOCK_JUMP_MAX_MS, KINDS, SimFaultInjector, fault_method_name
 from kcluster.sim.leader_faults import ON_ROLES
-from kcluster.sim.options import CHANGES, SimOptions, draw_options
+from kcluster.sim.random_options import CHANGES, SimOptions, draw_options
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from kcluster.tools.trials import addresses
+from kcluster.tools.trials import dependency_addresses
 
 
 @pytest.fixture(autouse=True)
@@ -40,7 +40,7 @@ def names(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
 )  # fmt: skip
 def test_only_the_host_and_the_port_are_replaced(text: str, port: int, relayed: str) -> None:
-    address = addresses.parse_address(text)
+    address = dependency_addresses.parse_address(text)
     assert (address.port, address.via_relay(7)) == (port, relayed)
 
 
@@ -55,7 +55,7 @@ def test_only_the_host_and_the_port_are_replaced(text: str, port: int, relayed: 
 )  # fmt: skip
 def test_an_address_that_would_go_around_the_relay_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"port|host") as error:
-        addresses.parse_address(text)
+        dependency_addresses.parse_address(text)
     assert "sec" not in str(error.value)
 
 
@@ -68,5 +68,7 @@ def test_an_address_that_would_go_around_the_relay_is_refused(text: str) -> None
     ],
 )  # fmt: skip
 def test_passwords_are_hidden_as_written_and_as_decoded(text: str) -> None:
-    shown = addresses.without_passwords(f"{text} top secret", addresses.find_passwords(text))
+    shown = dependency_addresses.without_passwords(
+        f"{text} top secret", dependency_addresses.find_passwords(text)
+    )
     assert (shown.count("***"), "secret" in shown, "db" in shown) == (2, False, True)

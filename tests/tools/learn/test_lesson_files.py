@@ -11,8 +11,13 @@ import pytest
 from kcluster.errors import UsageError
 from kcluster.tools.learn.commands import HOLD, KILL
 from kcluster.tools.learn.conditions import KINDS
-from kcluster.tools.learn.files import SHIPPED, builtin_lessons_dir, read_lesson, read_lessons
 from kcluster.tools.learn.lesson import Lesson, LessonStep, ValidatedLesson
+from kcluster.tools.learn.lesson_files import (
+    SHIPPED,
+    builtin_lessons_dir,
+    read_lesson,
+    read_lessons,
+)
 from kcluster.tools.learn.placeholders import OF_COMMAND, OF_GROUP, OF_PARTITION
 from tests.support.cli.parsing import parse
 from tests.support.pages import DOCS, blocks

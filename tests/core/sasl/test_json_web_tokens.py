@@ -7,10 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from kcluster.core.sasl.exchange import AuthFailure, AuthSuccess, Challenge
+from kcluster.core.sasl.json_web_tokens import TokenRules, validate_token
 from kcluster.core.sasl.jwt_keys import InvalidToken, read_keys
+from kcluster.core.sasl.mechanism_results import AuthFailure, AuthSuccess, Challenge
 from kcluster.core.sasl.oauth import INVALID, OauthExchange
-from kcluster.core.sasl.tokens import TokenRules, validate_token
 from tests.support.core.sasl import first_messages, token_cases
 from tests.support.core.sasl import token_maker as maker
 

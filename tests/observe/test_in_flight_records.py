@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core import traces as t
-from kcluster.observe import share_groups
+from kcluster.observe import in_flight_records
 from kcluster.observe.rebalances import entry_lines, explain_group
 from kcluster.observe.redeliveries import redelivery_lines, returned_records
 from kcluster.wire.bus.monitoring import ShareRange
@@ -45,7 +45,7 @@ def test_an_archived_record_is_followed_to_its_dead_letter() -> None:
     assert texts[4] == "offset 7 written to dlq.jobs-1 offset 40"
     assert texts[-1] == "offset 20 not written to dlq.jobs: no room"
     waiting = replace(state(ShareRange(7, 7, "archiving", 5)), dead_letter_topic="dlq.jobs")
-    assert share_groups.describe_most_redelivered([waiting]).endswith(
+    assert in_flight_records.describe_most_redelivered([waiting]).endswith(
         "and waiting for the write to dlq.jobs"
     )
 
@@ -59,18 +59,18 @@ def test_of_many_ranges_the_rest_is_counted() -> None:
 
 def test_the_state_of_the_newest_leader_counts() -> None:
     leader = state(HELD)
-    found = share_groups.newest_states([leader, state(start=2), state(is_live=False)])
+    found = in_flight_records.newest_states([leader, state(start=2), state(is_live=False)])
     assert found == {"jobs": {TopicPartition("orders", 0): leader}}
 
 
 def test_only_a_record_that_has_come_back_is_named() -> None:
     first = ShareRange(8, 50, "acquired", 1, "member-123456", "worker", 900)
     archived = ShareRange(51, 106, "archived", 5)
-    assert not share_groups.describe_most_redelivered([state(first, archived)])
-    assert not share_groups.describe_lock_limit_reached([state(first, archived)])
-    assert share_groups.describe_most_redelivered([state(HELD, first, archived)]) == (
+    assert not in_flight_records.describe_most_redelivered([state(first, archived)])
+    assert not in_flight_records.describe_lock_limit_reached([state(first, archived)])
+    assert in_flight_records.describe_most_redelivered([state(HELD, first, archived)]) == (
         "orders-0 offset 7: delivery 3 of 5 is with worker …123456, whose lock ends in 12.0 s"
     )
-    assert "until offset 7 is accepted" in share_groups.describe_lock_limit_reached(
+    assert "until offset 7 is accepted" in in_flight_records.describe_lock_limit_reached(
         [state(HELD, first, archived)]
     )

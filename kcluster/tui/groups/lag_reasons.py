@@ -108,7 +108,10 @@ def _explain_stuck_members(group: WatchedGroup) -> str | None:
 def _explain_stuck_records(group: WatchedGroup) -> str | None:
     """Describe the records that keep the start offsets of a share group from moving, or return
     None."""
-    from kcluster.observe.share_groups import describe_lock_limit_reached, describe_most_redelivered  # noqa: PLC0415 - few have any
+    from kcluster.observe.in_flight_records import (  # noqa: PLC0415 - few have any
+        describe_lock_limit_reached,
+        describe_most_redelivered,
+    )
 
     states, history = group.in_flight.values(), group.history
     reasons = describe_most_redelivered(states), describe_lock_limit_reached(states)

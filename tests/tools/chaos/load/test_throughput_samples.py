@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.tools.chaos.load.samples import INTERVAL_MS, LoadSampler
+from kcluster.tools.chaos.load.throughput_samples import INTERVAL_MS, LoadSampler
 
 MS = 1_000_000
 

@@ -7,9 +7,9 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
-from kcluster.supervisor_client.listeners import (
+from kcluster.supervisor_client.listener_options import (
     ExtraListener,
-    parse_advertise,
+    parse_advertised_host,
     parse_listen,
     split_hosts,
 )
@@ -35,9 +35,9 @@ def test_an_invalid_host_is_refused(typed: str) -> None:
 
 
 def test_an_advertised_name_is_one_host() -> None:
-    assert parse_advertise("myhost") == "myhost"
-    assert parse_advertise("[fd00::5]") == "fd00::5"
-    assert parse_advertise("") == "", "an empty value removes the name"
+    assert parse_advertised_host("myhost") == "myhost"
+    assert parse_advertised_host("[fd00::5]") == "fd00::5"
+    assert parse_advertised_host("") == "", "an empty value removes the name"
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_the_error_for_a_wrong_advertised_host_names_the_right_command(
     typed: str, hint: str
 ) -> None:
     with pytest.raises(UsageError) as refused:
-        parse_advertise(typed)
+        parse_advertised_host(typed)
     assert hint in refused.value.hint
     assert refused.value.exit_code == 2
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.observe.build_status import BrokerReport, build_snapshot
-from kcluster.observe.shortages import shortage_texts
+from kcluster.observe.resource_shortages import shortage_texts
 from kcluster.wire.bus.monitoring import BrokerCounters, ResourceShortage, TrafficCounters
 from tests.support.observe.descriptions import described, image_of
 

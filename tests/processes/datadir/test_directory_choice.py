@@ -22,7 +22,7 @@ from kcluster.supervisor_client.find import (
     list_recorded_clusters,
     read_cluster,
 )
-from kcluster.supervisor_client.listeners import ExtraListener
+from kcluster.supervisor_client.listener_options import ExtraListener
 
 
 @pytest.fixture(autouse=True)

@@ -9,9 +9,9 @@ import pytest
 
 from kcluster.core.turn import VolumeInfo
 from kcluster.wire.bus.monitoring import ResourceShortage
-from kcluster.world import shortages
+from kcluster.world import resource_shortages
 from kcluster.world.platform import file_limit
-from kcluster.world.shortages import DISK_BYTES, find_shortages
+from kcluster.world.resource_shortages import DISK_BYTES, find_shortages
 from tests.support.world.descriptors import no_descriptor_left
 from tests.support.world.frames import PRODUCE, echo, frame
 
@@ -54,7 +54,7 @@ def test_refused_connections_are_a_shortage_for_a_while(
     client.close()
     harness.run_until(lambda: not server.connections)
     assert names(harness) == [resource], "the client that was refused comes again"
-    monkeypatch.setattr(shortages, "REFUSED_S", 0)
+    monkeypatch.setattr(resource_shortages, "REFUSED_S", 0)
     assert names(harness) == []
 
 
@@ -76,6 +76,6 @@ def test_memory_for_requests_is_a_shortage_after_clients_have_waited_for_it(
     second.send(bytes(1000))
     harness.run_until(lambda: bool(server._paused))
     assert names(harness) == []
-    monkeypatch.setattr(shortages, "PAUSED_S", 0)
+    monkeypatch.setattr(resource_shortages, "PAUSED_S", 0)
     [found] = find_shortages(server, ROOMY)
     assert found == ResourceShortage("requests", server.queued_bytes, 100_000)

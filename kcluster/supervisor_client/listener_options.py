@@ -73,7 +73,7 @@ def split_hosts(text: str) -> list[str]:
     return list(dict.fromkeys(hosts))
 
 
-def parse_advertise(text: str) -> str:
+def parse_advertised_host(text: str) -> str:
     """Parse `--advertise`: one name or address, or nothing. Raises UsageError."""
     from kcluster.supervisor_client.option_names import option_name, start_hint  # noqa: PLC0415 - see above
 

@@ -100,7 +100,7 @@ def cleaned_paths(directory: str, base_offset: int) -> tuple[str, str, str]:
     return stem + INDEX + CLEANED, stem + TIME_INDEX + CLEANED, stem + LOG + CLEANED
 
 
-def encode(value: CompactionJob | CompactionResult) -> bytes:
+def encode_job_or_result(value: CompactionJob | CompactionResult) -> bytes:
     return msgspec.msgpack.encode(value)
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from kcluster.client_core.results import Config
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.tools.copy import settings
+from kcluster.tools.copy import topic_configs
 from kcluster.tools.copy.topics import _try_settings
 
-DEFAULTS = settings.OPEN | {
+DEFAULTS = topic_configs.OPEN | {
     "retention.ms": "604800000",
     "message.timestamp.after.max.ms": "3600000",
     "max.message.bytes": "1048588",
@@ -29,11 +29,14 @@ def test_a_default_of_the_source_is_copied_if_programs_depend_on_it_and_the_targ
         config("segment.ms", "5", "topic"),
         config("leader.replication.throttled.replicas", "0:1", "topic"),
     ]
-    assert settings.final_settings(source, DEFAULTS, {}) == {
+    assert topic_configs.final_settings(source, DEFAULTS, {}) == {
         "retention.ms": "1000",
         "segment.ms": "5",
     }
-    assert settings.final_settings(source, DEFAULTS, {"retention.ms": "-1"})["retention.ms"] == "-1"
+    assert (
+        topic_configs.final_settings(source, DEFAULTS, {"retention.ms": "-1"})["retention.ms"]
+        == "-1"
+    )
 
 
 def test_during_a_copy_a_topic_takes_and_keeps_every_record() -> None:
@@ -44,8 +47,8 @@ def test_during_a_copy_a_topic_takes_and_keeps_every_record() -> None:
         "max.message.bytes": "100",
         "segment.ms": "5",
     }
-    in_effect = DEFAULTS | settings.settings_during_copy(last, DEFAULTS, {})
-    assert in_effect == DEFAULTS | settings.OPEN | {"segment.ms": "5"}
+    in_effect = DEFAULTS | topic_configs.settings_during_copy(last, DEFAULTS, {})
+    assert in_effect == DEFAULTS | topic_configs.OPEN | {"segment.ms": "5"}
 
 
 def test_only_the_settings_that_a_target_refuses_are_left_out() -> None:
