@@ -70,9 +70,7 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
     command = command_hints.SYNONYMS.get(command, command)
     command_hints.remember_command_line(arguments)
     try:
-        code = _invoke_command(
-            command, arguments, program, {} if root_cache is None else root_cache
-        )
+        code = _run_command(command, arguments, program, {} if root_cache is None else root_cache)
         sys.stdout.flush()
         return code
     except KclusterError as refused:
@@ -122,7 +120,7 @@ def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], l
     return arguments[:place], arguments[place:]
 
 
-def _invoke_command(
+def _run_command(
     command: str, arguments: list[str], program: list[str], root_cache: dict[str, Any]
 ) -> int:
     import typer

@@ -93,7 +93,7 @@ def find_route(method: str, request: RestRequest) -> RestRoute:
     raise RegistryError(HTTPStatus.NOT_FOUND, "HTTP 404 Not Found")
 
 
-def _register_route(
+def _add_route(
     method: str, needs: SchemasTopicAccess, *patterns: str
 ) -> Callable[[Handler], Handler]:
     def register_handler(handler: Handler) -> Handler:
@@ -103,9 +103,9 @@ def _register_route(
     return register_handler
 
 
-_register_route("GET", SchemasTopicAccess.NOTHING, "/")(lambda *_: {})
-_register_route("GET", SchemasTopicAccess.NOTHING, "/contexts")(lambda *_: ["."])
-_register_route("GET", SchemasTopicAccess.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
+_add_route("GET", SchemasTopicAccess.NOTHING, "/")(lambda *_: {})
+_add_route("GET", SchemasTopicAccess.NOTHING, "/contexts")(lambda *_: ["."])
+_add_route("GET", SchemasTopicAccess.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
 
 
 # --- the fields of responses ------------------------------------------------------------------
@@ -154,7 +154,7 @@ def _find_version_by_id(subjects: Subjects, request: RestRequest) -> SchemaVersi
     raise RegistryError(RegistryErrorCode.NO_SCHEMA, f"Schema {request.named['id']} not found")
 
 
-@_register_route("GET", SchemasTopicAccess.KNOWN, "/schemas/ids/{id}")
+@_add_route("GET", SchemasTopicAccess.KNOWN, "/schemas/ids/{id}")
 def _get_schema_by_id(subjects: Subjects, request: RestRequest) -> object:
     highest = {"maxId": subjects.highest_id} if request.has_flag("fetchMaxId") else {}
     return (
@@ -162,33 +162,33 @@ def _get_schema_by_id(subjects: Subjects, request: RestRequest) -> object:
     )
 
 
-@_register_route("GET", SchemasTopicAccess.KNOWN, "/schemas/ids/{id}/schema")
+@_add_route("GET", SchemasTopicAccess.KNOWN, "/schemas/ids/{id}/schema")
 def _get_schema_text_by_id(subjects: Subjects, request: RestRequest) -> object:
     return _schema_text(subjects, request, _find_version_by_id(subjects, request)).encode()
 
 
-@_register_route("GET", SchemasTopicAccess.KNOWN, "/schemas/guids/{guid}")
+@_add_route("GET", SchemasTopicAccess.KNOWN, "/schemas/guids/{guid}")
 def _get_schema_by_guid(subjects: Subjects, request: RestRequest) -> object:
     if versions := subjects.versions_with_guid(request.named["guid"].lower()):
         return _schema_response_fields(subjects, request, versions[0])
     raise RegistryError(RegistryErrorCode.NO_SCHEMA, f"Schema {request.named['guid']} not found")
 
 
-@_register_route("GET", SchemasTopicAccess.CURRENT, "/schemas/ids/{id}/versions")
+@_add_route("GET", SchemasTopicAccess.CURRENT, "/schemas/ids/{id}/versions")
 def _list_versions_of_id(subjects: Subjects, request: RestRequest) -> object:
     schema_id = _find_version_by_id(subjects, request).id
     users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
     return request.paginate([{"subject": v.subject, "version": v.version} for v in users])
 
 
-@_register_route("GET", SchemasTopicAccess.CURRENT, "/schemas/ids/{id}/subjects")
+@_add_route("GET", SchemasTopicAccess.CURRENT, "/schemas/ids/{id}/subjects")
 def _list_subjects_of_id(subjects: Subjects, request: RestRequest) -> object:
     schema_id = _find_version_by_id(subjects, request).id
     users = subjects.versions_using_id(schema_id, deleted=request.has_flag("deleted"))
     return request.paginate(sorted({v.subject for v in users}))
 
 
-@_register_route("GET", SchemasTopicAccess.CURRENT, "/schemas")
+@_add_route("GET", SchemasTopicAccess.CURRENT, "/schemas")
 def _list_schemas(subjects: Subjects, request: RestRequest) -> object:
     deleted, prefix = request.has_flag("deleted"), request.subject_prefix
     first = -1 if request.has_flag("latestOnly") else 0
@@ -209,7 +209,7 @@ def _find_requested_version(subjects: Subjects, request: RestRequest) -> SchemaV
     return subjects.version(request.subject, request.version, deleted=request.has_flag("deleted"))
 
 
-@_register_route("GET", SchemasTopicAccess.CURRENT, "/subjects")
+@_add_route("GET", SchemasTopicAccess.CURRENT, "/subjects")
 def _list_subjects(subjects: Subjects, request: RestRequest) -> object:
     only_deleted, prefix = request.has_flag("deletedOnly"), request.subject_prefix
     names = subjects.names(deleted=only_deleted or request.has_flag("deleted"))
@@ -218,7 +218,7 @@ def _list_subjects(subjects: Subjects, request: RestRequest) -> object:
     return request.paginate([name for name in names if name.startswith(prefix)])
 
 
-@_register_route("GET", SchemasTopicAccess.CURRENT, "/subjects/{subject}/versions")
+@_add_route("GET", SchemasTopicAccess.CURRENT, "/subjects/{subject}/versions")
 def _list_versions(subjects: Subjects, request: RestRequest) -> object:
     only_deleted = request.has_flag("deletedOnly")
     deleted = only_deleted or request.has_flag("deleted")
@@ -226,17 +226,17 @@ def _list_versions(subjects: Subjects, request: RestRequest) -> object:
     return request.paginate([v.version for v in versions if v.deleted or not only_deleted])
 
 
-@_register_route("GET", SchemasTopicAccess.KNOWN, "/subjects/{subject}/versions/{version}")
+@_add_route("GET", SchemasTopicAccess.KNOWN, "/subjects/{subject}/versions/{version}")
 def _get_version(subjects: Subjects, request: RestRequest) -> object:
     return _version_response_fields(subjects, request, _find_requested_version(subjects, request))
 
 
-@_register_route("GET", SchemasTopicAccess.KNOWN, "/subjects/{subject}/versions/{version}/schema")
+@_add_route("GET", SchemasTopicAccess.KNOWN, "/subjects/{subject}/versions/{version}/schema")
 def _get_version_text(subjects: Subjects, request: RestRequest) -> object:
     return _schema_text(subjects, request, _find_requested_version(subjects, request)).encode()
 
 
-@_register_route(
+@_add_route(
     "GET", SchemasTopicAccess.CURRENT, "/subjects/{subject}/versions/{version}/referencedby"
 )
 def _list_referrers(subjects: Subjects, request: RestRequest) -> object:
@@ -244,7 +244,7 @@ def _list_referrers(subjects: Subjects, request: RestRequest) -> object:
     return request.paginate(sorted({v.id for v in subjects.referrers(version)}))
 
 
-@_register_route("POST", SchemasTopicAccess.CURRENT, "/subjects/{subject}")
+@_add_route("POST", SchemasTopicAccess.CURRENT, "/subjects/{subject}")
 def _look_up_schema(subjects: Subjects, request: RestRequest) -> object:
     versions = subjects.require_versions(request.subject, deleted=request.has_flag("deleted"))
     version = changes.find_verbatim(request.schema_from_body(), versions)
@@ -256,7 +256,7 @@ def _look_up_schema(subjects: Subjects, request: RestRequest) -> object:
     return _version_response_fields(subjects, request, version)
 
 
-@_register_route("POST", SchemasTopicAccess.WRITE, "/subjects/{subject}/versions")
+@_add_route("POST", SchemasTopicAccess.WRITE, "/subjects/{subject}/versions")
 def _register_schema(subjects: Subjects, request: RestRequest) -> object:
     normalize = request.has_flag("normalize")
     entries, version = changes.register_schema(
@@ -267,19 +267,19 @@ def _register_schema(subjects: Subjects, request: RestRequest) -> object:
     return RouteResult(entries, _version_response_fields(subjects, request, version))
 
 
-@_register_route("DELETE", SchemasTopicAccess.WRITE, "/subjects/{subject}")
+@_add_route("DELETE", SchemasTopicAccess.WRITE, "/subjects/{subject}")
 def _delete_subject(subjects: Subjects, request: RestRequest) -> object:
     permanent = request.has_flag("permanent")
     return RouteResult(*changes.delete_subject(subjects, request.subject, permanent=permanent))
 
 
-@_register_route("DELETE", SchemasTopicAccess.WRITE, "/subjects/{subject}/versions/{version}")
+@_add_route("DELETE", SchemasTopicAccess.WRITE, "/subjects/{subject}/versions/{version}")
 def _delete_version(subjects: Subjects, request: RestRequest) -> object:
     subject, number, permanent = request.subject, request.version, request.has_flag("permanent")
     return RouteResult(*changes.delete_version(subjects, subject, number, permanent=permanent))
 
 
-@_register_route(
+@_add_route(
     "POST",
     SchemasTopicAccess.CURRENT,
     "/compatibility/subjects/{subject}/versions",
@@ -309,7 +309,7 @@ _CONFIG: Final = ("/config", "/config/{subject}")
 _MODE: Final = ("/mode", "/mode/{subject}")
 
 
-@_register_route("GET", SchemasTopicAccess.CURRENT, *_CONFIG)
+@_add_route("GET", SchemasTopicAccess.CURRENT, *_CONFIG)
 def _get_config(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     if scope is None or scope in subjects.configs or request.has_flag("defaultToGlobal"):
@@ -318,7 +318,7 @@ def _get_config(subjects: Subjects, request: RestRequest) -> object:
     raise RegistryError(RegistryErrorCode.NO_LEVEL, message)
 
 
-@_register_route("PUT", SchemasTopicAccess.WRITE, *_CONFIG)
+@_add_route("PUT", SchemasTopicAccess.WRITE, *_CONFIG)
 def _set_config(subjects: Subjects, request: RestRequest) -> object:
     wanted = request.config_from_body()
     fields = {"compatibility": wanted.compatibility_level, "normalize": wanted.normalize}
@@ -326,13 +326,13 @@ def _set_config(subjects: Subjects, request: RestRequest) -> object:
     return RouteResult(changes.set_config(subjects, wanted), present)
 
 
-@_register_route("DELETE", SchemasTopicAccess.WRITE, *_CONFIG)
+@_add_route("DELETE", SchemasTopicAccess.WRITE, *_CONFIG)
 def _delete_config(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     return RouteResult(changes.delete_config(subjects, scope), subjects.config(scope))
 
 
-@_register_route("GET", SchemasTopicAccess.CURRENT, *_MODE)
+@_add_route("GET", SchemasTopicAccess.CURRENT, *_MODE)
 def _get_mode(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     if scope is None or scope in subjects.modes or request.has_flag("defaultToGlobal"):
@@ -341,14 +341,14 @@ def _get_mode(subjects: Subjects, request: RestRequest) -> object:
     raise RegistryError(RegistryErrorCode.NO_MODE, message)
 
 
-@_register_route("PUT", SchemasTopicAccess.WRITE, *_MODE)
+@_add_route("PUT", SchemasTopicAccess.WRITE, *_MODE)
 def _set_mode(subjects: Subjects, request: RestRequest) -> object:
     mode, force = request.mode_from_body(), request.has_flag("force")
     entries = changes.set_mode(subjects, request.optional_subject, mode, force=force)
     return RouteResult(entries, {"mode": mode})
 
 
-@_register_route("DELETE", SchemasTopicAccess.WRITE, *_MODE)
+@_add_route("DELETE", SchemasTopicAccess.WRITE, *_MODE)
 def _delete_mode(subjects: Subjects, request: RestRequest) -> object:
     scope = request.optional_subject
     return RouteResult(changes.delete_mode(subjects, scope), {"mode": subjects.mode(scope)})

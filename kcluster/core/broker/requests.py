@@ -42,12 +42,10 @@ def serve_on_fast_path(
     """
     if broker.quotas.is_active or broker.request_faults is not None:
         return False
-    if connection.produce_templates and repeated_produce.serve_if_repeated(
-        broker, connection, frame, turn
-    ):
+    if connection.produce_templates and repeated_produce.try_serve(broker, connection, frame, turn):
         return True
     has_templates = bool(connection.fetch_templates)
-    return has_templates and repeated_fetch.serve_if_repeated(broker, connection, frame, turn)
+    return has_templates and repeated_fetch.try_serve(broker, connection, frame, turn)
 
 
 def serve(

@@ -49,7 +49,7 @@ def _acks_duplicates_early(real: Any, broker: Any, replica: Any, *rest: Any) -> 
 def patch_produce_path(wrapper: Callable[..., Any]) -> tuple[Patch, ...]:
     """Return patches that `wrap` how `produce.py` appends a batch, and turn off the fast path so
     that this code serves all requests."""
-    no_fast_path = patch(repeated_produce, "serve_if_repeated", always_return(False))
+    no_fast_path = patch(repeated_produce, "try_serve", always_return(False))
     return no_fast_path + wrap(produce, "_append_batch", wrapper)
 
 

@@ -6,7 +6,7 @@
 A consumer that is behind sends the same request again and again, and only the offset and the
 correlation id change. Such a request needs no decoding, and its response no encoding. Only requests
 for one partition are served here, and only if there are records to send at once. In every other
-case, `serve_if_repeated` returns False without having responded, and `fetch.py` serves the request.
+case, `try_serve` returns False without having responded, and `fetch.py` serves the request.
 So the rules for errors and for waiting are in one place.
 
 In a fetch session, the epoch changes too. Such a request is served here only while all other
@@ -53,9 +53,7 @@ SESSION_AT: Final = 13
 bytes comes before it in addition."""
 
 
-def serve_if_repeated(
-    broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn
-) -> bool:
+def try_serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:
     """Respond to a request if it repeats an earlier one and there are records for it. Returns
     whether it got a response."""
     if connection.calls:

@@ -6,7 +6,7 @@
 Most requests of a producer differ from an earlier one only in the correlation id and the records.
 Such a request needs no decoding, and its response no encoding, which is a third of the processor
 time of a small request. Only requests with one batch and acks=all are served here, and only if they
-succeed. In every other case, `serve_if_repeated` returns False without having changed anything, and
+succeed. In every other case, `try_serve` returns False without having changed anything, and
 `produce.py` serves the request. So the rules for errors are in one place. While quotas, for
 example, apply to all requests, `serve_on_fast_path` in `requests.py` does not call it.
 """
@@ -94,9 +94,7 @@ class DelayedFastProduce(Waiter):
             produce.respond(self.broker, call, template.build_response(part), turn)
 
 
-def serve_if_repeated(
-    broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn
-) -> bool:
+def try_serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:
     """Serve a request if it repeats an earlier one and succeeds. Returns whether it was served."""
     for template in connection.produce_templates:
         records = template.records_of(frame)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicId
-from kcluster.core.broker import advertised_addresses, replica_lookup
+from kcluster.core.broker import replica_lookup
+from kcluster.core.broker.advertised_addresses import leader_endpoints
 from kcluster.wire.messages.share_acknowledge import LeaderIdAndEpoch, NodeEndpoint
 
 if TYPE_CHECKING:
@@ -43,6 +44,4 @@ class PartitionResponses(Generic[T]):
     def leader_endpoints(self, connection: Connection) -> list[NodeEndpoint]:
         """The addresses of the leaders that `add` has returned."""
         origin = connection.origin
-        return advertised_addresses.leader_endpoints(
-            self._state, origin, self._leaders, NodeEndpoint
-        )
+        return leader_endpoints(self._state, origin, self._leaders, NodeEndpoint)

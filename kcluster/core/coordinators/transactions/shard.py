@@ -211,16 +211,14 @@ class TransactionShard(Shard):
         `retry`, because the transaction's state may have changed meanwhile. Errors go to
         `respond`."""
 
-        def fail_init_producer_id(later: Turn, error: ErrorCode) -> None:
+        def respond_with_error(later: Turn, error: ErrorCode) -> None:
             respond(later, error, None)
 
         def on_producer_id(later: Turn, error: ErrorCode, new_id: int) -> None:
             if error:
-                fail_init_producer_id(later, error)
+                respond_with_error(later, error)
             else:
-                self.serve_when_loaded(
-                    later, lambda now, _: retry(now, new_id), fail_init_producer_id
-                )
+                self.serve_when_loaded(later, lambda now, _: retry(now, new_id), respond_with_error)
 
         self._new_producer_id(turn, on_producer_id)
 

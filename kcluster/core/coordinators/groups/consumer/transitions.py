@@ -25,7 +25,6 @@ from kcluster.core.coordinators.groups.consumer import (
     conversion,
     deadlines,
     patterns,
-    rebalance_tracing,
 )
 from kcluster.core.coordinators.groups.consumer.assignors import MemberSpec, assign_partitions
 from kcluster.core.coordinators.groups.consumer.group import (
@@ -44,6 +43,14 @@ from kcluster.core.coordinators.groups.consumer.member import (
     ConsumerMember,
     MemberState,
     TopicIdPartition,
+)
+from kcluster.core.coordinators.groups.consumer.rebalance_tracing import (
+    trace_end_if_stable,
+    trace_reconciliation,
+    trace_removal,
+    trace_static_leave,
+    trace_static_rejoin,
+    trace_subscription,
 )
 from kcluster.core.coordinators.groups.consumer.records import member_entry, pattern_entry
 from kcluster.core.coordinators.groups.rebalance_tracking import leaving_cause
@@ -122,9 +129,7 @@ def join_static_member(
         draft.records.target_entry(group.id, member_id, target),
         draft.records.assignment_entry(group.id, member),
     )
-    draft.then.append(
-        lambda later: rebalance_tracing.trace_static_rejoin(draft.shard, group, old, later)
-    )
+    draft.then.append(lambda later: trace_static_rejoin(draft.shard, group, old, later))
     if old_id != member_id:
         draft.then.append(lambda later: deadlines.stop_for_member(draft.shard, group, old_id))
     return member
@@ -159,9 +164,7 @@ def update_and_reconcile(
         if is_new or updated.topics != before.topics or updated.pattern != before.pattern:
             has_changed = True
             cause = f"{updated.id} joined" if is_new else f"{updated.id} subscribes to other topics"
-            draft.then.append(
-                partial(rebalance_tracing.trace_subscription, group, updated, is_new=is_new)
-            )
+            draft.then.append(partial(trace_subscription, group, updated, is_new=is_new))
     if has_changed or group.is_stale:
         _resolve_patterns(draft, turn, may_see_topic)
         bump_epoch(draft, turn, cause, always=has_changed)
@@ -185,9 +188,7 @@ def step_towards_target(
     if moved != member or is_new:
         draft.add_records(draft.records.assignment_entry(group.id, moved))
         draft.then.append(partial(_update_revocation_deadline, draft.shard, group, moved))
-        draft.then.append(
-            partial(rebalance_tracing.trace_reconciliation, draft.shard, group, before, moved)
-        )
+        draft.then.append(partial(trace_reconciliation, draft.shard, group, before, moved))
     return moved
 
 
@@ -318,9 +319,7 @@ def leave_group(
     with GroupUpdate(shard, group) as draft:
         away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
         draft.add_records(draft.records.assignment_entry(group.id, away))
-        draft.then.append(
-            lambda later: rebalance_tracing.trace_static_leave(shard, group, member, later)
-        )
+        draft.then.append(lambda later: trace_static_leave(shard, group, member, later))
         draft.commit(turn, done)
 
 
@@ -339,7 +338,7 @@ def fence_members(
     cause = leaving_cause(reason) if isinstance(reason, str) else reason.value
     if conversion.may_downgrade(shard, group, {member.id for member in gone}):
         conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, done)
-        rebalance_tracing.trace_removal(shard, group, gone, reason, turn)
+        trace_removal(shard, group, gone, reason, turn)
         return
     with GroupUpdate(shard, group) as draft:
         for member in gone:
@@ -347,9 +346,7 @@ def fence_members(
         wanted = {remaining.pattern for remaining in group.members.values()}
         for pattern in sorted(set(group.facts.patterns) - wanted):
             draft.add_records(pattern_entry(group.id, pattern, None))
-        draft.then.append(
-            lambda later: rebalance_tracing.trace_removal(shard, group, gone, reason, later)
-        )
+        draft.then.append(lambda later: trace_removal(shard, group, gone, reason, later))
         names = ", ".join(member.id for member in gone)
         bump_epoch(draft, turn, f"{names}: {cause}", always=True)
         if not group.members and group.IS_ASSIGNED_WHEN_EMPTY:
@@ -358,7 +355,7 @@ def fence_members(
         def stop_deadlines(later: Turn) -> None:
             for member in gone:
                 deadlines.stop_for_member(shard, group, member.id)
-            rebalance_tracing.trace_end_if_stable(shard, group, later)
+            trace_end_if_stable(shard, group, later)
 
         draft.then.append(stop_deadlines)
         draft.commit(turn, done)

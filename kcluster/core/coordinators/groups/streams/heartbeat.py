@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.core import traces
-from kcluster.core.coordinators.groups.consumer import conversion, rebalance_tracing, transitions
+from kcluster.core.coordinators.groups.consumer import conversion, transitions
 from kcluster.core.coordinators.groups.consumer.group import NO_EPOCH
 from kcluster.core.coordinators.groups.consumer.group_update import GroupUpdate
 from kcluster.core.coordinators.groups.consumer.heartbeat import sent_or_stored
@@ -28,6 +28,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     StreamsMetadata,
     TopicIdPartition,
 )
+from kcluster.core.coordinators.groups.consumer.rebalance_tracing import trace_subscription
 from kcluster.core.coordinators.groups.streams import assignor, records, topology
 from kcluster.core.coordinators.groups.streams.group import (
     ACTIVE,
@@ -206,9 +207,7 @@ def _update_and_reconcile(
         draft.add_records(records.member_entry(group.id, updated))
     if is_new:
         cause = f"{updated.id} joined"
-        draft.then.append(
-            partial(rebalance_tracing.trace_subscription, group, updated, is_new=True)
-        )
+        draft.then.append(partial(trace_subscription, group, updated, is_new=True))
     elif _assignor_inputs(updated) != _assignor_inputs(before):
         cause = f"{updated.id} has another process, rack or tags"
     configured = group.configured_topology(shard.image())
