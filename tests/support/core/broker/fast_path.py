@@ -15,7 +15,7 @@ def check_agreement(
     """Run `outcome` with the short way of `module`, which must serve at least `least` requests, and
     again without it. Both results must be equal."""
     served = 0
-    serve = module.serve
+    serve = module.try_serve
 
     def counted(*arguments: Any) -> bool:
         nonlocal served
@@ -23,7 +23,7 @@ def check_agreement(
         served += is_served
         return is_served
 
-    monkeypatch.setattr(module, "serve", counted)
+    monkeypatch.setattr(module, "try_serve", counted)
     short = outcome()
     assert served >= least
     monkeypatch.setattr(module, "TEMPLATES_MAX", 0)
