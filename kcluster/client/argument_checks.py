@@ -1,6 +1,6 @@
 """Checks and converts the arguments of the client's public methods.
 
-    @checked
+    @checks_arguments
     def assign(self, topic: str, partitions: list[int] | None = None) -> None
 
 The expected types are read from the method's annotations at its first call. A value whose meaning

@@ -11,7 +11,8 @@ A partition that cannot be read is reported once in `problems`. It is not fetche
 error in each `poll`, and returns no records, until the program calls `seek`.)
 
 A broker holds a Fetch until one of its partitions has records, and the next Fetch has to wait for
-that. So a Fetch that leaves out a partition which will soon be fetched again does not wait there.
+that. So if a Fetch leaves out a partition that will be needed soon, it asks the broker to respond
+immediately.
 
 Bounds: one Fetch in flight for each broker; `fetch_buffer.py` limits the records that were not
 taken yet. The consumer goes through all partitions only after something has changed, so a

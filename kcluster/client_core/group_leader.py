@@ -84,8 +84,9 @@ class GroupLeader:
         """Record the partitions of this static leader after it rejoined and kept the group's
         previous assignment (KIP-814).
 
-        If it is alone in its group, they show how many partitions there were at the last
-        assignment. More were perhaps added since, or it comes back with more topics."""
+        If the leader is alone in its group, its assignment shows how many partitions each topic had
+        then. `partition_counts_changed` can so detect partitions and topics that were added since.
+        """
         if self._skips_assignment and len(self._members) == 1:
             indexes = partitions_by_topic(partitions)
             self._counts = {topic: len(indexes.get(topic, ())) for topic in self._topics}

@@ -19,7 +19,7 @@ IS_CANCELLED: Final = ContextVar[Callable[[], bool]]("is_cancelled", default=lam
 
 
 class NamedCluster(Protocol):
-    """A `Cluster` or an `AsyncCluster`."""
+    """The other side of a copy, when it is given as a `Cluster` or an `AsyncCluster`."""
 
     @property
     def name(self) -> str: ...

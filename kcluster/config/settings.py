@@ -61,7 +61,8 @@ class Settings:
     def group_timeouts_ms(self, group_type: str, overrides: Mapping[str, str]) -> tuple[int, int]:
         """Return the session timeout and the heartbeat interval of a share or streams group, in ms.
 
-        A broker accepts any interval, but a member must not expire between two heartbeats."""
+        An interval that is not below the session timeout is replaced by a third of that timeout, so
+        that a member does not expire between two heartbeats."""
         session_ms = self.group_int(f"{group_type}.session.timeout.ms", overrides)
         heartbeat_ms = self.group_int(f"{group_type}.heartbeat.interval.ms", overrides)
         return session_ms, heartbeat_ms if heartbeat_ms < session_ms else session_ms // 3

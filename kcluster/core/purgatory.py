@@ -85,7 +85,8 @@ class Deadlines:
         self.count += 1
 
     def _add_to_bucket(self, turn: Turn, deadline_ms: int, waiter: Waiter) -> None:
-        """Put the waiter into the widest bucket that begins between now and its deadline."""
+        """Round the waiter's deadline down by a small fraction of its wait, and put the waiter into
+        the bucket of that time. All waiters of a bucket share one timer."""
         shift = max((deadline_ms - turn.now_ms).bit_length() - _BUCKET_BITS, 0)
         due_ms = deadline_ms >> shift << shift
         bucket = self._buckets.get(due_ms)

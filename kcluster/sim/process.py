@@ -62,7 +62,7 @@ def identify_request(connection: int, request: bytes) -> RequestId:
     return connection, int.from_bytes(request[4:8], "big")
 
 
-class _FirstTurnAdapter:
+class _CallBeginOnStart:
     """Wraps a state machine for its first turn, which calls `begin` if there is one."""
 
     def __init__(self, core: StateMachine) -> None:
@@ -194,7 +194,7 @@ class SimProcess:
             if events:
                 run_turn(self.core, events, self._turn, self.world)
             else:
-                run_turn(_FirstTurnAdapter(self.core), [Timer()], self._turn, self.world)
+                run_turn(_CallBeginOnStart(self.core), [Timer()], self._turn, self.world)
         except KilledInTurn:
             self.died_in_turn = True
             self.watch(self, events)

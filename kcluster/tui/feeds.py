@@ -34,8 +34,8 @@ FIGURES_S: Final = 0.4
 
 
 def start_action(action: ClusterAction, on_finished: Callable[[str, str], object]) -> None:
-    """Run the action in a thread, and then call `on_finished` with the error message and the
-    action's result. Each is "" if there was no error, or if the result is not a string."""
+    """Run the action in a thread, and then call `on_finished(error, result)`. `error` is "" after
+    a success. `result` is "" unless the action has returned a string."""
 
     def on_action_done(result: object) -> None:
         on_finished("", result if isinstance(result, str) else "")

@@ -359,9 +359,9 @@ class ConditionTracker:
     def on_cluster_state(self, now: ClusterView) -> None:
         """Check the conditions against the cluster's current state."""
         self._note_unmet_conditions(now)
-        self.advance(now)
+        self.mark_met_conditions(now)
 
-    def advance(self, now: ClusterView) -> None:
+    def mark_met_conditions(self, now: ClusterView) -> None:
         """Mark the next conditions as met, as long as they are about the cluster's state and hold
         in `now`."""
         while not self.are_all_met:

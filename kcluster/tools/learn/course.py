@@ -231,7 +231,7 @@ class LessonCourse:
         waiting = lesson.waiting
         for happening in happenings:
             waiting.on_event(happening)
-            waiting.advance(self.state)
+            waiting.mark_met_conditions(self.state)
         waiting.on_cluster_state(self.state)
         lesson.figures.update(waiting.figures)
         if not waiting.are_all_met:

@@ -139,14 +139,14 @@ class TrialContext(msgspec.Struct):
 
     @contextlib.contextmanager
     def hold_writes_or_commits(self) -> Iterator[None]:
-        """Send the input that belongs under the fault, and keep the program from finishing it
-        during the `with` block. The brokers delay its writes, or its commit if it writes no
-        topic."""
+        """During the `with` block, the brokers stall the program's writes, or its commits if it
+        writes no topic. The program is fed input until one of these requests is stalled."""
         hold = self.fail_all_writes if self.is_output_a_topic else self.fail_commits
         with hold(delay=UNTIL_HEALED_S) as faults:
-            self.feed_until_write_fault(
-                faults
-            ) if self.is_output_a_topic else self.feed_until_commit_fault(faults)
+            if self.is_output_a_topic:
+                self.feed_until_write_fault(faults)
+            else:
+                self.feed_until_commit_fault(faults)
             self.run.log_step(f"its {'write' if self.is_output_a_topic else 'commit'} waits")
             yield
 

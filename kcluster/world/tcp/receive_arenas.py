@@ -52,7 +52,7 @@ class BufferPool:
         return len(self._buffers)
 
     def take_pooled(self, size: int) -> bytearray | None:
-        """Remove and return a buffer of at least `size` bytes that has no views."""
+        """Remove and return a buffer of at least `size` bytes that has no views, or None."""
         for index, data in enumerate(self._buffers):
             if len(data) >= size and has_no_views(data):
                 del self._buffers[index]

@@ -216,11 +216,11 @@ def test_a_right_that_is_taken_away_ends_for_repeated_requests_too(
     served: list[bool] = []
     for module in (repeated_produce, repeated_fetch):
 
-        def counted(*arguments: Any, serve: Any = module.serve) -> bool:
+        def counted(*arguments: Any, serve: Any = module.try_serve) -> bool:
             served.append(serve(*arguments))
             return served[-1]
 
-        monkeypatch.setattr(module, "serve", counted)
+        monkeypatch.setattr(module, "try_serve", counted)
     allow(stage, acl(WRITE), acl(READ))
     for request, of in ((produce(b"a"), produced), (fetch(0), fetched)):
         version = 9 if isinstance(request, ProduceRequest) else 12
