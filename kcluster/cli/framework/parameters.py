@@ -148,9 +148,19 @@ callbacks of these options get their values."""
 
 def build_command(app: typer.Typer, added_options: AddedOptions) -> Any:
     """Make the command, or the group of commands, of a Typer app."""
+    _evaluate_annotations(app)
     command = typer.main.get_command(app)
     _install_param_parsers(command, added_options)
     return command
+
+
+def _evaluate_annotations(app: Any) -> None:
+    """Replace the annotations of the commands, which are strings, by their values. Typer would
+    otherwise compile each of them four times, a third of the time that building a command takes."""
+    for command in app.registered_commands:
+        command.callback.__annotations__ = inspect.get_annotations(command.callback, eval_str=True)
+    for group in app.registered_groups:
+        _evaluate_annotations(group.typer_instance)
 
 
 def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
