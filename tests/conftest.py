@@ -39,14 +39,6 @@ settings.register_profile("seeded", deadline=None, derandomize=True)
 settings.load_profile("seeded")
 
 
-@pytest.fixture(autouse=True)
-def _no_command_line() -> Iterator[None]:
-    """Reset what a command line stores in global variables: its -q, -c and -b."""
-    yield
-    output._is_quiet = False
-    command_hints.remember_command_line([])
-
-
 @pytest.fixture
 def no_garbage_collection() -> Iterator[None]:
     """A test that counts calls needs this. A collection would add the calls of finalizers, and
@@ -69,12 +61,16 @@ def live_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         yield home
 
 
-@pytest.fixture(autouse=True)
-def _clients_of_librdkafka_end_with_their_test() -> Iterator[None]:
-    """A producer or an admin client of confluent-kafka ends when it is freed. The traceback of an
-    expected error keeps it until a collection, and meanwhile it would dial later clusters."""
-    yield
-    if _librdkafka_clients():
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item: pytest.Item) -> None:
+    """Clean up after each test. A hook takes less time than an autouse fixture."""
+    # A command line stores its -q, -c and -b in global variables.
+    output._is_quiet = False
+    command_hints.remember_command_line([])
+    # A producer or an admin client of confluent-kafka ends when it is freed. The traceback of an
+    # expected error keeps it until a collection, and meanwhile it would dial later clusters.
+    has_cluster = any(map(item.get_closest_marker, ("live", "clients", "kafkas", "java")))
+    if has_cluster and _librdkafka_clients():
         gc.collect()
 
 

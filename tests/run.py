@@ -34,11 +34,10 @@ class Outcomes:
     """A plugin of pytest that writes a line of JSON for each test: its outcome, and a detail."""
 
     def __init__(self, path: str) -> None:
-        self._path = Path(path)
+        self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND)
 
     def _write(self, outcome: str, detail: object) -> None:
-        with self._path.open("a", encoding="utf-8") as file:
-            file.write(json.dumps([outcome, detail]) + "\n")
+        os.write(self._descriptor, json.dumps([outcome, detail]).encode() + b"\n")
 
     def pytest_collection_finish(self, session: Any) -> None:
         self._write("collected", len(session.items))
