@@ -21,7 +21,14 @@ from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.tools.copy import topic_configs
 from kcluster.tools.copy.request import CopyRequest
-from kcluster.tools.copy.topic_configs import MIN_ISR, POLICY, RETENTION, Values
+from kcluster.tools.copy.topic_configs import (
+    CLEANUP_DEFAULTS,
+    MIN_ISR,
+    OPEN,
+    POLICY,
+    RETENTION,
+    Values,
+)
 
 PROBE: Final = "kcluster-copy-defaults"
 """The name of a topic that is never created. Validating it shows the defaults of the target."""
@@ -71,9 +78,7 @@ def is_internal(topic: Topic) -> bool:
 def final_alter_cli_args(plan: TopicPlan) -> list[str]:
     """Return the options of `kcluster topic alter` that give a topic its final cleanup and
     timestamp settings."""
-    late = [
-        f"{name}={value}" for name, value in plan.settings.items() if name in topic_configs.OPEN
-    ]
+    late = [f"{name}={value}" for name, value in plan.settings.items() if name in OPEN]
     words = [("-X", x) for x in late] + [("--delete-config", x) for x in plan.settings_reset]
     return [word for pair in words for word in pair]
 
@@ -145,7 +150,7 @@ class TargetTopics:
         present = defaults | {config.name: config.value or "" for config in there or ()}
         own = {config.name for config in there or () if config.source == "topic"}
         # A value that the topic has in the target hides the default, unless it is ours.
-        hidden = {name for name in own if present[name] != topic_configs.OPEN.get(name)}
+        hidden = {name for name in own if present[name] != OPEN.get(name)}
         last = topic_configs.final_settings(
             source or (), defaults | dict.fromkeys(hidden, ""), given
         )
@@ -156,7 +161,7 @@ class TargetTopics:
             plan.notes.append(f"{MIN_ISR} is lowered from {least}, since the topic has {replicas}")
         first = topic_configs.settings_during_copy(last, present, given)
         if source is None and plan.partitions_before:
-            first = {name: value for name, value in first.items() if name not in topic_configs.OPEN}
+            first = {name: value for name, value in first.items() if name not in OPEN}
             plan.notes.append("this user may not read its settings, so the target keeps its own")
         elif source is None:
             plan.notes.append(
@@ -175,7 +180,7 @@ class TargetTopics:
             refused |= {name: first[name] for name in limited if source is None}
         during = present | plan.settings_during
         if source is not None:
-            opened = (own | plan.settings_during.keys()) & topic_configs.OPEN.keys()
+            opened = (own | plan.settings_during.keys()) & OPEN.keys()
             stay = {name for name, value in last.items() if value == during.get(name)}
             plan.settings_reset = sorted(opened - stay - plan.settings.keys())
         reset = {name: defaults.get(name, UNKNOWN) for name in plan.settings_reset}
@@ -306,9 +311,7 @@ class TargetTopics:
         if POLICY in plan.settings_reset and POLICY in self._default_configs:
             final[POLICY] = self._default_configs[POLICY]
         wanted = {name: final[name] for name in names if name in final}
-        lacking = {
-            x: wanted[x] for x in wanted if x in topic_configs.CLEANUP_DEFAULTS and x in refused
-        }
+        lacking = {x: wanted[x] for x in wanted if x in CLEANUP_DEFAULTS and x in refused}
 
         def await_visible_configs() -> Operation[None]:
             nonlocal lacking
@@ -321,7 +324,7 @@ class TargetTopics:
                     return
                 yield Pause(why=f"the target does not show the new settings of {plan.name} yet")
 
-        if not wanted.keys().isdisjoint(topic_configs.CLEANUP_DEFAULTS):
+        if not wanted.keys().isdisjoint(CLEANUP_DEFAULTS):
             try:
                 self._target.do(await_visible_configs(), SHOWN_MS)
             except ApiError as error:

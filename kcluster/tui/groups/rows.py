@@ -320,9 +320,8 @@ def _share_group_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Li
             awaited = clean(in_flight_records.describe_dead_letter_write(group.in_flight[row.tp]))
         return text.add(f" has ended; waits for {awaited}", "dim").line()
     lock = duration_text(records.lock_left_ms)
-    return text.add(
-        f"  lock {lock:>6}  held by {clean(in_flight_records.lock_holder(records))}"
-    ).line()
+    holder = clean(in_flight_records.lock_holder(records))
+    return text.add(f"  lock {lock:>6}  held by {holder}").line()
 
 
 def rows_that_fit(rows: Sequence[GroupRow], room: int) -> tuple[Sequence[GroupRow], int]:

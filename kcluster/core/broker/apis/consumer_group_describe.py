@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker import permitted_operations
+from kcluster.core.broker.permitted_operations import group_operations
 from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
 from kcluster.core.metadata.features import GROUP_VERSION
 from kcluster.errors import ErrorCode
@@ -49,9 +49,7 @@ def handle(
             return
         assignor = group.preferred_assignor(shard.settings.consumer_assignors)
         described = _describe_group(group, assignor, broker.state.image)
-        described.authorized_operations = permitted_operations.group_operations(
-            request.include_authorized_operations
-        )
+        described.authorized_operations = group_operations(request.include_authorized_operations)
 
         def reply_once_committed(when: Turn, error: ErrorCode) -> None:
             reply(when, _group_error(id, error) if error else described)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker import permitted_operations
+from kcluster.core.broker.permitted_operations import group_operations
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicGroupState
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.describe_groups import (
@@ -39,7 +39,7 @@ def handle(broker: BrokerContext, call: Call, request: DescribeGroupsRequest, tu
         else:
             described = _describe_group(group)
         if not described.error_code:
-            described.authorized_operations = permitted_operations.group_operations(
+            described.authorized_operations = group_operations(
                 request.include_authorized_operations
             )
         reply(later, described)

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kcluster.core.broker import permitted_operations
 from kcluster.core.broker.apis.consumer_group_describe import describe_assignment
+from kcluster.core.broker.permitted_operations import group_operations
 from kcluster.core.coordinators.groups.share.assignor import SIMPLE
 from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.errors import ErrorCode
@@ -43,9 +43,7 @@ def handle(
             )
             return
         described = _describe_group(group, broker.state.image)
-        described.authorized_operations = permitted_operations.group_operations(
-            request.include_authorized_operations
-        )
+        described.authorized_operations = group_operations(request.include_authorized_operations)
 
         def reply_once_committed(when: Turn, error: ErrorCode) -> None:
             reply(when, _group_error(id, error) if error else described)

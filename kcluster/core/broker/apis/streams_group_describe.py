@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster.core.broker import permitted_operations
+from kcluster.core.broker.permitted_operations import group_operations
 from kcluster.core.coordinators.groups.streams.assignor import STICKY, Task
 from kcluster.core.coordinators.groups.streams.group import StreamsGroup, encode_tasks
 from kcluster.core.metadata.features import STREAMS_VERSION
@@ -56,9 +56,7 @@ def handle(
             assignment_epoch=group.assignment_epoch,
             topology=_describe_topology(group, broker.state.image),
             members=[_describe_member(group, member) for member in group.members.values()],
-            authorized_operations=permitted_operations.group_operations(
-                request.include_authorized_operations
-            ),
+            authorized_operations=group_operations(request.include_authorized_operations),
             topology_description_status=NOT_STORED if request.include_topology_description else 0,
             assignor_name=STICKY,
         )
