@@ -56,7 +56,7 @@ class Patient:
     def fill_active(self) -> None:
         """So that its active segment has some batches, and room for the next ones."""
         while not SEGMENT_BYTES // 3 < max(self.segments()).stat().st_size < SEGMENT_BYTES // 2:
-            self.write(1)
+            self.write(SEGMENT_BYTES // 8 // VALUE_BYTES)  # too few to jump over that range
 
     def segments(self) -> list[Path]:
         return sorted(self.directory(self.victim).glob("*.log"))

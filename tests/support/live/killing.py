@@ -373,7 +373,7 @@ class Writer:
                 continue
             while self.sent < due:
                 self._send()
-            self._producer.poll(0.001)
+            self._producer.poll(max(0.001, 1 / self._rate))
         self._producer.flush(125)
 
     def _send(self) -> None:
