@@ -4,6 +4,7 @@ is heard, and hints name the command `kcluster`, as they do where an environment
 With `--hypothesis-profile=random`, as in `make fuzz`, Hypothesis draws new examples.
 
 A shell starts what it runs in the background with SIGINT ignored, and children inherit that.
+`nohup` does the same with SIGHUP. Children do not inherit a handler, so both signals get one.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ from tests.support import commands, forked_supervisors
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', '')}"
 
