@@ -122,7 +122,7 @@ def test_a_run_whose_steps_are_wrong_is_incomplete(
 @pytest.mark.long
 def test_a_step_whose_time_never_comes_is_named(tmp_path: Path, live_home: object) -> None:
     scenario, late = tmp_path / "mine.toml", '[[steps]]\nat = "1h"\nrun = "kill-broker 1"\n'
-    scenario.write_text(f'duration = "2s"\n{late}')
+    scenario.write_text(f'duration = "2s"\n[load]\nrate = 5\n{late}')
     done = kcluster("chaos", "run", str(scenario))
     assert done.returncode == 10 and "none was due" in done.stdout.splitlines()[-1]
     done = kcluster("chaos", "run", str(scenario), "--duration", "1h", "--", "true")

@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from kcluster.basics import clock
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cluster import Cluster
 from kcluster.cluster.chaos import ScenarioOptions
@@ -45,6 +46,8 @@ TOPICS_NAMED: Final = 10
 
 DAMAGES_NAMED: Final = 10
 
+FIRST_RECORDS_S: Final = 5
+"""How long a run that has ended waits for its load to write to every partition."""
 WATCH_S: Final = 0.005
 """How often a thread checks whether the run is over."""
 
@@ -126,6 +129,9 @@ def run_scenario(
         has_lasted = time.monotonic() >= ends_s
         code = None if program is None else programs.terminate(program)
         steps.repair_cluster()
+        # A program may exit at once, and a partition without records makes the verdict incomplete.
+        enough = load.workload.partitions * load.plan.producers
+        clock.wait_until(lambda: load.meter.sent >= enough, FIRST_RECORDS_S, WATCH_S)
         load.stop_and_drain()
         report = load.check_and_report(end.at_ms, has_program=program is not None, is_final=False)
         report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
