@@ -28,6 +28,7 @@ public final class WordCount {
 
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream(arguments[0])
+            .filter((key, line) -> line != null) // A tombstone has no words.
             .flatMapValues(line -> Arrays.asList(line.split(" ")))
             .groupBy((key, word) -> word)
             .count()
