@@ -35,6 +35,7 @@ from kcluster.client_core.consumer import ConsumerSettings, OffsetSpec
 from kcluster.client_core.consumer_settings import with_isolation_level
 from kcluster.client_core.consumer_types import ConsumerRecord, ReadProgress
 from kcluster.client_core.group_consumer import (
+    REVOKE_MS,
     GroupConsumerCore,
     PartitionsAssigned,
     PartitionsRevoked,
@@ -538,6 +539,9 @@ class ConsumerBase(ClientRunner):
         self._put_back_unread_records()
         if self._auto_commit:
             group.mark_all_processed()
+        until_ms = self._now_ms() + REVOKE_MS
+        while group.is_commit_awaiting_rebalance and self._now_ms() < until_ms:
+            yield 100
         group.leave(self._now_ms())
         while not group.is_out_of_group:
             yield CALLBACKS

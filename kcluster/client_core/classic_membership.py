@@ -302,9 +302,8 @@ class ClassicMembership(Member):
             self.is_leader = response.leader == response.member_id
             self._join_response = response
             if self.is_leader:
-                self._enter_state(
-                    MemberState.ASSIGNING, self._leader.prepare_assignment(response, now_ms)
-                )
+                assign_by_ms = self._leader.prepare_assignment(response, now_ms)
+                self._enter_state(MemberState.ASSIGNING, assign_by_ms)
             else:
                 self._send_sync([], now_ms)
 

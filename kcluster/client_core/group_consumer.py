@@ -118,10 +118,8 @@ class GroupConsumerCore:
         self.coordination = CoordinatorConnection(exchange, group)
         self._pattern: TopicPatternWatcher | None = None
         if isinstance(topics, re.Pattern):
-            self._pattern, topics = (
-                TopicPatternWatcher(exchange, topics, self._on_topics_listed),
-                [],
-            )
+            self._pattern = TopicPatternWatcher(exchange, topics, self._on_topics_listed)
+            topics = []
         self._awaits_topics = False
         """Whether this member joins as soon as it knows which topics match its pattern."""
         self.membership: ClassicMembership | ConsumerMembership
@@ -277,6 +275,13 @@ class GroupConsumerCore:
         return self.membership.state is MemberState.OUT and not self._awaits_topics
 
     @property
+    def is_commit_awaiting_rebalance(self) -> bool:
+        """Whether offsets can only be committed after the current rebalance. A cooperative member
+        keeps its partitions while it rejoins (KIP-429), but the coordinator refuses its commits
+        until it knows the new generation. If it left now, its last records would be read again."""
+        return bool(self.offsets.uncommitted) and self.membership.state not in COMMITTING
+
+    @property
     def fatal_error(self) -> ApiError | None:
         """Why this consumer is no longer a member, if that is so. Topics and partitions that cannot
         be read are in `consumer.problems`."""
@@ -395,10 +400,8 @@ class GroupConsumerCore:
             return  # This commit could arrive after that of a transaction, and replace it.
         for tp in partitions:
             if tp not in self._undone and tp not in self._moved:
-                at, position = (
-                    self.offsets.processed_offset(tp),
-                    self.consumer.position_if_buffer_empty(tp),
-                )
+                at = self.offsets.processed_offset(tp)
+                position = self.consumer.position_if_buffer_empty(tp)
                 if at is not None and at < position:
                     self.offsets.mark_processed(tp, position)
 

@@ -45,10 +45,8 @@ def _results_without_malformed(output: ExpectedOutput, tried: RawTrialResult) ->
     results = tried.results.get(output.name, [])
     if not tried.trial.has_malformed_record or output.by_last_value:
         return results
-    known, rows = (
-        output.count_by_fields(output.results),
-        {*map(output.row_identity, output.results)},
-    )
+    known = output.count_by_fields(output.results)
+    rows = {*map(output.row_identity, output.results)}
 
     def is_unexpected_result(result: ResultRecord) -> bool:
         if output.trends:

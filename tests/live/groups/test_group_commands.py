@@ -18,10 +18,11 @@ from kcluster.client.producer import Producer
 from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client.transport.connect import connect_over_bus, connect_over_tcp
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
-from kcluster.client_core.classic_membership import MembershipSettings
+from kcluster.client_core.classic_membership import MembershipSettings, MemberState
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
@@ -454,3 +455,22 @@ def test_a_group_is_not_reset_while_one_of_its_partitions_is_offline(cluster: Li
     cluster.start(leader)
     cluster.wait_healthy()
     assert sum(p["committed"] for p in described(group)["partitions"]) == 30  # type: ignore[attr-defined]
+
+
+@pytest.mark.extended
+def test_a_cooperative_member_that_closes_during_a_rebalance_commits(cluster: LiveCluster) -> None:
+    topic, group = cluster.topic(), "closes-during-rebalance"
+    fill(cluster, topic, range(1))
+    settings = MembershipSettings(assignor=COOPERATIVE_STICKY, heartbeat_ms=100)
+    options = {"group": group, "auto_commit": False, "membership": settings}
+    with Consumer(connect_over_tcp(cluster.bootstrap), [topic], **options) as member:
+        taken = wait_until(lambda: member.poll(20))
+        ok("fault", "request", "--api", "JoinGroup", "--delay", "500ms", "-c", "live")
+        with Consumer(connect_over_tcp(cluster.bootstrap), [topic], **options) as other:
+            membership = member._core.group.membership
+            wait_until(
+                lambda: membership.state is MemberState.JOINING, pause=lambda _: other.poll(5)
+            )
+            member.done(taken)
+            member.close()
+    assert has_read_all(described(group))
