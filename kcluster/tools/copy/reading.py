@@ -187,7 +187,9 @@ class RangeReader:
     ) -> Iterator[list[Record]]:
         try:
             for part in read_record_chunks(batch, name_errors="surrogateescape"):
-                inside = [record for record in part if wanted is None or record.offset in wanted]
+                inside = part
+                if wanted is not None:
+                    inside = [record for record in part if record.offset in wanted]
                 yield from self._rule.filter_and_mask(inside)
         except RemoteProtocolError as error:
             raise self._damage_error(header, str(error)) from None
