@@ -159,7 +159,8 @@ class LagHistory:
     @property
     def lag(self) -> int | None:
         """The total lag of the partitions whose high watermark is known. It is None while the
-        group has not committed an offset, and instead of a 0 that leaves out a partition."""
+        group has not committed an offset. It is also None if the total is 0 but a high watermark
+        is unknown, because that partition may have unread records."""
         if not self.committed:
             return None
         return self.samples[-1].lag or (0 if self._are_all_ends_known else None)
