@@ -26,6 +26,7 @@ Protobuf
 protobuf_schema         a `.proto` file with its imports
 protobuf_values         values as bytes and as JSON
 protobuf_compiler       runs protoc, which turns text into a descriptor
+protoc                  the process in which protoc runs
 protobuf_text           prints a descriptor as text
 protobuf_compatibility  the changes that are refused
 """

@@ -22,7 +22,7 @@ from collections.abc import Container, Iterable, Iterator, MutableSequence
 from pathlib import Path
 from typing import Any, Final
 
-import grpc_tools
+import grpc_tools  # noqa: F401 - without it, the import of this module has to fail
 from google.protobuf import text_encoding
 from google.protobuf.descriptor_pb2 import (
     DescriptorProto,
@@ -351,7 +351,7 @@ def _run_protoc(directory: Path) -> None:
     text full of them. protoc has no error codes, so only its message tells the kind of an error."""
     arguments = ["-I.", "--descriptor_set_in=in", "-oout", "--retain_options", _NAME]
     with subprocess.Popen(
-        interpreter.python_command(f"{grpc_tools.__name__}.protoc", *arguments),
+        interpreter.python_command("kcluster.registry.formats.protoc", *arguments),
         cwd=directory,
         env=interpreter.child_environment(),
         stdin=subprocess.DEVNULL,
