@@ -37,16 +37,19 @@ def run_step(words: list[str]) -> None:
 def _check_syntax() -> tuple[int, str]:
     """Return the exit code of the first command that cannot be parsed, and the words that name that
     command in an error. The exit code is 0 if all can be parsed."""
+    import functools
     import json
 
+    from kcluster.basics.command_hints import COMMANDS
     from kcluster.cli.framework import command_loader, parameters
 
-    root = command_loader.load_commands()
-    for _, command in parameters.commands_in(root):
-        command.invoke = lambda context: None
-    roots = dict.fromkeys(["", *root.commands], root)
+    load_commands = functools.cache(command_loader.load_commands)
     for words in json.load(sys.stdin):
-        if code := main.run(words, roots):
+        root = load_commands(*words[:1])
+        for _, command in parameters.commands_in(root):
+            command.invoke = lambda context: None
+        # With this root under every name, `run` builds none whose commands would really run.
+        if code := main.run(words, dict.fromkeys(["", *COMMANDS], root)):
             return code, f"{' '.join(words)}: "
     return 0, ""
 
