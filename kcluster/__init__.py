@@ -7,9 +7,11 @@ record.
 from __future__ import annotations
 
 import importlib
-from typing import TYPE_CHECKING, Any
 
+TYPE_CHECKING = False  # not imported from `typing`, which would delay the start of each process
 if TYPE_CHECKING:
+    from typing import Any
+
     from kcluster.cluster import AsyncCluster, Cluster
     from kcluster.tools.trials.engine import run_trials
 

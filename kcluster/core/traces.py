@@ -5,8 +5,7 @@ Log files, `kcluster events`, the TUI and the simulator's stories all show the s
 They are stored and sent by the names of their classes and fields, so these must not change.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Sequence
 from typing import Final
 

@@ -7,6 +7,7 @@ the fallback is used on Linux as well. Tests use this.
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 import select
 import signal
@@ -124,9 +125,16 @@ def is_alive(pid: int) -> bool:
     return True
 
 
+def _read_proc_file(pid: int, name: str) -> str:
+    """Read a file about a process. Each status of a cluster reads two for every process, and
+    `Path.read_text` would take twice as long."""
+    with io.FileIO(f"/proc/{pid}/{name}") as file:
+        return file.read().decode("ascii", "replace")
+
+
 def _stat_fields(pid: int) -> list[str]:
     """The fields of proc_pid_stat(5) after the name, which may contain spaces. Raises OSError."""
-    return Path(f"/proc/{pid}/stat").read_text("ascii", "replace").rpartition(")")[2].split()
+    return _read_proc_file(pid, "stat").rpartition(")")[2].split()
 
 
 def is_suspended(pid: int, *, portable: bool = False) -> bool:
@@ -160,7 +168,7 @@ def rss_bytes(pid: int, *, portable: bool = False) -> int:
     """The resident memory of a process, or 0 when it has exited."""
     if not portable:
         try:
-            pages = Path(f"/proc/{pid}/statm").read_text("ascii").split()[1]
+            pages = _read_proc_file(pid, "statm").split()[1]
             return int(pages) * os.sysconf("SC_PAGE_SIZE")
         except (OSError, IndexError, ValueError):
             if IS_LINUX:

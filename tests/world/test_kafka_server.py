@@ -625,6 +625,8 @@ def test_an_arena_is_filled_from_its_start_when_its_frames_have_no_references(ha
     server = harness.serve()
     harness.core.on_event = echo
     client = harness.connect()
+    assert not server.arenas.data, "it is allocated at the first receive"
+    server.arenas.make_room()
     data = server.arenas.data
     for _ in range(200):
         harness.write(client, frame(bytes(30_000), PRODUCE))

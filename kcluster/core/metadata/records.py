@@ -5,8 +5,7 @@ defaults; other changes would make existing logs unreadable. The records follow 
 KIP-631, KIP-966), and fields with the same name have the same meaning.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from enum import IntEnum
 from typing import TypeVar
 

@@ -13,8 +13,7 @@ response is sent when the command has been carried out. Repeating a command whos
 there is not an error.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from typing import Literal
 
 import msgspec
@@ -108,7 +107,7 @@ class Refused(msgspec.Struct, frozen=True, tag=True):
     exit_code: int = 1
 
     @classmethod
-    def from_error(cls, error: UsageError) -> Refused:
+    def from_error(cls, error: UsageError) -> "Refused":
         return cls(error.what, error.why, error.hint, error.exit_code)
 
     def to_error(self) -> UsageError:

@@ -30,8 +30,7 @@ an `Ack`. The leader responds to each `Open` that it accepts with a push at once
 repeats an `Open` that gets no response.
 """
 
-from __future__ import annotations
-
+# Annotations are not postponed here: msgspec would compile each of them when a process starts.
 from collections.abc import Callable, Mapping
 from struct import Struct
 from typing import Final

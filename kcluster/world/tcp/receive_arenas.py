@@ -98,7 +98,7 @@ class ReceiveArena:
         self.pool = pool
         self._size = size
         self._turn_over = False
-        self.data = bytearray(size)
+        self.data = bytearray()  # until the first receive, because clients may all use ZeroMQ
         self.view = memoryview(self.data)
         self.end = 0
 
@@ -117,7 +117,7 @@ class ReceiveArena:
                 if has_no_views(self.data):
                     self.end = 0
                 self.view = memoryview(self.data)
-        if self._size - self.end < ARENA_ROOM:
+        if len(self.data) - self.end < ARENA_ROOM:
             self.view.release()
             self.pool.release_buffer(self.data)
             self.data = self.pool.take_pooled(self._size) or bytearray(self._size)
