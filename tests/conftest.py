@@ -10,6 +10,8 @@ A shell starts what it runs in the background with SIGINT ignored, and children 
 from __future__ import annotations
 
 import contextlib
+import fcntl
+import functools
 import gc
 import os
 import re
@@ -19,8 +21,6 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
-from hypothesis.internal.conjecture import providers
 
 from kcluster.basics import command_hints, interpreter
 from kcluster.cli.framework import output
@@ -35,11 +35,7 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
 os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', '')}"
 
 # With the default threshold of 700 objects, collections take a tenth of the time of the tests.
-gc.set_threshold(50_000)
-
-settings.register_profile("random", deadline=None, derandomize=False)
-settings.register_profile("seeded", deadline=None, derandomize=True)
-settings.load_profile("seeded")
+gc.set_threshold(200_000)
 
 
 @pytest.fixture
@@ -59,8 +55,7 @@ def live_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("KCLUSTER_HOME", str(home))
         patch.setenv("XDG_CONFIG_HOME", str(home / "config"))
-        command = forked_supervisors.python_command_with(forked_supervisors.server_address())
-        patch.setattr(interpreter, "python_command", command)
+        patch.setattr(interpreter, "python_command", forked_supervisors.forking_python_command())
         yield home
 
 
@@ -95,19 +90,34 @@ def _librdkafka_clients() -> int:
     return count
 
 
-def pytest_sessionstart() -> None:
-    """Let the examples of Hypothesis depend on the seed alone. It also draws constants that it
-    finds in the source of all imported modules, so the examples of a test would depend on which
-    other tests its process has loaded. Hypothesis has no setting for this."""
-    if settings().derandomize:
-        providers._get_local_constants = providers.Constants
-
-
+@pytest.hookimpl(tryfirst=True)  # before the plugin of Hypothesis looks for a profile
 def pytest_configure(config: pytest.Config) -> None:
     """Report to `tests/run.py` if it has started this process. The variable is removed, so that
     neither workers nor the runs of pytest that tests start report as well."""
     if path := os.environ.pop(run.OUTCOMES_VARIABLE, None):
         config.pluginmanager.register(run.Outcomes(path))
+    if "live" not in _mark_conditions(config):  # Live tests have no use for this slow import.
+        _configure_hypothesis(config)
+
+
+def _configure_hypothesis(config: pytest.Config) -> None:
+    """Let the examples of Hypothesis depend on the seed alone. It also draws constants that it
+    finds in the source of all imported modules, so the examples of a test would depend on which
+    other tests its process has loaded. Hypothesis has no setting for this."""
+    from hypothesis import settings
+    from hypothesis.internal.conjecture import providers
+
+    settings.register_profile("random", deadline=None, derandomize=False)
+    settings.register_profile("seeded", deadline=None, derandomize=True)
+    settings.load_profile("seeded")
+    if config.getoption("hypothesis_profile", None) != "random":
+        providers._get_local_constants = providers.Constants
+
+
+def _mark_conditions(config: pytest.Config) -> list[str]:
+    """Return the conditions of `-m` that every selected test meets, such as "not long"."""
+    expression = config.option.markexpr
+    return [] if re.search(r"\bor\b|\(", expression) else expression.split(" and ")
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -117,13 +127,38 @@ def pytest_xdist_setupnodes() -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not import a file if `-m` would deselect all its tests because of its `pytestmark`."""
-    expression = config.option.markexpr
-    if collection_path.suffix != ".py" or re.search(r"\bor\b|\(", expression):
+    """Do not import a file if `-m` would deselect all its tests, because of its `pytestmark`, or
+    because it has no extended test."""
+    if collection_path.suffix != ".py":
         return None
+    conditions = _mark_conditions(config)
+    if "extended" in conditions and not _names_extended_mark(collection_path):
+        return True
     line = re.search(r"^pytestmark = .*", collection_path.read_text("utf-8"), re.MULTILINE)
     marks = re.findall(r"pytest\.mark\.(\w+)", line[0]) if line else []
-    return any(f"not {mark}" in expression.split(" and ") for mark in marks) or None
+    return any(f"not {mark}" in conditions for mark in marks) or None
+
+
+@functools.cache
+def _names_extended_mark(path: Path) -> bool:
+    return "mark.extended" in path.read_text("utf-8")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Refuse an extended test that `pytest_ignore_collect` would hide from CI."""
+    if item.get_closest_marker("extended") and not _names_extended_mark(item.path):
+        raise pytest.UsageError(f"{item.nodeid} needs pytest.mark.extended in its own file")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Let one process at a time import a file of tests. The first one compiles it, and the other
+    workers find the result in the cache."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicPartition
+from kcluster.cli import main
 from kcluster.cli.commands.consume import _record_formatter
 from kcluster.cli.records.consume_session import ConsumeSession, Isolation
 from kcluster.client_core.consumer import ConsumerRecord, OffsetSpec
 from kcluster.observe.files import record_template
 from kcluster.wire.records.batches import Record
-from tests.support.commands import kcluster
 
 
 class Clock:
@@ -67,9 +67,11 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
         ("--ack release", "--ack needs --share"),
     ],
 )
-def test_options_that_do_not_fit_a_share_group_are_refused_by_name(words: str, error: str) -> None:
-    done = kcluster("consume", "jobs", *words.split())
-    assert (done.returncode, error in done.stderr) == (2, True)
+def test_options_that_do_not_fit_a_share_group_are_refused_by_name(
+    words: str, error: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(["consume", "jobs", *words.split()]) == 2
+    assert error in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -82,9 +84,11 @@ def test_options_that_do_not_fit_a_share_group_are_refused_by_name(words: str, e
         ("--strict", "--strict needs --mask"),
     ],
 )
-def test_options_that_do_not_fit_masks_are_refused_by_name(words: str, error: str) -> None:
-    done = kcluster("consume", "orders", *words.split())
-    assert (done.returncode, error in done.stderr) == (2, True)
+def test_options_that_do_not_fit_masks_are_refused_by_name(
+    words: str, error: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(["consume", "orders", *words.split()]) == 2
+    assert error in capsys.readouterr().err
 
 
 def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(

@@ -20,6 +20,8 @@ LONG_FILES = {
     HERE / "commands" / "test_docs.py",
     HERE / "commands" / "test_produce_and_consume.py",
     HERE / "brokers" / "test_stock_clients.py",
+    HERE / "trials" / "test_catalogue.py",
+    HERE / "trials" / "test_test_app.py",
     HERE / "tui" / "test_top.py",
 }
 

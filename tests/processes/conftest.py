@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics import interpreter
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.servers.zygote import ENTRIES
+from tests.support.forked_supervisors import TOY_MODULE, forking_python_command
 from tests.support.processes.toy_clusters import ToyCluster
 
 
@@ -23,7 +25,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def workdir(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
     """The directory of a toy cluster whose `Supervisor` a test runs in its own process."""
     for server in ENTRIES:
-        monkeypatch.setitem(ENTRIES, server, "tests.support.processes.toy")
+        monkeypatch.setitem(ENTRIES, server, TOY_MODULE)
     workdir = Workdir.lock_and_load("toys")
     workdir.assign_broker_ports(1, None)
     workdir.create_socket_dir()
@@ -33,8 +35,9 @@ def workdir(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
 
 
 @pytest.fixture
-def toys(home: Path) -> Iterator[Callable[..., ToyCluster]]:
+def toys(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., ToyCluster]]:
     """Start toy clusters; those that still run at the end are killed."""
+    monkeypatch.setattr(interpreter, "python_command", forking_python_command())
     started: list[ToyCluster] = []
 
     def start(**wanted: object) -> ToyCluster:

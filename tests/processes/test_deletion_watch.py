@@ -75,7 +75,7 @@ def test_a_cluster_stops_when_its_directory_is_moved_and_starts_there(
 def test_a_supervisor_that_hangs_is_reported_soon_and_can_be_killed(toys: Toys, home: Path) -> None:
     cluster = toys(brokers=2).wait_up()
     pids = cluster.pids()
-    for pid in (*pids.values(), cluster.launch.pid):
+    for pid in (*pids.values(), cluster.pid):
         os.kill(pid, signal.SIGSTOP)
     begin_s = time.monotonic()
     for kind, ask in (
@@ -87,7 +87,7 @@ def test_a_supervisor_that_hangs_is_reported_soon_and_can_be_killed(toys: Toys, 
         with pytest.raises(kind, match="does not respond") as refused:
             ask()
         assert refused.value.hint == "kcluster down --force -c toys"
-        assert f"kill -CONT {cluster.launch.pid}" in refused.value.why
+        assert f"kill -CONT {cluster.pid}" in refused.value.why
     assert time.monotonic() - begin_s < 30  # each of them used to wait for up to 32 s
     again = toys(brokers=2).read()
     assert isinstance(again, c.Refused)
@@ -108,7 +108,7 @@ def test_force_kills_a_paused_server_that_has_lost_its_supervisor_and_its_guard(
     cluster = toys(brokers=2).wait_up()
     pids = cluster.pids()
     os.kill(pids[2], signal.SIGSTOP)
-    supervisor, guard = cluster.launch.pid, zygote_of(cluster)
+    supervisor, guard = cluster.pid, zygote_of(cluster)
     os.kill(supervisor, signal.SIGSTOP)  # so that it does not notice the end of the guard
     os.kill(guard, signal.SIGKILL)
     os.kill(supervisor, signal.SIGKILL)

@@ -23,11 +23,14 @@ Run = Callable[..., pytest.RunResult]
 
 @pytest.fixture
 def run(pytester: pytest.Pytester, live_home: object, monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Run the tests in the current directory, or a file of `projects`, with these options."""
+    """Run the tests in the current directory, or a file of `projects`, with these options.
+    Without `forks`, the supervisors are new interpreters, as they are for users."""
     # An installed kcluster would bring the plugin a second time.
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
 
-    def run(project: str | None, *options: str) -> pytest.RunResult:
+    def run(project: str | None, *options: str, forks: bool = True) -> pytest.RunResult:
+        if forks:
+            options += "-p", "tests.support.forked_supervisors"
         if project is not None:
             shutil.copy(PROJECTS / f"{project}.py", pytester.path / "test_project.py")
         return pytester.runpytest_subprocess(
@@ -38,7 +41,7 @@ def run(pytester: pytest.Pytester, live_home: object, monkeypatch: pytest.Monkey
 
 
 def test_the_fixtures_give_clusters_that_can_be_broken(run: Run) -> None:
-    result = run("passing", "-o", "kcluster_config=log.retention.hours=5")
+    result = run("passing", "-o", "kcluster_config=log.retention.hours=5", forks=False)
     # The number of warnings is not checked: clients of tests that run beside this one may connect,
     # because they still try the ports of a cluster that has ended.
     result.assert_outcomes(passed=12)
@@ -132,7 +135,7 @@ def test_the_same_tests_use_an_existing_kafka(run: Run, cluster: Cluster) -> Non
 
 @pytest.mark.extended
 def test_a_cluster_does_not_depend_on_what_surrounds_the_tests(run: Run) -> None:
-    run("surroundings", "-o", "kcluster_brokers=1").assert_outcomes(passed=4)
+    run("surroundings", "-o", "kcluster_brokers=1", forks=False).assert_outcomes(passed=4)
 
 
 @pytest.mark.extended
@@ -157,7 +160,7 @@ def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run
 def test_an_unused_plugin_imports_nothing(run: Run, pytester: pytest.Pytester) -> None:
     # This is what pytest does when kcluster is installed.
     pytester.makeconftest("import pytest; pytest.register_assert_rewrite('kcluster')")
-    run("unused").assert_outcomes(passed=2)
+    run("unused", forks=False).assert_outcomes(passed=2)
 
 
 @pytest.mark.extended

@@ -10,10 +10,8 @@ import gc
 import marshal
 import os
 import shlex
-import signal
 import socket
 import subprocess
-import sys
 import tempfile
 from functools import partial
 from pathlib import Path
@@ -34,22 +32,21 @@ def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedP
         socket.socket(socket.AF_UNIX) as connection,
     ):
         connection.connect(str(server_address()))
-        message = marshal.dumps(([*words], dict(os.environ), str(Path.cwd())))
+        message = marshal.dumps(([*words], dict(os.environb), str(Path.cwd())))
         streams = [nothing.fileno(), out.fileno(), err.fileno()]
         socket.send_fds(connection, [len(message).to_bytes(SIZE_BYTES)], streams)
         connection.sendall(message)
-        pid = int(connection.recv(NUMBER_BYTES, socket.MSG_WAITALL))
+        connection.recv(NUMBER_BYTES, socket.MSG_WAITALL)  # the pid
         connection.settimeout(timeout_s)
         try:
-            code = connection.recv(NUMBER_BYTES)
+            code = int(connection.recv(NUMBER_BYTES))
         except TimeoutError:
-            os.kill(pid, signal.SIGKILL)
             raise subprocess.TimeoutExpired(["kcluster", *words], timeout_s) from None
-        assert code, f"a signal has ended kcluster {' '.join(words)}"
+        assert code >= 0, f"a signal has ended kcluster {' '.join(words)}"
         out.seek(0)
         err.seek(0)
         return subprocess.CompletedProcess(
-            ["kcluster", *words], int(code), out.read().decode(), err.read().decode()
+            ["kcluster", *words], code, out.read().decode(), err.read().decode()
         )
 
 
@@ -65,8 +62,8 @@ def write_program(path: Path) -> None:
 
 
 def server_address() -> Path:
-    supervisors = forked_supervisors.server_address()
-    return fork_server.server_address("tests.support.commands", str(supervisors))
+    forked_supervisors.server_address()  # The server of the commands uses it too.
+    return fork_server.server_address("tests.support.commands")
 
 
 if __name__ == "__main__":
@@ -74,14 +71,16 @@ if __name__ == "__main__":
     from kcluster.cli import main
     from kcluster.cli.framework import command_loader
 
-    interpreter.python_command = forked_supervisors.python_command_with(Path(sys.argv[1]))
+    interpreter.python_command = forked_supervisors.forking_python_command()
     roots = {
         name: command_loader.load_commands(name)
         for name in command_loader.cached_commands().commands
     }
-    fork_server.preload(
-        "kcluster.cli.framework", "kcluster.cli.reports", "kcluster.client",
-        "kcluster.client.transport", "kcluster.client_core", "kcluster.cluster",
-        "kcluster.cluster.project", "kcluster.registry", "kcluster.supervisor_client",
-    )  # fmt: skip
+    fork_server.preload("""
+        kcluster.cli.framework.* kcluster.cli.records.* kcluster.cli.reports.* kcluster.client.*
+        kcluster.client.transport.* kcluster.client_core.* kcluster.cluster.*
+        kcluster.cluster.project.* kcluster.registry.* kcluster.supervisor_client.*
+        kcluster.tools.chaos.scenarios.run kcluster.tools.copy.run kcluster.tools.trials.engine
+        encodings.idna psutil rich.console tomllib
+    """)
     fork_server.serve(partial(main.run, root_cache=roots))

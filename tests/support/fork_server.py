@@ -5,12 +5,13 @@
 A new interpreter needs 0.4 s of processor time for the imports of a command or a supervisor, and a
 fork 0.02 s. The server has no threads and never runs the program itself, so each run begins with
 the same state. It gets the arguments, environment, working directory and standard streams of the
-client, but not its signals or limits. Tests of those start a process of their own.
+client, but not its pid, process group or limits. Tests of those start a process of their own.
 """
 
 from __future__ import annotations
 
 import atexit
+import contextlib
 import gc
 import importlib
 import marshal
@@ -25,6 +26,7 @@ import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
+from typing import NoReturn
 
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.message import precompile_codec
@@ -36,8 +38,14 @@ SIZE_BYTES = 4
 NUMBER_BYTES = 16
 """The responses are the pid and the exit code, as text of this length."""
 
+COMMON_OLDER_VERSIONS = {
+    "ApiVersions": [3], "Metadata": [12], "Produce": [9, 10], "Fetch": [12, 13, 16],
+    "ListOffsets": [7], "FindCoordinator": [2, 4], "OffsetCommit": [9], "OffsetFetch": [8, 9],
+}  # fmt: skip
+"""The versions of APIs, besides the newest, that the clients of many tests use."""
 
-def server_address(module: str, *arguments: str) -> Path:
+
+def server_address(module: str) -> Path:
     """Return the socket of the server that this module runs. The first call starts the server,
     which exits with this process. Child processes that start later use the same server."""
     variable = f"{module.upper().replace('.', '_')}_SOCKET"
@@ -48,7 +56,7 @@ def server_address(module: str, *arguments: str) -> Path:
         listener.bind(str(address))
         listener.listen()
         server = subprocess.Popen(
-            [sys.executable, "-m", module, *arguments, str(listener.fileno())],
+            [sys.executable, "-m", module, str(listener.fileno())],
             pass_fds=[listener.fileno()], stdin=subprocess.PIPE, cwd=ROOT,
         )  # fmt: skip
     os.environ[variable] = str(address)
@@ -68,53 +76,73 @@ def client_command(address: Path) -> list[str]:
     return [sys.executable, "-IS", str(Path(__file__).with_name("fork_client.py")), str(address)]
 
 
-def preload(*packages: str) -> None:
-    """Import the modules of these packages, and generate the codecs of the newest version of each
-    API. Each fork would otherwise do that again when it first needs them."""
-    for package in map(importlib.import_module, packages):
-        for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
-            importlib.import_module(module.name)
+def preload(modules: str) -> None:
+    """Import these modules, of which `package.*` means all of a package, and generate the codecs
+    that clients use most. Each fork would otherwise do that again when it first needs them."""
+    for name in modules.split():
+        imported = importlib.import_module(name.removesuffix(".*"))
+        if name.endswith(".*"):
+            for module in pkgutil.iter_modules(imported.__path__, name.removesuffix("*")):
+                importlib.import_module(module.name)
     for api in APIS.values():
-        precompile_codec(api.request_class, api.versions.high)
-        precompile_codec(api.response_class, api.versions.high)
+        for version in api.versions.high, *COMMON_OLDER_VERSIONS.get(api.name, ()):
+            precompile_codec(api.request_class, version)
+            precompile_codec(api.response_class, version)
 
 
 def serve(program: Callable[[list[str]], int]) -> None:
-    """Fork for each request, and call `program` there. It returns the exit code."""
+    """Fork for each request, and call `program` there. It returns the exit code. A fork is killed
+    when its client closes the connection."""
     listener = socket.socket(fileno=int(sys.argv[-1]))
     gc.freeze()  # A collection in a fork would copy all pages of the server.
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel then forgets forks that exit.
+    exits, wakeup = socket.socketpair()
+    wakeup.setblocking(False)
+    signal.set_wakeup_fd(wakeup.fileno())
+    signal.signal(signal.SIGCHLD, lambda *_: None)
+    clients: dict[int, socket.socket] = {}  # by the pid of their fork
     # The test process closes our standard input when it exits.
-    while 0 not in select.select([listener, 0], [], [])[0]:
-        connection, _ = listener.accept()
-        size, streams, _, _ = socket.recv_fds(connection, SIZE_BYTES, 3)
-        message = connection.recv(int.from_bytes(size), socket.MSG_WAITALL)
-        if message and os.fork() == 0:
-            listener.close()
-            _run(program, connection, streams, *marshal.loads(message))
-        for descriptor in (connection.detach(), *streams):
-            os.close(descriptor)
+    while 0 not in (ready := select.select([0, listener, exits, *clients.values()], [], [])[0]):
+        if exits in ready:
+            exits.recv(4096)
+        for pid, client in [*clients.items()]:
+            if client in ready:
+                os.kill(pid, signal.SIGKILL)
+            has_exited, status = os.waitpid(pid, 0 if client in ready else os.WNOHANG)
+            if has_exited:
+                _respond(client, os.waitstatus_to_exitcode(status))
+                clients.pop(pid).close()
+        if listener in ready:
+            client, _ = listener.accept()
+            size, streams, _, _ = socket.recv_fds(client, SIZE_BYTES, 3)
+            request = client.recv(int.from_bytes(size), socket.MSG_WAITALL)
+            if (pid := os.fork()) == 0:
+                signal.set_wakeup_fd(-1)
+                signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+                for inherited in listener, exits, wakeup, client, *clients.values():
+                    inherited.close()
+                _run(program, streams, request)
+            clients[pid] = client
+            _respond(client, pid)
+            for stream in streams:
+                os.close(stream)
     os._exit(0)
 
 
-def _run(
-    program: Callable[[list[str]], int],
-    connection: socket.socket,
-    streams: list[int],
-    words: list[str],
-    environment: dict[str, str],
-    cwd: str,
-) -> None:
+def _respond(client: socket.socket, number: int) -> None:
+    with contextlib.suppress(ConnectionError):
+        client.send(b"%*d" % (NUMBER_BYTES, number))
+
+
+def _run(program: Callable[[list[str]], int], streams: list[int], request: bytes) -> NoReturn:
     code = 1
     try:
-        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        connection.send(b"%*d" % (NUMBER_BYTES, os.getpid()))
         for number, stream in enumerate(streams):
             os.dup2(stream, number)
             os.close(stream)
-        os.environ.clear()
-        os.environ.update(environment)
-        os.chdir(cwd)
+        words, environment, directory = marshal.loads(request)
+        os.environb.clear()
+        os.environb.update(environment)
+        os.chdir(directory)
         sys.argv = ["kcluster", *words]
         code = program(words)
     except SystemExit as leaving:
@@ -125,6 +153,5 @@ def _run(
         try:
             sys.stdout.flush()
             sys.stderr.flush()
-            connection.send(b"%*d" % (NUMBER_BYTES, code))
         finally:
             os._exit(code)

@@ -1,12 +1,11 @@
 """Starts the supervisors of tests as forks of a server (`fork_server.py`), which saves the imports
-of each cluster. A command or a run of pytest in a new interpreter starts its supervisor as it does
-for users."""
+of each cluster. A command in a new interpreter starts its supervisor as it does for users. So does
+a run of pytest that a test starts, unless it gets this module as a plugin."""
 
 from __future__ import annotations
 
-import importlib
-import os
-import traceback
+import runpy
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -15,43 +14,42 @@ from kcluster.processes import launch
 from kcluster.world import platform
 from tests.support import fork_server
 
+TOY_MODULE = "tests.support.processes.toy"
+
 
 def server_address() -> Path:
     return fork_server.server_address("tests.support.forked_supervisors")
 
 
-def python_command_with(address: Path) -> Callable[..., list[str]]:
-    """Return a replacement for `interpreter.python_command` that uses the server at this address
-    for supervisors. On macOS it does not, because libraries there may crash after a fork."""
-    original = interpreter.python_command
+def forking_python_command() -> Callable[..., list[str]]:
+    """Return a replacement for `interpreter.python_command` that forks supervisors. On macOS it
+    does not, because libraries there may crash after a fork."""
+    original, address = interpreter.python_command, server_address()
 
     def python_command(module: str, *arguments: str) -> list[str]:
-        if module == launch.MODULE and platform.IS_LINUX:
-            return fork_server.client_command(address)
+        if module in (launch.MODULE, TOY_MODULE) and not arguments and platform.IS_LINUX:
+            return [*fork_server.client_command(address), module]
         return original(module, *arguments)
 
     return python_command
 
 
-def _run_supervisor(_: list[str]) -> int:
-    """Run the supervisor in a further fork, because it closes all files that it inherits, including
-    the connection that its exit code is sent to."""
-    if (pid := os.fork()) == 0:
-        try:
-            os._exit(importlib.import_module("kcluster.processes.__main__").main())
-        except BaseException:
-            traceback.print_exc()
-            os._exit(1)
-    os.closerange(0, 3)  # The starter reads the supervisor's output to its end.
-    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+def pytest_configure() -> None:
+    interpreter.python_command = forking_python_command()
+
+
+def _run_supervisor(words: list[str]) -> int:
+    del sys.argv[1:]
+    runpy.run_module(words[0], run_name="__main__")
+    return 0
 
 
 if __name__ == "__main__":
-    for name in "__main__", "servers.coordinator", "servers.broker", "servers.compactor":
-        importlib.import_module(f"kcluster.processes.{name}")
-    fork_server.preload(
-        "kcluster.processes.supervisor",
-        "kcluster.core.broker.apis",
-        "kcluster.core.controller.apis",
-    )
+    fork_server.preload("""
+        kcluster.processes.fast_startup kcluster.processes.inherited_state
+        kcluster.processes.servers.coordinator kcluster.processes.servers.broker
+        kcluster.processes.servers.compactor kcluster.processes.supervisor.*
+        kcluster.core.broker.apis.* kcluster.core.controller.apis.*
+        kcluster.core.coordinators.groups.shard kcluster.core.coordinators.transactions.shard ctypes
+    """)
     fork_server.serve(_run_supervisor)

@@ -11,9 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from kcluster.basics import interpreter
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.trials.recovery import LATE_S
+from tests.support.commands import program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.learner import Learner
 
@@ -54,7 +56,15 @@ LESSONS = [
 
 
 @pytest.fixture
-def learner(cluster: LiveCluster) -> Iterator[Learner]:
+def learner(cluster: LiveCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Learner]:
+    """Its commands are forked, except `load`, whose verdict the course finds by its pid."""
+    original = interpreter.python_command
+
+    def python_command(module: str, *words: str) -> list[str]:
+        is_forked = module == "kcluster.cli.main" and words[0] != "load"
+        return [*program(), *words] if is_forked else original(module, *words)
+
+    monkeypatch.setattr(interpreter, "python_command", python_command)
     with Learner(cluster.name) as made:
         yield made
 

@@ -75,7 +75,8 @@ def test_purge_skips_a_missing_cluster_and_confirms_no_other(cluster: LiveCluste
     ("line", "meant"),
     [
         ("topic create OLD", "topic describe OLD"),
-        ("topic create NEW -r 5 -p 2 -X flush.ms=9", "topic create NEW -p 2 -r 3 -X flush.ms=9"),
+        ("topic create NEW -r 5 -p 2 -X flush.ms=9000",
+         "topic create NEW -p 2 -r 3 -X flush.ms=9000"),
         ("topic create NEW -p 0 -r 3", "topic create NEW -r 3"),
         ("topic create NEW/a", "topic create NEW-a"),
         ("topic create NEW -X retention=1d", "topic create NEW -X retention.ms=86400000"),

@@ -38,8 +38,9 @@ def portable(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def is_forked(pid: int) -> bool:
-    """Whether the process has the command line of its supervisor."""
-    return bool(psutil.Process(pid).cmdline()[-1] == "tests.support.processes.toy")
+    """Whether the process has the command line of the guard, which is its parent."""
+    process = psutil.Process(pid)
+    return bool(process.cmdline() == process.parent().cmdline())
 
 
 @live
@@ -78,7 +79,7 @@ def test_the_guard_kills_paused_servers_when_the_supervisor_has_ended(
     pids = [*cluster.pids().values(), zygote_of(cluster)]
     with cluster.control() as control:
         control.run_command(c.Pause([2]))
-    os.kill(cluster.launch.pid, signal.SIGKILL)
+    os.kill(cluster.pid, signal.SIGKILL)
     wait_until(lambda: not any(map(is_alive, pids)), "all processes are gone")
 
 

@@ -44,7 +44,7 @@ def test_no_process_survives_a_supervisor_killed_while_a_broker_is_paused(toys: 
     pids = cluster.pids()
     with cluster.control() as control:
         control.run_command(c.Pause([2]))
-    os.kill(cluster.launch.pid, signal.SIGKILL)
+    os.kill(cluster.pid, signal.SIGKILL)
     wait_until(lambda: not any(map(is_alive, pids.values())), "all servers are gone")
 
 

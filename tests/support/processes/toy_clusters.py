@@ -14,6 +14,7 @@ from kcluster.processes.launch import SupervisorProcess
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire.bus import control as c
+from tests.support.forked_supervisors import TOY_MODULE
 
 DEADLINE_S = 20
 
@@ -29,11 +30,14 @@ def is_alive(pid: int) -> bool:
 class ToyCluster:
     """A supervisor with toy servers."""
 
+    pid: int
+    """The pid of the supervisor, once it is up. `launch` has that of the fork server's client."""
+
     def __init__(self, **wanted: object) -> None:
         # Any port, because another test may take the ports of a cluster between two starts of it.
         usual = {"name": "toys", "timeout_ms": 15_000, "is_any_port": True}
         self.up = c.Up(**{**usual, **wanted})  # type: ignore[arg-type]
-        self.launch = SupervisorProcess("tests.support.processes.toy")
+        self.launch = SupervisorProcess(TOY_MODULE)
         self.launch.write(msgspec.json.encode(self.up))
         self.lines: list[c.Line] = []
 
@@ -50,6 +54,8 @@ class ToyCluster:
     def wait_up(self) -> ToyCluster:
         line = self.read()
         assert isinstance(line, c.Progress), line
+        with self.control() as control:
+            self.pid = control.describe().supervisor_pid
         return self
 
     def control(self) -> ControlClient:
@@ -72,7 +78,7 @@ class ToyCluster:
 
 def zygote_of(cluster: ToyCluster) -> int:
     """The pid of the child of the supervisor that is no server."""
-    children = {child.pid for child in psutil.Process(cluster.launch.pid).children()}
+    children = {child.pid for child in psutil.Process(cluster.pid).children()}
     [zygote] = children - set(cluster.pids().values())
     return zygote
 
