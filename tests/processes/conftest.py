@@ -10,8 +10,8 @@ import pytest
 from kcluster.basics import interpreter
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.servers.zygote import ENTRIES
-from tests.support.forked_supervisors import TOY_MODULE, forking_python_command
-from tests.support.processes.toy_clusters import ToyCluster
+from tests.support.forked_supervisors import forking_python_command
+from tests.support.processes.toy_clusters import TOY_MODULE, ToyCluster
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def workdir(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
 @pytest.fixture
 def toys(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., ToyCluster]]:
     """Start toy clusters; those that still run at the end are killed."""
-    monkeypatch.setattr(interpreter, "python_command", forking_python_command())
+    monkeypatch.setattr(interpreter, "python_command", forking_python_command(TOY_MODULE))
     started: list[ToyCluster] = []
 
     def start(**wanted: object) -> ToyCluster:

@@ -14,20 +14,18 @@ from kcluster.processes import launch
 from kcluster.world import platform
 from tests.support import fork_server
 
-TOY_MODULE = "tests.support.processes.toy"
-
 
 def server_address() -> Path:
     return fork_server.server_address("tests.support.forked_supervisors")
 
 
-def forking_python_command() -> Callable[..., list[str]]:
+def forking_python_command(supervisor_module: str = launch.MODULE) -> Callable[..., list[str]]:
     """Return a replacement for `interpreter.python_command` that forks supervisors. On macOS it
     does not, because libraries there may crash after a fork."""
     original, address = interpreter.python_command, server_address()
 
     def python_command(module: str, *arguments: str) -> list[str]:
-        if module in (launch.MODULE, TOY_MODULE) and not arguments and platform.IS_LINUX:
+        if module == supervisor_module and platform.IS_LINUX:
             return [*fork_server.client_command(address), module]
         return original(module, *arguments)
 

@@ -14,8 +14,8 @@ from kcluster.processes.launch import SupervisorProcess
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire.bus import control as c
-from tests.support.forked_supervisors import TOY_MODULE
 
+TOY_MODULE = "tests.support.processes.toy"
 DEADLINE_S = 20
 
 
