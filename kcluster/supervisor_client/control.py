@@ -367,5 +367,8 @@ class BusClient(ZmqClient):
     def _socket_for(self, process: bus.ProcessState) -> zmq.Socket[bytes]:
         key = (process.id, process.incarnation)
         if key not in self._sockets:
+            # ZeroMQ would dial the address of an earlier incarnation for ever.
+            for earlier in [known for known in self._sockets if known[0] == process.id]:
+                self._sockets.pop(earlier).close(linger=0)
             self._sockets[key] = make_dealer(self._context, process.endpoint)
         return self._sockets[key]

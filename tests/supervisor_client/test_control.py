@@ -12,7 +12,7 @@ import pytest
 import zmq
 
 from kcluster.observe.watch import ClusterWatch
-from kcluster.supervisor_client.control import ControlClient
+from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.wire.bus import control
 from kcluster.wire.bus import servers as bus
 
@@ -67,3 +67,16 @@ def test_the_coordinator_of_an_older_release_is_not_taken_for_a_broker(tmp_path:
         with ControlClient(endpoint) as client:
             assert [state.id for state in client.process_states()] == [1, 2]
         thread.join()
+
+
+def test_the_socket_for_a_process_is_closed_when_it_has_started_again(tmp_path: Path) -> None:
+    """ZeroMQ would otherwise dial the old address for ever."""
+
+    def socket_for(id: int, incarnation: int) -> zmq.Socket[bytes]:
+        endpoint = f"ipc://{tmp_path}/{id}-{incarnation}"
+        return client._socket_for(bus.ProcessState(id, incarnation, endpoint, 100, "running"))
+
+    with BusClient() as client:
+        old, other, new = socket_for(1, 1), socket_for(2, 1), socket_for(1, 2)
+        assert (old.closed, other.closed, new.closed) == (True, False, False)
+        assert socket_for(1, 2) is new
