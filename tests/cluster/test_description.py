@@ -51,7 +51,7 @@ with Cluster.attach(os.environ["KCLUSTER_CLUSTER"]) as cluster:
 @pytest.mark.parametrize("command", ["run", "chaos run s.toml", "test-app -i in=in.txt"])
 def test_each_command_that_runs_a_program_obeys_the_file(command, monkeypatch) -> None:
     monkeypatch.delenv("KCLUSTER_CLUSTER")
-    Path("s.toml").write_text('[[steps]]\nat = "0s"\nrun = "status"')
+    Path("s.toml").write_text('[load]\nrate = 50\n[[steps]]\nat = "0s"\nrun = "status"')
     Path("in.txt").write_text("x\n" * 10)
     Path("p.py").write_text(PRINT_CLUSTER.format(str(Path("found").absolute())) + "exit(3)")
     done = run(f"{command} -- {sys.executable} p.py", file=BROKERS)

@@ -168,7 +168,9 @@ def test_a_file_that_is_probably_misread_gets_a_warning(name: str, text: str, sa
 @pytest.mark.extended
 def test_a_scenario_names_the_cluster_of_the_variable_and_spares_that_of_the_file(monkeypatch):
     assert run(UP).returncode == 0
-    Path("s.toml").write_text('duration = "200ms"\n[[steps]]\nat = "0s"\nrun = "status"')
+    Path("s.toml").write_text(
+        'duration = "200ms"\n[load]\nrate = 50\n[[steps]]\nat = "0s"\nrun = "status"'
+    )
     monkeypatch.delenv("KCLUSTER_CLUSTER")
     done = run("chaos run s.toml --brokers 1", file=f'cluster = "{NAME}"')
     assert ("scenario s.toml" in done.stderr, partitions()) == (True, {})

@@ -113,7 +113,7 @@ def test_a_run_whose_steps_are_wrong_is_incomplete(
     steps: str, failure: str, tmp_path: Path, live_home: object
 ) -> None:
     scenario = tmp_path / "mine.toml"
-    scenario.write_text(f'duration = "2s"\n[[steps]]\nat = "0s"\n{steps}')
+    scenario.write_text(f'duration = "2s"\n[load]\nrate = 50\n[[steps]]\nat = "0s"\n{steps}')
     done = kcluster("chaos", "run", str(scenario))
     assert done.returncode == 10, done.stderr
     assert failure in done.stdout.splitlines()[-1]
