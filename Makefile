@@ -57,15 +57,13 @@ test: $(TEST_READY)
 test-extended: $(TEST_READY)
 	@$(PY) -m tests.run test-extended-core,test-extended-front-ends test-extended-live
 
-# Never writes. Types are also checked as on macOS, where some functions are missing. That concerns
-# only the files that import a module of the operating system.
-SYSTEM_MODULES = os|posix|sys|errno|fcntl|resource|signal|subprocess|socket|ssl|select|selectors|asyncio|threading|time|termios|tty|mmap|ctypes|stat|shutil
+# Never writes. Types are also checked as on macOS, where some functions are missing.
 check: $(TEST_READY)
 	$(PY) -m ruff format --check .
 	$(PY) -m ruff check .
 	$(PY) -m mypy --platform linux
-	$(PY) -m mypy --platform darwin --cache-dir .mypy_cache/darwin --follow-imports silent \
-		$$(grep -rlE --include='*.py' '^ *(import|from) ($(SYSTEM_MODULES))([ .]|$$)' kcluster)
+	files=$$($(PY) -m tests.compat.portable.platform_files) && \
+		$(PY) -m mypy --platform darwin --cache-dir .mypy_cache/darwin --follow-imports silent $$files
 	$(BIN)lint-imports --no-logo
 
 fix: $(TEST_READY)
