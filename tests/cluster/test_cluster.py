@@ -20,6 +20,7 @@ from kcluster.cluster import ClusterTimeout
 from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.world import process_table
 from tests.support.commands import kcluster
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.live
 
@@ -252,8 +253,7 @@ def test_nothing_is_left_of_a_killed_program_whose_child_still_runs(live_home: o
         assert program.stdout.readline() == "forked\n"
         program.kill()
         program.wait()
-        while Path(directory).exists():
-            pass
+        wait_until(lambda: not Path(directory).exists(), "the directory is deleted")
         assert not any(process_table.is_alive(int(pid)) for pid in pids)
         os.killpg(program.pid, signal.SIGKILL)
 

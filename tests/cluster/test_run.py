@@ -14,6 +14,7 @@ import pytest
 from kcluster.cli.main import run
 from kcluster.supervisor_client.find import list_recorded_clusters
 from kcluster.world import process_table
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.live
 
@@ -94,5 +95,5 @@ def test_a_signal_ends_the_program_and_the_cluster(number: signal.Signals) -> No
         [(_, directory)] = list_recorded_clusters()
         os.kill(started.pid, number)
         assert started.wait() == (9 if number == signal.SIGTERM else -9)
-        while directory.exists() or process_table.is_alive(program):
-            pass
+        wait_until(lambda: not directory.exists(), "the directory is deleted")
+        wait_until(lambda: not process_table.is_alive(program), "the program has exited")

@@ -8,7 +8,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +18,7 @@ import pytest
 from kcluster import Cluster
 from kcluster.supervisor_client.find import MEMORY
 from tests.support.pytest_plugin.paths import PROJECTS
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.long]
 
@@ -67,9 +67,7 @@ def test_nothing_is_left(place: Path, victim: str, seed: int) -> None:
         env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         stdout=subprocess.DEVNULL,
     ) as run:
-        deadline = time.monotonic() + END_S
-        while len(_processes(place)) < 5:  # the first cluster starts
-            assert time.monotonic() < deadline
+        wait_until(lambda: len(_processes(place)) >= 5, "the first cluster starts", END_S)
         with suppress(subprocess.TimeoutExpired):
             run.wait(random.Random(seed).uniform(0, RUN_S))
         assert run.poll() is None, "the test run has ended before the kill"
@@ -80,9 +78,7 @@ def test_nothing_is_left(place: Path, victim: str, seed: int) -> None:
         else:
             run.kill()
         run.wait(END_S)
-    deadline = time.monotonic() + END_S
-    while left := _processes(place):
-        assert time.monotonic() < deadline, left
+    wait_until(lambda: not _processes(place), lambda: _processes(place), END_S)
     with Cluster(1):
         pass
     assert _data(place, pids) == []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 import sys
-import time
 
 import pytest
 
@@ -12,17 +11,14 @@ from kcluster.tools.learn import commands as c
 from kcluster.tools.learn.commands import CommandRunner
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput
 from kcluster.tools.trials.plan import read_input_file
+from tests.support.waiting import wait_until
 
 WAIT_S = 30
 
 
 def news_until_idle(commands: CommandRunner) -> list[CommandOutput | CommandExited]:
-    found = []
-    deadline = time.monotonic() + WAIT_S
-    while commands.is_busy:
-        assert time.monotonic() < deadline
-        found += commands.take_events()
-    return found + commands.take_events()
+    wait_until(lambda: not commands.is_busy, "the commands have exited", WAIT_S)
+    return commands.take_events()
 
 
 def test_commands_run_in_their_order_until_one_fails() -> None:
@@ -46,14 +42,15 @@ def test_a_command_that_prints_too_fast_waits(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(c, "NEWS_MAX", 2)
     commands = CommandRunner("no-such-cluster")
     assert commands.run(["--help"])
-    deadline = time.monotonic() + WAIT_S
-    found = 0
-    while commands.is_busy:
-        new = commands.take_events()
-        assert len(new) <= 4
-        found += len(new)
-        assert time.monotonic() < deadline
-    assert found + len(commands.take_events()) > 20
+    counts = []
+
+    def take_events() -> bool:
+        counts.append(len(commands.take_events()))
+        return not commands.is_busy
+
+    wait_until(take_events, "the command has exited", WAIT_S)
+    assert max(counts) <= 4
+    assert sum(counts) + len(commands.take_events()) > 20
     commands.close()
 
 
