@@ -5,6 +5,7 @@ KCLUSTER_REWRITE=1 writes the tables of APIs and of mutants anew.
 
 from __future__ import annotations
 
+import functools
 import re
 from pathlib import Path
 
@@ -76,6 +77,7 @@ def test_the_readme_is_short() -> None:
     assert len(README.read_text("utf-8").splitlines()) <= README_LINES_MAX
 
 
+@functools.cache
 def _anchors(page: Path) -> set[str]:
     """Of its headings, as GitHub makes them."""
     return {

@@ -49,7 +49,7 @@ IMPURE_CALLS = {"open", "input", "print", "hash", "id"}
 """`hash` and `id` differ from run to run: an order that hangs on them cannot be replayed."""
 
 ELSEWHERE = re.compile(
-    r"pypi\.org|files\.pythonhosted|registry\.npmjs|--(extra-)?index-url|--find-links|(?<![\w.])/(work|root|mnt)/"
+    r"pypi\.org|files\.pythonhosted|registry\.npmjs|--(extra-)?index-url|--find-links|/(?<![\w.]/)(work|root|mnt)/"
 )
 """Hosts of registries, and places of one machine."""
 
@@ -177,9 +177,8 @@ def test_nothing_names_a_registry_or_a_place_of_one_machine() -> None:
     for path in tracked():
         if path == Path(__file__) or path.suffix in (".bin", ".png") or not path.is_file():
             continue
-        for number, line in enumerate(path.read_text("utf-8", "replace").splitlines(), 1):
-            if ELSEWHERE.search(line):
-                found.append(f"{name(path)}:{number}")
+        text = path.read_text("utf-8", "replace")
+        found += [f"{name(path)}: {match[0]}" for match in ELSEWHERE.finditer(text)]
     assert not found
 
 

@@ -1,4 +1,5 @@
-"""`kcluster sim` with one seed, many seeds and mutants. Fault phases are short, to save time."""
+"""`kcluster sim` with one seed, many seeds and mutants. To save time, fault phases are short, and
+the seeds around 17 have small clusters."""
 
 from __future__ import annotations
 
@@ -39,24 +40,24 @@ def as_json(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, d
 
 
 def test_a_seed_without_failure_passes(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main.run(["sim", "--seed", "3", *SHORT]) == 0
-    assert capsys.readouterr().out.startswith("seed 3: passed; ")
+    assert main.run(["sim", "--seed", "17", *SHORT]) == 0
+    assert capsys.readouterr().out.startswith("seed 17: passed; ")
 
 
 def test_a_trace_has_a_line_for_each_state_change(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main.run(["sim", "--seed", "3", "--trace", *SHORT]) == 0
+    assert main.run(["sim", "--seed", "17", "--trace", *SHORT]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].split(maxsplit=1) == ["0", "start coordinator incarnation 1 clean"]
     assert any("BecameLeader(topic='orders'" in line for line in lines)
-    assert next(line for line in lines if line.startswith("seed 3: passed"))
+    assert next(line for line in lines if line.startswith("seed 17: passed"))
 
 
 def test_a_seed_in_json_has_a_schema(capsys: pytest.CaptureFixture[str]) -> None:
-    code, found = as_json(capsys, "--seed", "3", "--without", "0-1", *SHORT)
+    code, found = as_json(capsys, "--seed", "17", "--without", "0-1", *SHORT)
     assert code == 0
     assert found["schema"] == 1
     assert found["failure"] is None
-    assert found["replay"] == "kcluster sim --seed 3 --fault-ms 500 --without 0-1"
+    assert found["replay"] == "kcluster sim --seed 17 --fault-ms 500 --without 0-1"
     assert {"seed", "digest", "steps", "simulated_ms", "faults", "reached"} <= found.keys()
 
 
@@ -98,8 +99,8 @@ def test_a_mutants_seed_is_shrunk_and_replays(capsys: pytest.CaptureFixture[str]
 
 @pytest.mark.extended
 def test_a_seed_that_passes_cannot_be_shrunk(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main.run(["sim", "--seed", "3", "--shrink", *SHORT]) == 1
-    assert "seed 3 does not fail" in capsys.readouterr().err
+    assert main.run(["sim", "--seed", "17", "--shrink", *SHORT]) == 1
+    assert "seed 17 does not fail" in capsys.readouterr().err
 
 
 def test_mutants_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
@@ -126,13 +127,13 @@ def test_a_seed_that_is_done_is_not_run_again(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     path = tmp_path / "seeds"
-    rest = ["--from", "2", "--resume", str(path), "-j", "1", *SHORT]
+    rest = ["--from", "16", "--resume", str(path), "-j", "1", *SHORT]
     code, found = as_json(capsys, "--seeds", "2", *rest)
     assert (code, found["seeds"], found["seeds_now"]) == (0, 2, 2)
     code, found = as_json(capsys, "--seeds", "3", *rest)
     assert (code, found["seeds"], found["seeds_now"]) == (0, 3, 1)
     assert sorted(json.loads(line)["seed"] for line in path.read_text().splitlines()[1:]) == [
-        2, 3, 4,
+        16, 17, 18,
     ]  # fmt: skip
     _, again = as_json(capsys, "--seeds", "3", *rest)
     assert again["seeds_now"] == 0
@@ -142,10 +143,10 @@ def test_a_seed_that_is_done_is_not_run_again(
 
 @pytest.mark.extended
 def test_many_seeds_in_json_have_a_schema(capsys: pytest.CaptureFixture[str], state: Path) -> None:
-    code, found = as_json(capsys, "--seeds", "1", "--from", "3", "-j", "1", *SHORT)
+    code, found = as_json(capsys, "--seeds", "1", "--from", "17", "-j", "1", *SHORT)
     assert code == 0
     assert found["schema"] == 1
-    assert (found["first_seed"], found["seeds_wanted"], found["failures"]) == (3, 1, [])
+    assert (found["first_seed"], found["seeds_wanted"], found["failures"]) == (17, 1, [])
     assert found["steps"] > 0
     assert 0 in found["faults"].values()
     assert list((state / "kcluster" / "sim").iterdir()) == []
@@ -164,7 +165,7 @@ def test_ctrl_c_prints_a_summary_and_the_run_can_be_continued(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     path = tmp_path / "seeds"
-    command = ["--seeds", "1000", "--from", "2", "-j", "2", "--resume", str(path), *SHORT]
+    command = ["--seeds", "1000", "--from", "16", "-j", "2", "--resume", str(path), *SHORT]
     process = subprocess.Popen(
         [sys.executable, "-m", "kcluster.cli.main", "sim", *command],
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True,
@@ -174,12 +175,12 @@ def test_ctrl_c_prints_a_summary_and_the_run_can_be_continued(
     process.send_signal(signal.SIGINT)
     out, err = process.communicate(timeout=30)
     assert process.returncode == 130
-    assert "of 1,000 seeds from 2, 0 failed" in out
-    assert "continue with: kcluster sim --seeds 1000 --from 2" in err
+    assert "of 1,000 seeds from 16, 0 failed" in out
+    assert "continue with: kcluster sim --seeds 1000 --from 16" in err
     assert workers
     assert not any(worker.is_running() for worker in workers)
     done = path.read_text().count("\n") - 1
-    _, found = as_json(capsys, "--seeds", "1", "--from", "2", "--resume", str(path), *SHORT)
+    _, found = as_json(capsys, "--seeds", "1", "--from", "16", "--resume", str(path), *SHORT)
     assert done >= 1
     assert found["seeds"] == 1
 

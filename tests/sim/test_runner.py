@@ -85,7 +85,7 @@ def test_a_worker_that_cannot_start_is_an_error_and_no_failure_of_a_trial():
 
 @pytest.mark.extended
 def test_a_worker_has_the_same_outcomes_as_this_process():
-    trials = [SimTrial(seed, fault_ms=500) for seed in (5, 6)]
+    trials = [SimTrial(seed, fault_ms=500) for seed in (17, 18)]
     with WorkerPool(2, LIMIT_S) as workers:
         told = dict(workers.run(trials))
     assert told == {trial: run(trial) for trial in trials}

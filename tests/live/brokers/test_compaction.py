@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from random import Random
 
@@ -103,20 +104,16 @@ def content_of(records: list[Record]) -> Content:
     return {key: value for key, value in content.items() if value is not None}
 
 
-def compactors(cluster: LiveCluster) -> dict[int, int]:
+def compactors(cluster: LiveCluster, ignored: Iterable[int] = ()) -> dict[int, int]:
     """{pid: broker id} of the cluster's compactors, which have the same parent as its servers."""
     server = next(i.state.pid for i in cluster.control.describe().processes if i.state.pid)
     parent = psutil.Process(server).ppid()
     found: dict[int, int] = {}
-    for process in Path("/proc").iterdir():
-        if process.name.isdigit():
-            try:
-                stat = (process / "stat").read_text()
-            except OSError:
-                continue
-            name, _, rest = stat.partition("(")[2].rpartition(")")
+    for pid in set(psutil.pids()).difference(ignored):
+        with contextlib.suppress(OSError):
+            name, _, rest = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(")")
             if name.startswith("kc-compact-") and int(rest.split()[1]) == parent:
-                found[int(process.name)] = int(name.removeprefix("kc-compact-"))
+                found[pid] = int(name.removeprefix("kc-compact-"))
     return found
 
 
@@ -125,10 +122,11 @@ def catch_compactor(cluster: LiveCluster, writing: Writing) -> tuple[int, int]:
     if not platform.IS_LINUX:
         pytest.skip("only Linux gives a forked process a name, by which compactors are found")
     deadline = time.monotonic() + DEADLINE_S
+    older = psutil.pids()  # A compactor could come and go while all of these are read.
     while time.monotonic() < deadline:
         writing.write(300)
         for _ in range(30):
-            for pid, broker in compactors(cluster).items():
+            for pid, broker in compactors(cluster, older).items():
                 return pid, broker
     raise AssertionError("no compactor was seen")
 

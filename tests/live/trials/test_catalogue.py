@@ -81,7 +81,7 @@ def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> No
     else:
         options += ["--input", "in=orders.jsonl"]
     if shape in IN_DATABASE:
-        options += ["--state", f"{helper} state"]
+        options += ["--state", shlex.join([sys.executable, "-ISc", service.PRINT_STATE])]
     if "leader" not in trials:
         options += ["--brokers", "1"]
     options += [f"--trial={name}" for name in trials]

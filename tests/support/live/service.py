@@ -1,7 +1,6 @@
 """A small service for `kcluster test-app`, which its arguments compose from parts.
 
     python service.py COMMIT ERRORS SHAPE [HABIT...]    runs the service
-    python service.py state                             prints its database, for --state
     python service.py feed                              sends it standard input, for --feed
 
 COMMIT is a key of `COMMITS`, ERRORS one of `ERRORS`, and SHAPE one of `SHAPES`. `HABITS` explains
@@ -59,6 +58,7 @@ HABITS = {
 RETRIES = 10
 PATIENCE_S = 20
 LEASE_S = 10
+CREATE_RESULTS = "create table if not exists results(name unique, value)"
 STORE = "the store"
 """Takes the place of the topic in a write to a store."""
 
@@ -75,10 +75,18 @@ class Write(NamedTuple):
 def database():
     connection = sqlite3.connect("app.db", isolation_level=None, timeout=30)
     connection.execute("pragma synchronous=off")
-    connection.execute("create table if not exists results(name unique, value)")
+    connection.execute(CREATE_RESULTS)
     connection.execute("create table if not exists outbox(key, value, claimed default 0)")
     connection.execute("create table if not exists offsets(part primary key, next)")
     return connection
+
+
+PRINT_STATE = (
+    "import _sqlite3; database = _sqlite3.connect('app.db', isolation_level=None, timeout=30);"
+    f" database.execute('pragma synchronous=off'); database.execute({CREATE_RESULTS!r});"
+    " [print(*row, sep='|') for row in database.execute('select * from results')]"
+)
+"""A program for --state. It runs often, and starts much faster than this file."""
 
 
 def import_stores():
@@ -88,10 +96,8 @@ def import_stores():
 
 class Service:
     def __init__(self, commit, errors, shape, *habits):
-        stores = import_stores()
-        assert {*habits} <= HABITS.keys() | stores.STORES.keys(), habits
-        self.new_store = next((stores.STORES[one] for one in habits if one in stores.STORES), None)
-        self.fetch_schemas = stores.fetch_schemas if "schemas" in habits else bool
+        [self.new_store] = [import_stores().STORES[one] for one in habits - HABITS.keys()] or [None]
+        self.fetch_schemas = import_stores().fetch_schemas if "schemas" in habits else bool
         self.of_thread = threading.local()
         self.queued, self.finished = queue.Queue(), queue.Queue()
         self.commit, self.errors, self.shape, self.habits = commit, errors, shape, habits
@@ -471,9 +477,6 @@ def feed():
 if __name__ == "__main__":
     if sys.argv[1] == "feed":
         feed()
-    elif sys.argv[1] == "state":
-        for row in database().execute("select * from results"):
-            print(*row, sep="|")
     elif Path("broken").exists():
         threading.Event().wait()
     else:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import functools
 import hashlib
 import json
 from typing import Any, Final
@@ -77,6 +78,7 @@ def signed(claims: dict[str, Any], **header: Any) -> str:
     return f"{content}.{text(sign(block))}"
 
 
+@functools.cache
 def sign(block: bytes) -> bytes:
     return pow(int.from_bytes(block, "big"), D, N).to_bytes(256, "big")
 
