@@ -25,7 +25,7 @@ import pytest
 from kcluster.basics import command_hints, interpreter
 from kcluster.cli.framework import output
 from tests import run
-from tests.support import commands, forked_supervisors
+from tests.support import forked_python
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -55,7 +55,7 @@ def live_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("KCLUSTER_HOME", str(home))
         patch.setenv("XDG_CONFIG_HOME", str(home / "config"))
-        patch.setattr(interpreter, "python_command", forked_supervisors.forking_python_command())
+        patch.setattr(interpreter, "python_command", forked_python.forking_python_command())
         yield home
 
 
@@ -123,7 +123,7 @@ def _mark_conditions(config: pytest.Config) -> list[str]:
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_setupnodes() -> None:
     """Start the fork servers before the workers, so that all of them share these."""
-    commands.server_address()
+    forked_python.server_address()
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

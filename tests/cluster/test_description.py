@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import os
 import pty
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -30,6 +31,7 @@ from tests.cluster.test_shared_projects import (
     values,
 )
 from tests.support.commands import program
+from tests.support.forked_python import python
 
 __all__ = ["_folder"]
 
@@ -54,7 +56,7 @@ def test_each_command_that_runs_a_program_obeys_the_file(command, monkeypatch) -
     Path("s.toml").write_text('[load]\nrate = 50\n[[steps]]\nat = "0s"\nrun = "status"')
     Path("in.txt").write_text("x\n" * 10)
     Path("p.py").write_text(PRINT_CLUSTER.format(str(Path("found").absolute())) + "exit(3)")
-    done = run(f"{command} -- {sys.executable} p.py", file=BROKERS)
+    done = run(f"{command} -- {shlex.join(python())} p.py", file=BROKERS)
     assert Path("found").read_text() == "(2, '4.1', 5)", done.stderr
 
 

@@ -13,6 +13,7 @@ from kcluster import Cluster
 from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.supervisor_client import settings_snippets
 from kcluster.supervisor_client.client_settings import ClientSettings
+from tests.support.forked_python import python
 from tests.support.waiting import wait_until
 
 pytest_plugins = ["pytester"]
@@ -183,7 +184,7 @@ def test_a_test_run_authenticates_to_a_cluster_that_runs(
     pytester.makefile(".properties", client=settings_snippets.java(cluster.client_settings()))
     pytester.makepyfile(TESTS)
     login = "--kcluster-client-config=client.properties"
-    result = pytester.runpytest_subprocess("-p", "kcluster.pytest_plugin", "-rs", login)
+    result = pytester.run(*python(), "-m", "pytest", "-p", "kcluster.pytest_plugin", "-rs", login)
     result.assert_outcomes(passed=1, skipped=2)
     result.stdout.fnmatch_lines(["SKIPPED * existing Kafka: the test needs users of its own"])
     assert cluster.own_admin.topics() == []

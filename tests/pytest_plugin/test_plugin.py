@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
+import shlex
 import shutil
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from kcluster import Cluster
+from tests.support.commands import program
+from tests.support.forked_python import python
 from tests.support.pytest_plugin.paths import PROJECTS
 
 pytest_plugins = ["pytester"]
@@ -24,18 +26,17 @@ Run = Callable[..., pytest.RunResult]
 @pytest.fixture
 def run(pytester: pytest.Pytester, live_home: object, monkeypatch: pytest.MonkeyPatch) -> Run:
     """Run the tests in the current directory, or a file of `projects`, with these options.
-    Without `forks`, the supervisors are new interpreters, as they are for users."""
+    Without `forks`, pytest and the supervisors are new interpreters, as they are for users."""
     # An installed kcluster would bring the plugin a second time.
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
 
     def run(project: str | None, *options: str, forks: bool = True) -> pytest.RunResult:
-        if forks:
-            options += "-p", "tests.support.forked_supervisors"
         if project is not None:
             shutil.copy(PROJECTS / f"{project}.py", pytester.path / "test_project.py")
-        return pytester.runpytest_subprocess(
-            "-p", "kcluster.pytest_plugin", "--strict-markers", "-rs", *options
-        )
+        options += "-p", "kcluster.pytest_plugin", "--strict-markers", "-rs"
+        if forks:
+            return pytester.run(*python(), "-m", "pytest", *options)
+        return pytester.runpytest_subprocess(*options)
 
     return run
 
@@ -141,9 +142,9 @@ def test_a_cluster_does_not_depend_on_what_surrounds_the_tests(run: Run) -> None
 @pytest.mark.extended
 def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run: Run) -> None:
     shutil.copy(PROJECTS / "of_run.py", pytester.path / "test_project.py")
-    tests = f"{sys.executable} -m pytest -p kcluster.pytest_plugin -W error"
+    tests = f"{shlex.join(python())} -m pytest -p kcluster.pytest_plugin -W error"
     result = pytester.run(
-        sys.executable, "-m", "kcluster.cli.main", "run", "-n1", "--topic", "orders:2", "--",
+        *program(), "run", "-n1", "--topic", "orders:2", "--",
         "sh", "-c", f"{tests} && ! {tests} -x -o kcluster_config=num.partitions=6",
     )  # fmt: skip
     assert result.ret == 0

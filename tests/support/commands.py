@@ -1,24 +1,19 @@
-"""Runs commands of `kcluster` in tests, each in a fork of a server (`fork_server.py`).
+"""Runs commands of `kcluster` in tests, each in a fork of a server (`forked_python.py`).
 
-`program` and `write_program` do the same for commands with an input, and for shell scripts. Tests
-that stop or interrupt a command start a process of their own.
+`program` does the same for commands that have an input or are interrupted, and for shell scripts.
 """
 
 from __future__ import annotations
 
-import gc
 import marshal
 import os
-import shlex
 import socket
 import subprocess
 import tempfile
-from functools import partial
 from pathlib import Path
 
-from kcluster.basics import interpreter
-from tests.support import fork_server, forked_supervisors
 from tests.support.fork_server import NUMBER_BYTES, SIZE_BYTES
+from tests.support.forked_python import COMMAND_LINE, python, server_address
 
 COMMAND_S = 60
 
@@ -32,7 +27,7 @@ def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedP
         socket.socket(socket.AF_UNIX) as connection,
     ):
         connection.connect(str(server_address()))
-        message = marshal.dumps(([*words], dict(os.environb), str(Path.cwd())))
+        message = marshal.dumps((["-m", COMMAND_LINE, *words], dict(os.environb), str(Path.cwd())))
         streams = [nothing.fileno(), out.fileno(), err.fileno()]
         socket.send_fds(connection, [len(message).to_bytes(SIZE_BYTES)], streams)
         connection.sendall(message)
@@ -51,36 +46,5 @@ def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedP
 
 
 def program() -> list[str]:
-    """The words that another process can run in place of `kcluster` while this process lives."""
-    return fork_server.client_command(server_address())
-
-
-def write_program(path: Path) -> None:
-    """Write a program that shell scripts can run as `kcluster` while this process lives."""
-    path.write_text(f'#!/bin/sh\nexec {shlex.join(program())} "$@"\n')
-    path.chmod(0o755)
-
-
-def server_address() -> Path:
-    forked_supervisors.server_address()  # The server of the commands uses it too.
-    return fork_server.server_address("tests.support.commands")
-
-
-if __name__ == "__main__":
-    gc.disable()  # `main.run` enables it, as in a new process.
-    from kcluster.cli import main
-    from kcluster.cli.framework import command_loader
-
-    interpreter.python_command = forked_supervisors.forking_python_command()
-    roots = {
-        name: command_loader.load_commands(name)
-        for name in command_loader.cached_commands().commands
-    }
-    fork_server.preload("""
-        kcluster.cli.framework.* kcluster.cli.records.* kcluster.cli.reports.* kcluster.client.*
-        kcluster.client.transport.* kcluster.client_core.* kcluster.cluster.*
-        kcluster.cluster.project.* kcluster.registry.* kcluster.supervisor_client.*
-        kcluster.tools.chaos.scenarios.run kcluster.tools.copy.run kcluster.tools.trials.engine
-        encodings.idna psutil rich.console tomllib
-    """)
-    fork_server.serve(partial(main.run, root_cache=roots))
+    """Return the words that stand in for `kcluster` while this process lives."""
+    return [*python(), "-m", COMMAND_LINE]

@@ -3,9 +3,9 @@
     test, or fork_client.py --socket--> server: has imported the program --fork--> runs it
 
 A new interpreter needs 0.4 s of processor time for the imports of a command or a supervisor, and a
-fork 0.02 s. The server has no threads and never runs the program itself, so each run begins with
-the same state. It gets the arguments, environment, working directory and standard streams of the
-client, but not its pid, process group or limits. Tests of those start a process of their own.
+fork 0.02 s. The server has no threads and never runs a program itself. A fork gets the arguments,
+environment, working directory and standard streams of the client, but not its pid, process group or
+limits. Tests of those, and of what a program imports, start a process of their own.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ def server_address(module: str) -> Path:
     if variable in os.environ:
         return Path(os.environ[variable])
     address = Path(tempfile.mkdtemp(prefix="kcluster-tests-"), "socket")
+    os.environ[variable] = str(address)
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(address))
         listener.listen()
@@ -59,7 +60,6 @@ def server_address(module: str) -> Path:
             [sys.executable, "-m", module, str(listener.fileno())],
             pass_fds=[listener.fileno()], stdin=subprocess.PIPE, cwd=ROOT,
         )  # fmt: skip
-    os.environ[variable] = str(address)
     owner = os.getpid()
 
     @atexit.register
@@ -90,11 +90,12 @@ def preload(modules: str) -> None:
             precompile_codec(api.response_class, version)
 
 
-def serve(program: Callable[[list[str]], int]) -> None:
+def serve(
+    program: Callable[[list[str]], int], prepare: Callable[[list[str]], object] = len
+) -> None:
     """Fork for each request, and call `program` there. It returns the exit code. A fork is killed
-    when its client closes the connection."""
+    when its client closes the connection. The server calls `prepare` before it forks."""
     listener = socket.socket(fileno=int(sys.argv[-1]))
-    gc.freeze()  # A collection in a fork would copy all pages of the server.
     exits, wakeup = socket.socketpair()
     wakeup.setblocking(False)
     signal.set_wakeup_fd(wakeup.fileno())
@@ -114,7 +115,9 @@ def serve(program: Callable[[list[str]], int]) -> None:
         if listener in ready:
             client, _ = listener.accept()
             size, streams, _, _ = socket.recv_fds(client, SIZE_BYTES, 3)
-            request = client.recv(int.from_bytes(size), socket.MSG_WAITALL)
+            request = marshal.loads(client.recv(int.from_bytes(size), socket.MSG_WAITALL))
+            prepare(request[0])
+            gc.freeze()  # A collection in a fork would copy all pages of the server.
             if (pid := os.fork()) == 0:
                 signal.set_wakeup_fd(-1)
                 signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -133,20 +136,19 @@ def _respond(client: socket.socket, number: int) -> None:
         client.send(b"%*d" % (NUMBER_BYTES, number))
 
 
-def _run(program: Callable[[list[str]], int], streams: list[int], request: bytes) -> NoReturn:
+def _run(program: Callable[[list[str]], int], streams: list[int], request: tuple) -> NoReturn:
     code = 1
     try:
         for number, stream in enumerate(streams):
             os.dup2(stream, number)
             os.close(stream)
-        words, environment, directory = marshal.loads(request)
+        words, environment, directory = request
         os.environb.clear()
         os.environb.update(environment)
         os.chdir(directory)
-        sys.argv = ["kcluster", *words]
         code = program(words)
     except SystemExit as leaving:
-        code = leaving.code if isinstance(leaving.code, int) else 1
+        code = leaving.code if isinstance(leaving.code, int) else int(leaving.code is not None)
     except BaseException:
         sys.excepthook(*sys.exc_info())
     finally:

@@ -1,6 +1,5 @@
 """Starts the supervisors of tests as forks of a server (`fork_server.py`), which saves the imports
-of each cluster. A command in a new interpreter starts its supervisor as it does for users. So does
-a run of pytest that a test starts, unless it gets this module as a plugin."""
+of each cluster. A command in a new interpreter starts its supervisor as it does for users."""
 
 from __future__ import annotations
 
@@ -30,10 +29,6 @@ def forking_python_command(supervisor_module: str = launch.MODULE) -> Callable[.
         return original(module, *arguments)
 
     return python_command
-
-
-def pytest_configure() -> None:
-    interpreter.python_command = forking_python_command()
 
 
 def _run_supervisor(words: list[str]) -> int:

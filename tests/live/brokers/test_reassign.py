@@ -6,7 +6,6 @@ import contextlib
 import json
 import random
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -41,7 +40,7 @@ def four(wide_cluster: LiveCluster) -> Iterator[LiveCluster]:
 
 def begin(cluster: LiveCluster, *arguments: str) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        [sys.executable, "-m", "kcluster.cli.main", *arguments, "-c", cluster.name],
+        [*commands.program(), *arguments, "-c", cluster.name],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

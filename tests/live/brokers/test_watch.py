@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import signal
 import subprocess
-import sys
 import urllib.request
 from collections.abc import Callable
 
@@ -16,6 +15,7 @@ from kcluster.errors import UsageError
 from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.observe.watch import ClusterUpdate, ClusterWatch, watch
+from tests.support import commands
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 
@@ -128,7 +128,7 @@ def test_metrics_are_printed_once_or_served(cluster: LiveCluster, topic: str) ->
     produce(cluster, topic, 3)
     wanted = re.compile(rf'brokertopicmetrics_messagesin_total{{broker="\d",topic="{topic}"}} 3.0')
     assert wanted.search(ok("metrics", "-c", cluster.name, "--once"))
-    command = [sys.executable, "-m", "kcluster.cli.main", "metrics", "-c", cluster.name]
+    command = [*commands.program(), "metrics", "-c", cluster.name]
     with subprocess.Popen([*command, "--port", "0"], stdout=subprocess.PIPE, text=True) as serving:
         assert serving.stdout is not None
         try:

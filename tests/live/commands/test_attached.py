@@ -14,12 +14,12 @@ from typing import Any
 import pytest
 
 from kcluster.cli.stdin_commands import LINE_BYTES_MAX
-from tests.support.commands import kcluster
+from tests.support.commands import kcluster, program
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.live
 
-UP = [sys.executable, "-m", "kcluster.cli.main", "up", "--ephemeral", "--attached"]
+UP = ["up", "--ephemeral", "--attached"]
 WAIT_S = 60
 
 
@@ -46,9 +46,10 @@ class Attached:
 
 
 @contextmanager
-def attached() -> Iterator[Attached]:
+def attached(*, forks: bool = True) -> Iterator[Attached]:
+    command = program() if forks else [sys.executable, "-m", "kcluster.cli.main"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen(UP, text=True, **pipes) as process:
+    with subprocess.Popen([*command, *UP], text=True, **pipes) as process:
         session = Attached(process)
         yield session
     wait_until(
@@ -83,7 +84,7 @@ def test_commands_are_answered_and_leave_nothing_to_the_next_one() -> None:
 def test_a_wrong_line_gets_an_error_and_the_next_one_works() -> None:
     too_long = json.dumps(["version", "x" * 3 * LINE_BYTES_MAX])
     with attached() as session:
-        for line in ("status", '{"a": 1}', "[1]", "[]", too_long, json.dumps(UP[3:])):
+        for line in ("status", '{"a": 1}', "[1]", "[]", too_long, json.dumps(UP)):
             response = session.send(line)
             assert (response["exit_code"], bool(response["stderr"])) == (2, True), line[:20]
         assert session.run("version")["exit_code"] == 0
@@ -92,7 +93,7 @@ def test_a_wrong_line_gets_an_error_and_the_next_one_works() -> None:
 @pytest.mark.extended
 @pytest.mark.parametrize("end", ["input", "terminate", "kill"])
 def test_the_cluster_ends_while_a_command_waits(end: str) -> None:
-    with attached() as session:
+    with attached(forks=False) as session:
         waiting = ["wait", "records", "orders", "1", "--timeout", "1h"]
         print(json.dumps(waiting), file=session.process.stdin, flush=True)
         if end != "input":
@@ -109,11 +110,13 @@ def test_a_report_follows_a_command_that_the_end_of_the_input_has_interrupted() 
 
 def test_a_cluster_that_lacks_a_part_of_the_file_is_not_announced() -> None:
     Path("kcluster.toml").write_text("[up]\nbrokers = 1\n[topics.orders]\nreplicas = 9")
-    done = subprocess.run(UP, input="", capture_output=True, text=True, check=False)
+    done = subprocess.run([*program(), *UP], input="", capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout, "line 4" in done.stderr) == (1, "", True)
 
 
 def test_below_run_it_joins_that_cluster_and_leaves_it_running() -> None:
     script = '"$@" </dev/null && "$@" </dev/null'
-    done = kcluster("run", "-n", "1", "--name", "joined", "--", "sh", "-c", script, "sh", *UP)
+    done = kcluster(
+        "run", "-n", "1", "--name", "joined", "--", "sh", "-c", script, "sh", *program(), *UP
+    )
     assert [json.loads(line)["name"] for line in done.stdout.splitlines()] == ["joined"] * 2

@@ -8,13 +8,14 @@ are marked `no-run` are left out.
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from tests.support import commands
+from tests.support import commands, forked_python
 from tests.support.pages import PAGES, Block, blocks
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
@@ -48,10 +49,12 @@ def _script(page: list[Block]) -> str:
 def test_the_examples_run_as_they_are_written(page: Path, tmp_path: Path) -> None:
     programs = tmp_path / "bin"
     programs.mkdir()
-    commands.write_program(programs / "kcluster")
-    python = programs / "python"
-    python.write_text(f'#!/bin/sh\nexec "{sys.executable}" "$@"\n')
-    python.chmod(0o755)
+    # In a fork, a bare `import kcluster` would also give the modules that the server has imported.
+    is_bare = any("import kcluster\n" in block.text for block in RUNNABLE[page])
+    python = [sys.executable] if is_bare else forked_python.python()
+    for name, words in ("kcluster", commands.program()), ("python", python):
+        (programs / name).write_text(f'#!/bin/sh\nexec {shlex.join(words)} "$@"\n')
+        (programs / name).chmod(0o755)
     environment = {
         **os.environ,
         "PATH": f"{programs}:{os.environ['PATH']}",

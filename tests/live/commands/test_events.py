@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 import pytest
 
+from tests.support import commands
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -23,7 +23,7 @@ Told = dict[str, Any]
 @contextmanager
 def following(*words: str) -> Iterator[Iterator[Told]]:
     """Events from now on, as `kcluster events -f` prints them."""
-    command = [sys.executable, "-m", "kcluster.cli.main", "events", "-c", "live", "-f", "-n", "1"]
+    command = [*commands.program(), "events", "-c", "live", "-f", "-n", "1"]
     process = subprocess.Popen(
         [*command, "-o", "jsonl", *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )

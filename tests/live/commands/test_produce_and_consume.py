@@ -17,7 +17,6 @@ from kcluster.registry.client import SchemaEntry
 from kcluster.registry.formats.schema import SchemaType
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
-from tests.support.live.command_line import KCLUSTER
 from tests.support.registry import served
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -132,12 +131,12 @@ def test_a_wrong_line_ends_the_command_after_what_stands_before_it(
 @pytest.mark.extended
 def test_records_leave_while_the_input_is_open(cluster: LiveCluster, topic: str) -> None:
     producer = subprocess.Popen(
-        [*KCLUSTER, "produce", topic, "-c", "live"],
+        [*program(), "produce", topic, "-c", "live"],
         stdin=subprocess.PIPE, stderr=subprocess.PIPE,
     )  # fmt: skip
     assert producer.stdin is not None
     consumer = subprocess.Popen(
-        [*KCLUSTER, "consume", topic, "-c", "live", "--from", "start", "-n", "1"],
+        [*program(), "consume", topic, "-c", "live", "--from", "start", "-n", "1"],
         stdout=subprocess.PIPE,
     )
     producer.stdin.write(b"early\n")
@@ -166,7 +165,7 @@ def test_whoever_waits_is_told_why_and_ctrl_c_says_what_was_done(cluster: LiveCl
         if command[0] == "consume":
             cluster.kill(leader)
         waiting = subprocess.Popen(
-            [*KCLUSTER, *command, "-c", "live"],
+            [*program(), *command, "-c", "live"],
             stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         )  # fmt: skip
         assert waiting.stdin is not None and waiting.stderr is not None
@@ -183,7 +182,7 @@ def test_whoever_waits_is_told_why_and_ctrl_c_says_what_was_done(cluster: LiveCl
 @pytest.mark.extended
 def test_consume_names_a_topic_that_is_missing_and_waits_for_it(cluster: LiveCluster) -> None:
     cluster.topic("payments")
-    command = [*KCLUSTER, "consume", "paymets", "-c", "live"]
+    command = [*program(), "consume", "paymets", "-c", "live"]
     done = subprocess.run([*command, "-e"], capture_output=True, text=True, check=False)
     assert done.returncode == 4
     assert done.stderr.splitlines() == [
@@ -230,7 +229,7 @@ def test_consume_leaves_out_aborted_records_if_asked(cluster: LiveCluster, topic
 def held_open(topic: str, line: bytes, *words: str) -> subprocess.Popen[bytes]:
     """A `produce` that has written this line, and waits for more input."""
     sending = subprocess.Popen(
-        [*KCLUSTER, "produce", topic, "-c", "live", *words],
+        [*program(), "produce", topic, "-c", "live", *words],
         stdin=subprocess.PIPE, stderr=subprocess.PIPE,
     )  # fmt: skip
     give(sending, line)
@@ -335,7 +334,7 @@ def test_a_fenced_transaction_is_explained(cluster: LiveCluster, topic: str) -> 
 def test_a_member_without_a_partition_says_so(cluster: LiveCluster, topic: str) -> None:
     reader, writer = os.pipe()
     members = [
-        subprocess.Popen([*KCLUSTER, "consume", topic, "-c", "live", "-g", topic], stderr=writer)
+        subprocess.Popen([*program(), "consume", topic, "-c", "live", "-g", topic], stderr=writer)
         for _ in range(2)
     ]
     os.close(writer)

@@ -6,7 +6,6 @@ import json
 import re
 import signal
 import subprocess
-import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -15,6 +14,7 @@ import pytest
 from kcluster.observe.outage_texts import describe_outage
 from kcluster.observe.outages import OutageTracker
 from kcluster.processes.datadir.journal import read_events
+from tests.support import commands
 from tests.support.commands import COMMAND_S, kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -44,7 +44,7 @@ def test_the_timeline_of_a_kill_is_whole_and_in_order_and_why_names_its_cause(
 ) -> None:
     victim = cluster.leader(topic)
     with subprocess.Popen(
-        [sys.executable, "-m", "kcluster.cli.main", "load", "-c", "live", "-t", topic,
+        [*commands.program(), "load", "-c", "live", "-t", topic,
          "--duration", "0", "--rate", "500", "-q"],
         stdout=subprocess.DEVNULL,
     ) as load:  # fmt: skip
@@ -195,7 +195,7 @@ def test_a_check_is_incomplete_and_says_why_when_the_broker_stays_down(
 
 def test_ctrl_c_ends_repeated_kills_with_their_report(cluster: LiveCluster) -> None:
     process = subprocess.Popen(
-        [sys.executable, "-m", "kcluster.cli.main", "kill-broker", "-c", "live", "--random",
+        [*commands.program(), "kill-broker", "-c", "live", "--random",
          "--times", "9", "--interval", "1h", "--restart-after", "100ms", "--wait", "recovered",
          "--seed", "1"],
         stdout=subprocess.PIPE,

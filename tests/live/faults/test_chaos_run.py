@@ -73,7 +73,7 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
         "remove-broker 1", "fault disk {leader} --error EIO", "status", "heal", "topic create last",
     ]  # fmt: skip
     scenario.write_text(f'[[steps]]\nwhen = "the load is writing"\nrun = {json.dumps(commands)}')
-    describe = shlex.join([sys.executable, "-m", "kcluster.cli.main", "topic", "describe", "last"])
+    describe = shlex.join([*commands.program(), "topic", "describe", "last"])
     program = f"until {describe} >/dev/null 2>&1; do :; done"
     done = kcluster("chaos", "run", str(scenario), "--min-faults", "1", "--", "sh", "-c", program)
     assert done.returncode == 0, done.stderr

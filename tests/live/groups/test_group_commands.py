@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -20,6 +19,7 @@ from kcluster.client.transport.connect import connect_over_bus, connect_over_tcp
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.classic_membership import MembershipSettings, MemberState
 from tests.support.commands import kcluster
+from tests.support.forked_python import python
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 from tests.support.waiting import wait_until
@@ -40,7 +40,7 @@ def start() -> Iterator[Start]:
 
     def run(*words: object) -> subprocess.Popen[str]:
         process = subprocess.Popen(
-            [sys.executable, *map(str, words)],
+            [*python(), *map(str, words)],
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,

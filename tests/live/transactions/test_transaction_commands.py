@@ -12,9 +12,9 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client import Admin, Producer
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.snapshot import ClusterSnapshot
-from tests.support.commands import kcluster
+from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
-from tests.support.live.command_line import KCLUSTER, ok
+from tests.support.live.command_line import ok
 from tests.support.live.hanging import write_hanging_transaction
 from tests.support.live.transactional_clients import ConfluentKafka, Fenced
 
@@ -49,7 +49,7 @@ def test_an_open_transaction_is_explained_and_aborted(cluster: LiveCluster) -> N
     assert "the last stable offset of 2 partitions has stood still" in text
 
     reading = subprocess.Popen(
-        [*KCLUSTER, "consume", topic, "-c", "live", "--from", "start", "--isolation-level",
+        [*program(), "consume", topic, "-c", "live", "--from", "start", "--isolation-level",
          "read_committed"], stderr=subprocess.PIPE, text=True,
     )  # fmt: skip
     try:

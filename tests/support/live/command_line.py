@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import sys
-
 from tests.support.commands import kcluster
 
 
@@ -11,6 +9,3 @@ def ok(*words: str) -> str:
     done = kcluster(*words)
     assert done.returncode == 0, done.stderr
     return done.stdout
-
-
-KCLUSTER = [sys.executable, "-m", "kcluster.cli.main"]

@@ -12,7 +12,6 @@ import itertools
 import json
 import os
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -22,6 +21,7 @@ from typing import Any
 
 from tests.compat.java import tools
 from tests.compat.node import packages
+from tests.support.forked_python import python
 from tests.support.live.group_history import GroupHistory, Heard, Line
 
 ROOT = Path(__file__).parents[3]
@@ -86,7 +86,7 @@ class Wanted:
         if self.library in (*PYTHON_LIBRARIES, "kcluster"):
             name = "confluent" if self.library == "confluent-kafka" else self.library
             module = f"tests.support.live.members.{name.replace('-', '_')}_member"
-            return [sys.executable, "-m", module, *words]
+            return [*python(), "-m", module, *words]
         return ["node", str(packages.folder() / f"{self.library}_member.mjs"), *words]
 
     def _java(self, strategy: str) -> list[str]:
