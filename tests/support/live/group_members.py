@@ -12,6 +12,7 @@ import itertools
 import json
 import os
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -86,7 +87,7 @@ class Wanted:
         if self.library in (*PYTHON_LIBRARIES, "kcluster"):
             name = "confluent" if self.library == "confluent-kafka" else self.library
             module = f"tests.support.live.members.{name.replace('-', '_')}_member"
-            return [*python(), "-m", module, *words]
+            return [sys.executable, "-m", module, *words]
         return ["node", str(packages.folder() / f"{self.library}_member.mjs"), *words]
 
     def _java(self, strategy: str) -> list[str]:
@@ -146,8 +147,11 @@ class Member:
         self.errors: list[str] = []
         """The last lines of its standard error."""
         self._hear = hear
+        command = wanted.command()
+        if command[0] == sys.executable:
+            command[:1] = python()
         self.process = subprocess.Popen(
-            wanted.command(),
+            command,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
