@@ -155,6 +155,14 @@ def test_impossible_entries_of_a_transaction_index_are_refused(at: int) -> None:
         TransactionIndex("x").load(bytes(data), 100)
 
 
+def test_a_transaction_that_is_replayed_is_in_the_index_once() -> None:
+    transactions = [AbortedTransaction(1, 0, 4, 5), AbortedTransaction(1, 5, 6, 7)]
+    index = TransactionIndex("x")
+    for transaction in transactions * 2:
+        index.add(transaction)
+    assert list(index) == transactions
+
+
 # --- producers ------------------------------------------------------------------------------
 
 

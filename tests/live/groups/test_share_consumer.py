@@ -49,6 +49,24 @@ def test_only_finished_records_are_accepted(cluster: LiveCluster, jobs: str) -> 
     ]  # fmt: skip
 
 
+def test_an_async_block_that_fails_releases_its_records(cluster: LiveCluster, jobs: str) -> None:
+    results: list[AcknowledgeResult] = []
+
+    async def take_one(*, fails: bool) -> None:
+        async with AsyncShareConsumer(
+            cluster.bootstrap, jobs, group=jobs, max_records=1, on_acknowledged=results.append
+        ) as consumer:
+            await consumer.poll(WAIT_MS)
+            if fails:
+                raise LookupError
+
+    with pytest.raises(LookupError):
+        asyncio.run(take_one(fails=True))
+    assert "ACCEPT" not in [each.type.name for each in results]
+    asyncio.run(take_one(fails=False))
+    assert (results[-1].first_offset, results[-1].type.name) == (0, "ACCEPT")
+
+
 def test_renewed_and_released_records_come_again(cluster: LiveCluster, jobs: str) -> None:
     async def work() -> list[tuple[int, int]]:
         seen = []
