@@ -85,11 +85,12 @@ test-pure: test-core test-front-ends
 
 # Of real processes, several files at a time: they wait more than they work. Those of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.
+LIVE = tests/pytest_plugin tests/processes tests/cluster tests/live
 test-live: FILES = 3
 test-extended-live: FILES = 4
 test-live test-extended-live: $(TEST_READY)
 	$(PY) -m pytest -n $(FILES) --dist loadfile -m "$(WHICH) and live and not long" \
-		tests/pytest_plugin tests/processes tests/cluster tests/live
+		--max-worker-restart 0 $(LIVE)
 
 # The live tests, and those of files, sockets and processes, on Linux with macOS imitated:
 # tests/compat/portable/macos.py says what that covers. It prints what is left out, and why.

@@ -35,6 +35,7 @@ class Outcomes:
 
     def __init__(self, path: str) -> None:
         self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND)
+        self._write("collecting", None)
 
     def _write(self, outcome: str, detail: object) -> None:
         os.write(self._descriptor, json.dumps([outcome, detail]).encode() + b"\n")
@@ -57,6 +58,9 @@ class Outcomes:
         elif report.failed or report.when == "call":
             self._write(report.outcome, report.nodeid)
 
+    def pytest_runtest_logfinish(self, nodeid: str) -> None:
+        self._write("ended", nodeid)
+
 
 class Part:
     """One target of the Makefile, which starts at once."""
@@ -64,7 +68,9 @@ class Part:
     def __init__(self, target: str, directory: Path) -> None:
         self.target = target
         self.output = directory / f"{target}.log"
+        self.runs_pytest = False
         self.collected = 0
+        self.ended = 0
         self.passed = 0
         self.failed: list[str] = []
         self.skipped: Counter[str] = Counter()
@@ -87,8 +93,12 @@ class Part:
             whole_lines, newline, _ = file.read().rpartition(b"\n")
         self._read_bytes += len(whole_lines + newline)
         for outcome, detail in map(json.loads, whole_lines.splitlines()):
-            if outcome == "collected":
+            if outcome == "collecting":
+                self.runs_pytest = True
+            elif outcome == "collected":
                 self.collected = detail
+            elif outcome == "ended":
+                self.ended += 1
             elif outcome == "passed":
                 self.passed += 1
             elif outcome == "skipped":
@@ -97,12 +107,22 @@ class Part:
                 self.failed.append(detail)
 
     @property
+    def failures(self) -> list[str]:
+        """What has failed, once the part has ended. The exit code alone does not tell, because a
+        test can end pytest early with 0."""
+        failures = list(dict.fromkeys(self.failed))
+        if self.runs_pytest and not 0 < self.collected <= self.ended:
+            failures.append(f"make {self.target} ran {self.ended} of {self.collected} tests")
+        if self.process.returncode and not failures:
+            failures.append(f"make {self.target}")
+        return failures
+
+    @property
     def progress(self) -> str:
         if not self.collected:
             return self.target
-        done = self.passed + len(self.failed) + self.skipped.total()
         failed = f" ({len(self.failed)} failed)" if self.failed else ""
-        return f"{self.target} {done}/{self.collected}{failed}"
+        return f"{self.target} {self.ended}/{self.collected}{failed}"
 
 
 class Console:
@@ -145,38 +165,40 @@ def run_together(targets: list[str], directory: Path, console: Console) -> list[
             if code is not None:
                 running.remove(part)
                 seconds = time.monotonic() - part.begun_s
-                console.line(f"{part.target} {'FAILED' if code else 'passed'} in {seconds:.0f} s")
+                result = "FAILED" if part.failures else "passed"
+                console.line(f"{part.target} {result} in {seconds:.0f} s")
         if running:
             console.progress(", ".join(part.progress for part in running))
     return parts
 
 
 def print_results(parts: list[Part]) -> None:
-    failed_parts = [part for part in parts if part.process.returncode]
-    for part in failed_parts:
-        print(f"\n{f' the output of make {part.target} ':=^80}")
-        print(part.output.read_text(errors="replace"), end="")
+    for part in parts:
+        if part.failures:
+            print(f"\n{f' the output of make {part.target} ':=^80}")
+            print(part.output.read_text(errors="replace"), end="")
     skipped = sum((part.skipped for part in parts), Counter[str]())
     if skipped:
         print("\nskipped:")
         for reason, count in skipped.most_common():
             print(f"{count:6}  {reason}")
-    # A part such as `check` fails without a test that fails. It then counts as one.
-    failed = sum(len(set(part.failed)) or 1 for part in failed_parts)
-    print(
-        f"\n{sum(part.passed for part in parts)} passed, {failed} failed, {skipped.total()} skipped"
-    )
+    failures = [failure for part in parts for failure in part.failures]
+    if failures:
+        print("\nfailed:", *failures, sep="\n  ")
+    passed = sum(part.passed for part in parts)
+    print(f"\n{passed} passed, {len(failures)} failed, {skipped.total()} skipped")
 
 
 def main(stages: list[str]) -> int:
-    console, parts = Console(), []
+    console, parts = Console(), list[Part]()
     with tempfile.TemporaryDirectory(prefix="kcluster-tests-") as directory:
         for stage in stages:
-            parts += run_together(stage.split(","), Path(directory), console)
-            if any(part.process.returncode for part in parts):
-                break
+            if any(part.failures for part in parts):
+                console.line(f"not run because of the failure: {stage}")
+            else:
+                parts += run_together(stage.split(","), Path(directory), console)
         print_results(parts)
-    return 1 if any(part.process.returncode for part in parts) else 0
+    return 1 if any(part.failures for part in parts) else 0
 
 
 if __name__ == "__main__":

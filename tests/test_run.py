@@ -16,6 +16,7 @@ PYTEST = {sys.executable} -m pytest -p no:cacheprovider -p reporting test_sample
 good: ; $(PYTEST) -k "good or absent"
 bad: ; $(PYTEST) -k bad
 empty: ; $(PYTEST) -k nothing
+early: ; $(PYTEST) -k early
 lint: ; @echo "line too long"; exit 1
 """
 PLUGIN = """
@@ -25,7 +26,8 @@ def pytest_configure(config):
     config.pluginmanager.register(run.Outcomes(os.environ[run.OUTCOMES_VARIABLE]))
 """
 TESTS = """
-import pytest
+import os, pytest
+def test_early(): os._exit(0)
 def test_good(): print("this output is hidden")
 def test_bad(): assert 1 + 1 == 3
 @pytest.mark.parametrize("number", [1, 2])
@@ -51,3 +53,7 @@ def test_results_are_summed_up_and_each_kind_of_failure_fails_the_run(tmp_path: 
     code, text = run("good,bad,empty,lint")
     assert code == 1 and text.endswith("\n1 passed, 3 failed, 2 skipped\n")
     assert "assert (1 + 1) == 3" in text and "line too long" in text and "hidden" not in text
+    assert "\nfailed:\n  test_sample.py::test_bad\n" in text
+    code, text = run("early", "good")
+    assert code == 1 and "not run because of the failure: good" in text
+    assert text.endswith("make early ran 0 of 1 tests\n\n0 passed, 1 failed, 0 skipped\n")

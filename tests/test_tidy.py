@@ -214,6 +214,18 @@ def test_each_target_and_script_that_the_docs_name_is_run_by_a_test_or_type_chec
         assert name(script).startswith(checked) or f'"{script.parent.name}"' in tests, script
 
 
+def test_live_tests_are_where_a_target_looks_for_them() -> None:
+    """The tests in `tests/compat` have targets of their own."""
+    [directories] = re.findall(r"^LIVE = (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    prefixes = tuple(f"{directory}/" for directory in (*directories.split(), "tests/compat"))
+    never_run = [
+        name(path)
+        for path in (ROOT / "tests").rglob("test_*.py")
+        if not name(path).startswith(prefixes) and re.search(r"mark\.live\b", path.read_text())
+    ]
+    assert not never_run, f"live tests run only in {directories}"
+
+
 def test_no_test_sleeps_to_wait() -> None:
     """Polling with a deadline is waiting for an event; a bare sleep in a test is a guess."""
     found = []
