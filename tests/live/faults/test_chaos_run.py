@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.tools.chaos.load.status_files import list_loads
+from tests.support import commands
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 
@@ -69,10 +70,10 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
     tmp_path: Path, live_home: object
 ) -> None:
     scenario = tmp_path / "mine.toml"
-    commands = [
+    lines = [
         "remove-broker 1", "fault disk {leader} --error EIO", "status", "heal", "topic create last",
     ]  # fmt: skip
-    scenario.write_text(f'[[steps]]\nwhen = "the load is writing"\nrun = {json.dumps(commands)}')
+    scenario.write_text(f'[[steps]]\nwhen = "the load is writing"\nrun = {json.dumps(lines)}')
     describe = shlex.join([*commands.program(), "topic", "describe", "last"])
     program = f"until {describe} >/dev/null 2>&1; do :; done"
     done = kcluster("chaos", "run", str(scenario), "--min-faults", "1", "--", "sh", "-c", program)
