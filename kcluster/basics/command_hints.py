@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import itertools
 import os
 import re
 import shlex
@@ -114,10 +115,10 @@ SECTIONS = {
         "doctor": CommandInfo(_BY_NAME),
         "config": CommandInfo(is_group=True),
         "completion": CommandInfo(),
-        "version": CommandInfo(module="clusters"),
+        "version": CommandInfo(),
     },
 }
-"""The headings of `kcluster --help`, and the commands under each."""
+"""The commands by subject, as `kcluster --help` and the reference list them."""
 
 COMMANDS = {name: info for section in SECTIONS.values() for name, info in section.items()}
 """All commands, in the order of `--help`. Their names also distinguish a command line from a
@@ -169,13 +170,29 @@ def unused_project_file_note() -> str:
 
 
 def resolve_aliases(arguments: Sequence[str]) -> list[str]:
-    """Replace a command alias (see SYNONYMS) at the start of the arguments by the command's
-    name."""
+    """Replace a command alias (see SYNONYMS) at the start of the arguments by the command's name,
+    and the word `help` by the option --help."""
+    arguments = _resolve_help(arguments)
     for synonym, name in SYNONYMS.items():
         words = synonym.split()
         if list(arguments[: len(words)]) == words:
             return [*name.split(), *arguments[len(words) :]]
     return list(arguments)
+
+
+def _resolve_help(arguments: Sequence[str]) -> Sequence[str]:
+    """Turn `help topic create` and `topic help create` into `topic create --help`."""
+    match arguments:
+        case ["help", *rest]:
+            words = rest
+        case [group, "help", *rest] if group in COMMANDS and COMMANDS[group].is_group:
+            words = [group, *rest]
+        case _:
+            return arguments
+    name = list(itertools.takewhile(lambda word: word != "help" and word[:1] != "-", words))
+    if name and name[0] in COMMANDS and not COMMANDS[name[0]].is_group:
+        name = name[:1]  # `run pytest --help` would start a cluster, and run pytest.
+    return [*name, "--help"]
 
 
 def remember_command_line(arguments: Sequence[str]) -> None:

@@ -1,7 +1,7 @@
 """The entry point of `kcluster`: runs a command, and prints errors.
 
 For `up`, the supervisor process is started before anything else is imported, so that both processes
-import their code at the same time.
+import their code at the same time. `--help` and `version` import neither Typer nor any command.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
         return completion_candidates.print_candidates(arguments[1:])
     if arguments == ["--version"]:
         arguments = ["version"]
-    command = next((word for word in arguments if not word.startswith("-")), "")
+    command = _command_name(arguments)
     arguments, program = _split_off_program(command, arguments)
     is_help = not {"-h", "--help"}.isdisjoint(arguments)
     if command == "up" and not is_help:
@@ -67,7 +67,7 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
     from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, KclusterError, UsageError
 
     arguments = command_hints.resolve_aliases(arguments)
-    command = command_hints.SYNONYMS.get(command, command)
+    command = _command_name(arguments)
     command_hints.remember_command_line(arguments)
     try:
         code = _run_command(command, arguments, program, {} if root_cache is None else root_cache)
@@ -109,6 +109,10 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
         return EXIT_INTERRUPTED
 
 
+def _command_name(arguments: list[str]) -> str:
+    return next((word for word in arguments if not word.startswith("-")), "")
+
+
 def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], list[str]]:
     """Split `kcluster run -n 1 -- pytest --debug` into the words of kcluster and those of the
     program, which begin with `--`. Without `--`, the program may begin with the second word after
@@ -123,6 +127,15 @@ def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], l
 def _run_command(
     command: str, arguments: list[str], program: list[str], root_cache: dict[str, Any]
 ) -> int:
+    from kcluster.cli.framework import about
+
+    if arguments in (["-h"], ["--help"]):
+        sys.stdout.write(f"{about.help_text()}\n")
+        return 0
+    if arguments == ["version"]:
+        sys.stdout.write(f"{about.VERSION_TEXT}\n")
+        return 0
+
     import typer
 
     from kcluster.basics.command_hints import COMMANDS

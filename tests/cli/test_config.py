@@ -215,7 +215,7 @@ def test_an_invalid_option_of_one_command_does_not_affect_other_commands(
     project: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (project / "kcluster.toml").write_text("[up]\nbroker = 3")
-    assert main.run(["version"]) == 0
+    assert main.run(["version", "-q"]) == 0
     assert main.run(["up", "--help"]) == 0
     assert main.run(["config", "path"]) == 0
     assert main.run(["config", "show"]) == 2

@@ -1,4 +1,4 @@
-"""Commands about whole clusters: `down`, `purge`, `forget` and `ls`; and `version`."""
+"""Commands about whole clusters: `down`, `purge`, `forget` and `ls`."""
 
 from __future__ import annotations
 
@@ -244,19 +244,3 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     if missing:
         names = ", ".join(missing)
         output.note(f"the data of {names} is not there; if it is lost: kcluster forget --missing")
-
-
-@app.command()
-def version() -> None:
-    """Print the version of kcluster.
-
-    \b
-    kcluster version
-    """
-    from importlib.metadata import PackageNotFoundError
-    from importlib.metadata import version as version_of
-
-    try:
-        output.print_line(f"kcluster {version_of('kcluster')}")
-    except PackageNotFoundError:
-        output.print_line("kcluster, version unknown: the package is not installed")

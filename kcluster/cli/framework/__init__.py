@@ -20,6 +20,7 @@ supervisor_prestart    starts the supervisor before `up` has parsed its command 
 signal_handlers        handles signals while a command runs
 
 Printing and helping:
+about                  has the texts of `kcluster --help` and `kcluster version`
 output                 prints data to standard output, and notes and errors to standard error
 printer                prints the result of a command as text or as JSON
 table                  lays out a table without importing rich

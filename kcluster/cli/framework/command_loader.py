@@ -13,8 +13,9 @@ from typing import Any
 
 import typer
 
-from kcluster.basics.command_hints import COMMANDS, SECTIONS
+from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli.framework import (
+    about,
     connection_options,
     option_precedence,
     parameters,
@@ -35,7 +36,6 @@ def load_commands(name: str = "") -> Any:
     """
     app = typer.Typer(
         name="kcluster",
-        help="A real, replicated, Kafka-compatible log cluster on this machine.",
         add_completion=False,
         no_args_is_help=True,
         rich_markup_mode=None,
@@ -47,7 +47,7 @@ def load_commands(name: str = "") -> Any:
     for module in dict.fromkeys(COMMANDS[command].module or command for command in wanted):
         app.add_typer(importlib.import_module(f"kcluster.cli.commands.{module}").app)
     root = parameters.build_command(app, _added_options)
-    parameters.set_help_sections(root, SECTIONS)
+    parameters.set_help_text(root, about.help_text)
     for path, command in parameters.commands_in(root):
         parameters.ignore_config_values(command, partial(option_precedence.overridden_params, path))
         parameters.before_invoke(command, partial(_run_pre_command_checks, path))

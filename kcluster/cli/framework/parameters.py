@@ -22,7 +22,7 @@ import enum
 import functools
 import inspect
 import typing
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator
 from pathlib import Path
 from types import EllipsisType, UnionType
 from typing import Annotated, Any, Final, NamedTuple, TypeVar
@@ -171,22 +171,9 @@ def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
         yield from commands_in(below, f"{path} {name}".lstrip())
 
 
-def set_help_sections(group: Any, sections: Mapping[str, Iterable[str]]) -> None:
-    """Let the help of a group list its commands under these headings."""
-
-    def format_commands(_: Any, formatter: Any) -> None:
-        width = max(map(len, group.commands))
-        for heading, names in sections.items():
-            rows = [
-                (name.ljust(width), command.get_short_help_str(formatter.width - 6 - width))
-                for name in names
-                if (command := group.commands.get(name)) is not None and not command.hidden
-            ]
-            if rows:
-                with formatter.section(heading):
-                    formatter.write_dl(rows)
-
-    group.format_commands = format_commands
+def set_help_text(command: Any, make_text: Callable[[], str]) -> None:
+    """Replace the whole help of a command by the result of `make_text`."""
+    command.get_help = lambda context: make_text()
 
 
 def ignore_config_values(

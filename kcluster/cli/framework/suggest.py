@@ -23,7 +23,7 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, shell_quote
+from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, resolve_aliases, shell_quote
 from kcluster.cli.framework import command_loader
 from kcluster.cli.framework.options import parse_process_ids
 from kcluster.cli.framework.other_tool_commands import (
@@ -128,6 +128,7 @@ def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     """Return the error for a command line that names no command, with a suggestion."""
     commands = CommandTree(command_loader.cached_commands())
     leading, rest = _split_leading_options(arguments)
+    rest = resolve_aliases(rest)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
     if typed and typed[0].lower() in DELETE and _are_cluster_names(typed[1:]):
@@ -171,9 +172,6 @@ def _split_leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
 def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterator[CommandCandidate]:
     """Yield the commands that the user may have meant, the most probable first. `typed` has the
     words before the first option, `tail` the others."""
-    if typed[:1] == ["help"]:
-        yield CommandCandidate(typed[1:], [], ["--help"])
-        return
     typed = _reorder_verb_and_noun(list(itertools.dropwhile(PREFIXES.__contains__, typed)))
     script = _translate_kafka_script(typed, tail)
     if script is not None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 import shlex
+import subprocess
+import sys
 
 import pytest
 
-from kcluster.basics.command_hints import COMMANDS
+from kcluster.basics.command_hints import COMMANDS, resolve_aliases
 from kcluster.cli import main
 from kcluster.cli.framework import command_loader, parameters
 from tests.support.cli.parsing import ALL, ROOT, parse
@@ -62,21 +64,81 @@ def shown(line: str) -> list[str]:
 
 @pytest.mark.extended
 def test_first_sentences_fit_into_the_list_of_commands(capsys: pytest.CaptureFixture[str]) -> None:
-    for group in ([], *([name] for name, info in COMMANDS.items() if info.is_group)):
-        assert main.run([*group, "--help"]) == 0
+    for group in (name for name, info in COMMANDS.items() if info.is_group):
+        assert main.run([group, "--help"]) == 0
         listed = capsys.readouterr().out.partition("and exit.\n")[2].splitlines()
         assert listed
         assert [line for line in listed if line.endswith("...")] == []
 
 
-def test_the_help_lists_each_command_under_one_heading(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_help_names_each_command_once_on_one_page(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.run(["--help"]) == 0
-    sections = capsys.readouterr().out.partition("and exit.\n\n")[2].split("\n\n")
-    listed = [[line.split()[0] for line in each.splitlines()[1:]] for each in sections]
-    assert listed[0][:3] == ["up", "top", "kill-broker"]
-    assert max(map(len, listed)) < 10
+    text = capsys.readouterr().out
+    assert len(text.splitlines()) <= 45
+    assert max(map(len, text.splitlines())) < 80
+    sections = dict(part.split(":\n", 1) for part in text.split("\n\n") if ":\n" in part)
+    everyday = dict(line.split(maxsplit=1) for line in sections["Everyday commands"].splitlines())
+    for name, sentence in everyday.items():
+        assert sentence == ROOT.commands[name].get_short_help_str(WIDTH_MAX)
+    others = re.findall(r"(?:  |, )([a-z-]+)", sections["More commands"])
     shown = [name for name, made in ROOT.commands.items() if not made.hidden]
-    assert sorted(name for names in listed for name in names) == sorted(shown)
+    assert sorted([*everyday, *others]) == sorted(shown)
+
+
+@pytest.mark.parametrize(
+    ("line", "same"),
+    [
+        ("help", "--help"),
+        ("help help", "--help"),
+        ("help --help", "--help"),
+        ("-h --help", "--help"),
+        ("help up", "up --help"),
+        ("help up --fresh", "up --help"),
+        ("help run pytest", "run --help"),
+        ("help test-app -- ./service", "test-app --help"),
+        ("help list", "ls --help"),
+        ("help topic", "topic --help"),
+        ("topic help", "topic --help"),
+        ("help topic create", "topic create --help"),
+        ("help topic rm orders", "topic delete --help"),
+        ("topic help create", "topic create --help"),
+    ],
+)
+def test_the_word_help_is_an_alias_of_the_option(
+    line: str, same: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main.run(same.split()) == 0
+    wanted = capsys.readouterr()
+    assert main.run(line.split()) == 0
+    assert capsys.readouterr() == wanted
+
+
+@pytest.mark.parametrize("line", ["topic create help", "consume help", "produce orders help"])
+def test_help_is_an_ordinary_word_among_the_arguments(line: str) -> None:
+    assert resolve_aliases(line.split()) == line.split()
+
+
+@pytest.mark.parametrize("word", ["--help", "-h", "help", "version", "--version"])
+def test_help_and_version_import_neither_typer_nor_a_command(word: str) -> None:
+    code = f"""if True:
+        import sys
+        before = set(sys.modules)
+        from kcluster.cli import main
+        assert main.run([{word!r}]) == 0
+        print(*sorted(set(sys.modules) - before))"""
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    imported = done.stdout.splitlines()[-1].split()
+    assert "importlib.metadata" not in imported
+    assert [name for name in imported if name.split(".")[0] not in sys.stdlib_module_names] == [
+        "kcluster",
+        "kcluster.basics",
+        "kcluster.basics.command_hints",
+        "kcluster.cli",
+        "kcluster.cli.framework",
+        "kcluster.cli.framework.about",
+        "kcluster.cli.main",
+        "kcluster.errors",
+    ]
 
 
 @pytest.mark.extended

@@ -44,7 +44,8 @@ DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
         ("kill broker 2", "kill-broker 2"),
         ("show topic orders", "topic describe orders"),
         ("user remove alice", "user rm alice"),
-        ("help topic", "topic --help"),
+        ("help kill", "kill-broker --help"),
+        ("help topic craete", "topic create --help"),
         ("create", "up"),
         ("reset billing", "group reset billing --to earliest --dry-run"),
         ("kill -c other", "kill-broker -c other 2"),
@@ -211,3 +212,8 @@ def test_the_name_of_a_cluster_is_not_taken_for_a_topic(monkeypatch: pytest.Monk
     )
     assert unknown_command_error(["rm", "shop"]).hint == "kcluster --help"
     assert unknown_command_error(["rm", "orders"]).hint == "kcluster topic delete orders"
+
+
+def test_an_option_before_the_word_help_is_the_mistake() -> None:
+    error = unknown_command_error(["-q", "help", "up"])
+    assert (error.what, error.hint) == ("option -q comes before the command", "kcluster up --help")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -174,13 +175,6 @@ def in_a_shell(line: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, shell=True, capture_output=True, text=True, check=False)
 
 
-def test_help_names_every_command_once(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main.run(["--help"]) == 0
-    text = capsys.readouterr().out
-    for command in COMMANDS:
-        assert text.count(f"\n  {command} ") == (command != "groups")
-
-
 @pytest.mark.extended
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_help(command: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -229,10 +223,10 @@ def test_servers_do_not_import_libraries_of_the_command_line_or_the_tui() -> Non
 
 
 def test_version_is_a_command_and_an_option(capsys: pytest.CaptureFixture[str]) -> None:
-    assert [main.run(["version"]), main.run(["--version"])] == [0, 0]
-    first, second = capsys.readouterr().out.splitlines()
-    assert first == second
-    assert first.startswith("kcluster ")
+    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
+    for line in ("version", "--version", "version --debug", "version -q"):
+        assert main.run(line.split()) == 0
+        assert capsys.readouterr().out == f"kcluster {project['version']}\n"
 
 
 @pytest.mark.extended
@@ -250,7 +244,7 @@ def test_no_command_imports_pydantic() -> None:
 @pytest.mark.extended
 def test_a_command_without_a_table_does_not_import_rich() -> None:
     code = (
-        "import sys; from kcluster.cli import main; main.run(['version']);"
+        "import sys; from kcluster.cli import main; main.run(['version', '-q']);"
         "print('rich' in sys.modules)"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
