@@ -138,6 +138,10 @@ PROJECT_FILE = "kcluster.toml"
 PROJECT_TABLES = ("brokers", "topics", "users", "acls", "quotas", "schemas")
 """The tables of PROJECT_FILE that describe a cluster. No command may have one of their names."""
 
+CHOSEN_CLUSTER_VARIABLE = "KCLUSTER_CHOSEN_CLUSTER"
+"""This variable repeats KCLUSTER_CLUSTER if kcluster has set that itself, as `kcluster run` does.
+Commands then do not report that it overrides the project's file."""
+
 _COMMAND = re.compile(r"(?<![\w./-])kcluster (?=[a-z])")
 
 CONNECTION_OPTIONS = ("--tls", "--ca", "--user", "--password-file", "--client-config")
@@ -162,11 +166,24 @@ def unused_project_file_note() -> str:
     That file is not used, because its key `cluster` could lead `kcluster down` to a cluster that
     the user does not expect.
     """
+    if Path(PROJECT_FILE).is_file() or (file := nearest_project_file()) is None:
+        return ""
+    return f"{file} is not used, because it is not in this directory"
+
+
+def nearest_project_file() -> Path | None:
+    """Return the kcluster.toml of the working directory, or of the nearest parent that has one."""
     with contextlib.suppress(OSError):  # The working directory may be deleted.
-        for directory in [] if Path(PROJECT_FILE).is_file() else Path.cwd().parents:
+        for directory in (Path.cwd(), *Path.cwd().parents):
             if (file := directory / PROJECT_FILE).is_file():
-                return f"{file} is not used, because it is not in this directory"
-    return ""
+                return file
+    return None
+
+
+def variables_for_cluster(name: str) -> dict[str, str]:
+    """Return the environment variables with which kcluster leads commands that it runs itself to a
+    cluster."""
+    return {"KCLUSTER_CLUSTER": name, CHOSEN_CLUSTER_VARIABLE: name}
 
 
 def resolve_aliases(arguments: Sequence[str]) -> list[str]:

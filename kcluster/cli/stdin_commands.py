@@ -25,6 +25,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import IO, Any, Final
 
+from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli import main
 from kcluster.cli.framework import output
@@ -50,7 +51,7 @@ def serve_stdin_commands(name: str, *, is_shared: bool = False) -> None:
     arrives. Processes that share a cluster use it one at a time, because each resets it."""
     directory, file = recorded_cluster(name)
     environment = client_settings(directory, file, None).environment | {"KCLUSTER_CLUSTER": name}
-    os.environ["KCLUSTER_CLUSTER"] = name
+    os.environ.update(variables_for_cluster(name))
     session = _CommandInput()
     ending = handle_signals(ENDING_SIGNALS, session.on_signal)
     with suppress(KeyboardInterrupt, BrokenPipeError), ending, ExitStack() as stack:

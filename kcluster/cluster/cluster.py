@@ -15,6 +15,7 @@ import msgspec
 from kcluster.basics.forks import watch_for_fork
 from kcluster.basics.model import pluralize
 from kcluster.client.argument_checks import checks_arguments
+from kcluster.client.replication_factors import replication_factors
 from kcluster.cluster import security, starting, unclosed
 from kcluster.cluster.copying import CopyMethods
 from kcluster.cluster.fault_methods import FaultInjectionMethods
@@ -246,7 +247,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         [topic] = self.own_admin.topics([name])
         if partitions not in (None, len(topic.partitions)):
             raise self._topic_exists_error(name, len(topic.partitions))
-        present = len(topic.partitions[0].replicas)
+        present = replication_factors(self.own_admin, [topic])[name]
         if replicas not in (None, -1, 0, present):
             raise InvalidInput(f"topic {name} exists", f"it has {pluralize(present, 'replica')}")
         if config:

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.errors import UsageError
@@ -32,7 +33,8 @@ def program_environment(cluster: Cluster, names: Sequence[str] = ()) -> dict[str
         {name: value for name, value in os.environ.items() if name not in stale}
         | cluster.client_settings().environment
         | dict.fromkeys(names, cluster.bootstrap)
-        | {"KCLUSTER_CLUSTER": cluster.name, VARIABLE: json.dumps(run)}
+        | variables_for_cluster(cluster.name)
+        | {VARIABLE: json.dumps(run)}
     )
 
 

@@ -110,6 +110,9 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     content: InitialContent | None = None
     """The topics, users, schemas and so on to create in the cluster; None if there are none. The
     constructor sets it."""
+    kept_config_warnings: list[str] = []
+    """A warning for each config of the last start that stays, although this start omits it. The
+    constructor sets them."""
 
     def __post_init__(self) -> None:
         with use_option_spelling(self.reader):
@@ -124,6 +127,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
                 self._move_node_id_to_first_id(start.options)
         if self.reader != "up":  # Only `up` keeps the brokers and configs of an earlier start.
             self.brokers, self.config = self.brokers or DEFAULT_BROKERS, self.config or {}
+        self._keep_configs_that_keep_records()
 
     def _check_options(self) -> None:
         if self.brokers is not None and self.brokers < 1:
@@ -196,6 +200,25 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
                     start_hint(first_id=int(value)),
                 )
             self.first_id = int(value)
+
+    def _keep_configs_that_keep_records(self) -> None:
+        """Keep each config of the last start that this start omits, if its default could delete
+        records."""
+        if self.config is None or not (stored := self.previous_cluster_file.options):
+            return
+        from kcluster.config.deletion import deleting_changes  # noqa: PLC0415 - most starts have no configs
+        from kcluster.config.startup_settings import canonical_name  # noqa: PLC0415
+
+        given = set(map(canonical_name, self.config))
+        for name, old, default in deleting_changes(stored, self.config):
+            if name in given:
+                continue
+            kept = {key: value for key, value in stored.items() if canonical_name(key) == name}
+            self.config = {**self.config, **kept}
+            self.kept_config_warnings.append(
+                f"{name}={old} of the last start stays, because its default could delete records;"
+                f" to change it, set {name}={default}"
+            )
 
     def with_min_isr_and_defaults(self, **config: object) -> ClusterSpec:
         """Set these broker configs and `min.insync.replicas`, unless an option or the file has

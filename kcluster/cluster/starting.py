@@ -32,12 +32,17 @@ def start(
 
     `on_line` gets the supervisor's lines, until one says that the cluster is up or was running
     already. `on_change` then gets a sentence about each change."""
+    warn = warn or description.warn
     if (content := description.content) and description.is_new:
         content.plan_for_empty_cluster(description.expected_cluster_file())
     launch.write(json.dumps(description.up_request()).encode())
     for line in read_supervisor_lines(launch):
         on_line(line)
-        if line["type"] == "Running" or line["event"] == "up":
+        if line["type"] == "Running":
+            break
+        if line["event"] == "up":
+            for warning in description.kept_config_warnings:
+                warn(warning)
             break
     else:
         raise SupervisorExitedEarly(
@@ -49,7 +54,7 @@ def start(
         from kcluster.cluster.client_methods import ClientMethods  # noqa: PLC0415 - slow to import
 
         with ClientMethods._connected_to(description.name) as cluster:
-            content.apply(cluster, warn or description.warn, on_change)
+            content.apply(cluster, warn, on_change)
 
 
 def read_supervisor_lines(launch: SupervisorProcess) -> Iterator[Line]:

@@ -45,7 +45,11 @@ from kcluster import Cluster
 with Cluster.attach(os.environ["KCLUSTER_CLUSTER"]) as cluster:
     recorded, orders = cluster._read_cluster_file(), cluster.image().topics["orders"]
     found = len(recorded.brokers), recorded.like_kafka, len(orders.partitions)
-    pathlib.Path({!r}).write_text(repr(found))
+    # test-app runs two programs at once, and may kill one of them while it writes.
+    result = pathlib.Path({!r})
+    unfinished = result.with_suffix("." + str(os.getpid()))
+    unfinished.write_text(repr(found))
+    unfinished.replace(result)
 """
 
 
@@ -133,7 +137,8 @@ def test_up_lists_the_configs_that_it_drops_and_warns_of_weaker_security() -> No
     ]
     [warning] = run(f"{other} --quiet").stderr.splitlines()
     assert "connections.max.reauth.ms=60000" in warning and "less secure" in warning
-    assert "dropped -X log.retention.ms=-1" in restart(f"{UP} -X num.partitions=2").stderr
+    assert restart(f"{UP} -X num.partitions=2").returncode == 0
+    assert "dropped -X num.partitions=2" in restart(other).stderr
     assert "dropped" not in restart(UP).stderr
 
 

@@ -9,7 +9,7 @@ import typer
 
 from kcluster.basics import clock
 from kcluster.basics.model import SUPERVISOR
-from kcluster.cli.framework import output
+from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -125,6 +125,7 @@ def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
 @app.command()
 @traits(deletes=True)
 def purge(
+    context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
     confirm: str | None = option(
         "--confirm NAME", "Repeat the cluster's name here to delete it without a prompt."
@@ -140,6 +141,7 @@ def purge(
         output.note(f"there is no cluster {cluster}")
         return
     directory, _ = recorded_cluster(cluster)
+    project_guard.check_may_delete(context, directory)
     check_confirmation("purge", cluster, confirm, f"delete cluster {cluster} in {directory}?")
     if lock_holder_pid(directory) is not None:
         stop_cluster(cluster, is_forced=True)

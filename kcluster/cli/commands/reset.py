@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 
 from kcluster.basics.model import duration_text
-from kcluster.cli.framework import option_defaults, output
+from kcluster.cli.framework import option_defaults, output, project_guard
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -56,6 +56,7 @@ def reset(
     from kcluster.cluster import Cluster
 
     is_ephemeral = running_cluster(cluster).is_ephemeral
+    project_guard.check_may_delete(context, cluster_directory(cluster))
     added = _project_file_to_apply(cluster, is_named=value_source(context, "cluster") == TYPED)
     files = ClusterOrigin.load(cluster_directory(cluster)).files_for_reset(added)
     for file in files:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from kcluster.cli.framework import output
+from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -70,7 +70,12 @@ def _snapshot_exists(name: str, cluster: str) -> bool:
 
 @app.command()
 @traits(deletes=True)
-def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout = "30s") -> None:
+def restore(
+    context: typer.Context,
+    name: Name,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    timeout: Timeout = "30s",
+) -> None:
     """Replace the state of the cluster by that of a snapshot.
 
     Everything that was written since is lost. The snapshot can be used again. Clients lose their
@@ -84,9 +89,10 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
     kcluster snapshot restore before-the-test
     """
     from kcluster.cli.reports.recovery import show_log_recovery
-    from kcluster.supervisor_client.find import connect
+    from kcluster.supervisor_client.find import cluster_directory, connect
     from kcluster.wire.bus import control as c
 
+    project_guard.check_may_delete(context, cluster_directory(cluster))
     with connect(cluster) as control, show_log_recovery(control):
         control.run_command(c.RestoreSnapshot(name, parse_duration_ms(timeout)))
     output.success(f"snapshot {name} is restored")

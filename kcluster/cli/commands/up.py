@@ -16,7 +16,13 @@ import typer
 from kcluster.basics.limits import FIRST_ID_MAX
 from kcluster.basics.model import COORDINATOR, REGISTRY
 from kcluster.cli.commands.top import run_tui, why_no_tui
-from kcluster.cli.framework import connection_options, option_defaults, output, supervisor_prestart
+from kcluster.cli.framework import (
+    connection_options,
+    option_defaults,
+    output,
+    project_guard,
+    supervisor_prestart,
+)
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -108,7 +114,9 @@ def up(
         "When to restart a server process that has exited (on-failure by default).",
     ),
     timeout: StartTimeout = "30s",
-    fresh: bool = flag("--fresh", "Delete the cluster's existing data first."),
+    fresh: bool = flag(
+        "--fresh", "Delete the cluster's existing data first. Another project's cluster needs -c."
+    ),
     ephemeral: bool = flag(
         "--ephemeral",
         "Keep the data in a temporary directory, and delete it when the cluster stops.",
@@ -144,8 +152,10 @@ def up(
     The TUI is that of `kcluster top`. When you leave it, it asks whether the cluster shall keep
     running. With --no-tui, or without a terminal, no TUI opens: the command stays in the
     foreground, and Ctrl-C stops the cluster. A cluster that was started before keeps its data and
-    its options, except that any -X replaces all earlier ones. It gets the topics, users and so on
-    of kcluster.toml; see docs/guides/project.md.
+    its options, except that any -X replaces all earlier ones; only those stay without which
+    records could be deleted. It gets the topics, users and so on of kcluster.toml; see
+    docs/guides/project.md. If the cluster is already running, the command names the brokers that
+    are down, and starts them if none runs.
 
     --dry-run does not try the ports, and does not ask the registry whether a changed schema is
     compatible. It exits with the code that the other checks give.
@@ -195,6 +205,8 @@ def up(
         timeout=parse_duration_ms(timeout) / 1000,
         **cluster_arguments(context) | {"port": port, "auth": "none" if no_auth else auth},
     )  # fmt: skip
+    if fresh and not attached:
+        project_guard.check_may_delete(context, description.data_dir)
     if dry_run:
         from kcluster.cli.reports.start_plan import print_plan
 
@@ -305,6 +317,7 @@ class _UpCommand(msgspec.Struct):
                 self._is_up = self._was_running = True
                 directory = line["directory"]
                 output.note(f"cluster {name} is already running; its data is in {directory}")
+                self._start_down_processes()
                 output.print_line(line["bootstrap"])
             case "waiting":
                 output.note(line["text"])
@@ -327,6 +340,13 @@ class _UpCommand(msgspec.Struct):
                 self._print_dropped_configs()
             case "stopped":
                 output.note(f"cluster {name} is down")
+
+    def _start_down_processes(self) -> None:
+        from kcluster.cli.reports.down_processes import start_if_no_broker_runs
+        from kcluster.supervisor_client.find import connect
+
+        with connect(self._description.name) as control:
+            start_if_no_broker_runs(control, round(self._description.timeout * 1000))
 
     def _print_dropped_configs(self) -> None:
         for name, value in self._dropped.items():

@@ -21,7 +21,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from kcluster.basics import command_hints
-from kcluster.cli.framework import connection_options, option_defaults, output
+from kcluster.cli.framework import connection_options, option_defaults, output, project_guard
 from kcluster.cli.framework.parameters import TYPED, value_source
 from kcluster.cli.framework.traits import traits_of
 from kcluster.errors import InvalidInput, UsageError
@@ -129,6 +129,7 @@ def note_ignored_settings(context: Any) -> None:
     has_other = target or context.params.get("file") or context.info_name == "reset"
     if reads_file and not has_other and (note := command_hints.unused_project_file_note()):
         output.note(note)
+    project_guard.note_overridden_cluster(context)
     if unused := context.meta.get(_NOTES):
         output.note(f"these settings do not apply to this command line: {', '.join(unused)}")
 

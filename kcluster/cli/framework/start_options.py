@@ -92,7 +92,8 @@ BrokerConfigs = Annotated[
     list[str] | None,
     shared_option(
         "-X KEY=VALUE",
-        "Set a broker config; can be repeated. A start with -X replaces the -X of earlier starts.",
+        "Set a broker config; can be repeated. A start with -X drops the -X of earlier starts,"
+        " except those that keep records from being deleted.",
         callback=option_defaults.merge_broker_configs,
     ),
 ]

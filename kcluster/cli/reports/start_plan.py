@@ -6,6 +6,7 @@ import msgspec
 
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
+from kcluster.cli.reports.down_processes import warn_of_down_processes
 from kcluster.cluster.client_methods import ClientMethods
 from kcluster.cluster.project.plan import ProjectPlan
 from kcluster.cluster.spec import ClusterSpec
@@ -13,7 +14,8 @@ from kcluster.cluster.starting import check_same_options
 from kcluster.processes.network.broker_ports import refuse_fewer_brokers
 from kcluster.processes.supervisor.startup import describe_if_running, normalize_request
 from kcluster.supervisor_client.emulated_release import require_same_release
-from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
+from kcluster.supervisor_client.find import connect, lock_holder_pid, read_cluster
+from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus.control import Up
 
 
@@ -26,6 +28,9 @@ def print_plan(description: ClusterSpec) -> None:
     if running := describe_if_running(request, place, lock_holder_pid(place), recorded):
         check_same_options(msgspec.to_builtins(running))
         output.print_line(f"cluster {name} is already running")
+        with connect(name) as control:
+            if ids := warn_of_down_processes(control):
+                output.print_line(f"would start {process_names(ids)}")
         if content:
             with (
                 ClientMethods._connected_to(name) as cluster,
@@ -45,6 +50,8 @@ def print_plan(description: ClusterSpec) -> None:
             output.print_line(f"would set {config}={value} for the brokers")
         for config, value in description.configs_dropped_on_restart().items():
             output.print_line(f"would drop -X {config}={value} of the last start")
+        for warning in description.kept_config_warnings:
+            output.warning(warning)
         if content and not description.is_new:
             output.warning("the cluster is stopped, so this list also has what it may have already")
         if content:

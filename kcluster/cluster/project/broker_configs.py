@@ -8,11 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kcluster.cluster.project.file import POLICY, Project
-from kcluster.cluster.project.plan import LIMITS, could_delete_more_records
-from kcluster.config.settings import Settings
-from kcluster.config.startup_settings import merge_settings, parse_settings
-from kcluster.config.topics import TOPIC_SETTINGS
+from kcluster.cluster.project.file import Project
+from kcluster.config.deletion import deleting_changes
+from kcluster.config.startup_settings import canonical_name, merge_settings
 
 Configs = Mapping[str, str]
 
@@ -36,15 +34,11 @@ def merge_configs(
         wanted = merge_settings(kept, of_file)
     else:
         wanted = merge_settings(of_file, option_configs)
-    before, without_file, after = (
-        Settings(parse_settings(configs).options)
-        for configs in (stored, stored if option_configs is None else option_configs, wanted)
-    )
+    changed_by_file = {*map(canonical_name, of_file), *map(canonical_name, earlier_file_configs)}
+    changed_by_file -= {*map(canonical_name, option_configs or {})}
     differences = []
-    for name in (*LIMITS, POLICY):
-        old, new = before.topic_value(name, {}), after.topic_value(name, {})
-        if could_delete_more_records(name, old, new) and new != without_file.topic_value(name, {}):
-            config = TOPIC_SETTINGS[name].synonym
+    for config, old, new in deleting_changes(stored, wanted):
+        if config in changed_by_file:
             wanted = merge_settings(wanted, {config: old})
             place = project.location_of("brokers", "config")
             why = f"the brokers have {config}={old}, and {new} could delete records"

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from kcluster.client.replication_factors import replication_factors
 from kcluster.cluster.project import tables as t
 from kcluster.cluster.security import RESOURCES
 from kcluster.config.topics import check_topic_config
@@ -66,7 +67,9 @@ def export_toml(
 
 
 def _export_topics(admin: Admin) -> Iterator[Entry]:
-    for topic in sorted(admin.topics(), key=lambda topic: topic.name):
+    topics = admin.topics()
+    factors = replication_factors(admin, topics)
+    for topic in sorted(topics, key=lambda topic: topic.name):
         if topic.name == "_schemas":
             continue
         config, described = {}, []
@@ -81,7 +84,7 @@ def _export_topics(admin: Admin) -> Iterator[Entry]:
                     config[cfg.name] = check_topic_config(cfg.name, cfg.value)
                 except ApiError:
                     yield f"the setting {cfg.name} of topic {topic.name}, which kcluster refuses"
-        table = t.TopicTable(len(topic.partitions), topic.replication_factor, config=config)
+        table = t.TopicTable(len(topic.partitions), factors[topic.name], config=config)
         yield f"[topics.{_toml_key(topic.name)}]", table
 
 

@@ -56,17 +56,24 @@ class InitialContent(msgspec.Struct):
         if is_file_named:
             files.sort(key=lambda other: other != file)
         others = [other for other in files if other != file]
-        # The options of the other projects stay.
-        kept = previous_origin if others else ClusterOrigin()
+        projects = [Project.from_options(topics, schemas)]
+        applied_files = previous_origin.files_with_data
+        if file is not None:
+            projects.append(Project(file, topics))
+            applied_files[str(file)] = _working_directory()
+        project = projects[-1]
+        # An earlier --topic stays, unless an option or the file describes that topic now.
+        kept_topics = [topic for topic in previous_origin.topics if topic[0] not in project.topics]
+        kept_schemas = previous_origin.schemas if Path(previous_origin.schemas).is_dir() else ""
         origin = replace(
             previous_origin.with_files(files),
-            topics=[*{topic[0]: topic for topic in (*kept.topics, *topics)}.values()],
-            schemas=str(schemas or kept.schemas),
+            topics=[*kept_topics, *topics],
+            schemas=str(schemas or kept_schemas),
+            applied_files=applied_files,
         )
-        content = cls([Project.from_options(topics, schemas)], origin)
+        content = cls(projects, origin)
         if file is None:
             return content
-        content.projects.append(project := Project(file, topics))
         if previous_origin.seeds is None and previous_origin.file:
             # An earlier release has kept no fingerprints.
             seeds = {name: fingerprint(records) for name, records in project.records.items()}
@@ -128,7 +135,9 @@ class InitialContent(msgspec.Struct):
             for file in origin.project_files
             if not file.is_file()
         ]
-        return cls([options, *projects], origin.with_files(files))
+        applied_files = {str(file): origin.applied_files.get(str(file), "") for file in files}
+        origin = replace(origin.with_files(files), applied_files=applied_files)
+        return cls([options, *projects], origin)
 
     def warn_of_changed_brokers(self, cluster_file: ClusterFile, directory: Path) -> None:
         """Add a warning for a table [brokers] that was changed while the cluster was running."""
@@ -185,6 +194,14 @@ class InitialContent(msgspec.Struct):
             self.origin.save(cluster.directory)
         if self.conflict:
             raise self.conflict
+
+
+def _working_directory() -> str:
+    """Return the working directory, or an empty string if it was deleted."""
+    try:
+        return str(Path.cwd())
+    except FileNotFoundError:
+        return ""
 
 
 def _drop_conflicts_and_warn(project: Project, other: Project, *, is_earlier: bool = True) -> None:

@@ -19,7 +19,8 @@ from kcluster.client_core.results import NewTopic
 from kcluster.cluster import security
 from kcluster.cluster.project import seed_records
 from kcluster.cluster.project import tables as t
-from kcluster.cluster.project.file import POLICY, Project, quota_values
+from kcluster.cluster.project.file import Project, quota_values
+from kcluster.config.deletion import could_delete_more_records
 from kcluster.config.settings import Settings
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.core.metadata.quotas import CLIENT_ID, USER
@@ -34,12 +35,6 @@ if TYPE_CHECKING:
     from kcluster.registry.formats.schema import Schema
 
 OnNote = Callable[[str], None]
-
-LIMITS: Final = (
-    "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms",
-    "max.compaction.lag.ms",
-)  # fmt: skip
-"""A topic deletes more records when one of these settings is lowered. -1 is no limit."""
 
 NAMED_MAX: Final = 10
 """How many topics or subjects one change names."""
@@ -281,13 +276,11 @@ class ProjectPlan:
         elif partitions > len(states):
             what = f"the partitions of topic {name} from {len(states)} to {partitions}"
             self._add_change("set", what, at_table(admin.add_partitions), name, partitions)
-        if table.replicas not in (None, len(states[0].replicas)):
-            [topic] = admin.topics([name])  # A reassignment adds replicas for a while.
-            if table.replicas != topic.replication_factor:
-                replicas = pluralize(topic.replication_factor, "replica")
-                note_unfixable_difference(
-                    f"{replicas}, which only a reassignment changes", "replicas"
-                )
+        # During a reassignment, `replicas` has both the old and the new ones.
+        factors = {len(state.target) for state in states.values()}
+        if table.replicas is not None and table.replicas not in factors:
+            replicas = pluralize(max(factors), "replica")
+            note_unfixable_difference(f"{replicas}, which only a reassignment changes", "replicas")
         present = self._image.configs.get((TOPIC_RESOURCE, name), {})
         wanted = dict(project.configs[name].items() - present.items())
         changes = {}
@@ -326,10 +319,3 @@ class ProjectPlan:
 
 def _count_and_names(names: Sequence[str], noun: str) -> str:
     return f"{pluralize(len(names), noun)}: {join_truncated(names, NAMED_MAX)}"
-
-
-def could_delete_more_records(name: str, old: str, new: str) -> bool:
-    """Whether the new value of this topic config can delete records that the old one keeps."""
-    if name == POLICY:
-        return not {*new.split(",")} <= {*old.split(",")}
-    return name in LIMITS and int(new) >= 0 and not 0 <= int(old) <= int(new)

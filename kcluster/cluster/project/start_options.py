@@ -34,6 +34,16 @@ class ClusterOrigin(msgspec.Struct, frozen=True):
     releases did not store these."""
     broker_configs: dict[str, str] = {}
     """The broker configs that have come from a file, and not from an option -X."""
+    applied_files: dict[str, str] = {}
+    """All files that were applied since the cluster was last empty, each with the working directory
+    of that command. It also has those that a reset no longer applies, because their data is still
+    there. Earlier releases did not store these."""
+
+    @property
+    def files_with_data(self) -> dict[str, str]:
+        """`applied_files`, and the files that an earlier release has applied, whose working
+        directory is empty."""
+        return {str(file): "" for file in self.project_files} | self.applied_files
 
     @property
     def project_files(self) -> list[Path]:

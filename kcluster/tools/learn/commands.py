@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.basics import interpreter
-from kcluster.basics.command_hints import make_hints_runnable
+from kcluster.basics.command_hints import make_hints_runnable, variables_for_cluster
 from kcluster.tools.chaos.load.status_files import list_loads
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, command_starts_with
 
@@ -64,7 +64,7 @@ def _expand_variables(command: str, billing: Sequence[str]) -> str:
 class CommandRunner:
     def __init__(self, cluster: str) -> None:
         self._cluster = cluster
-        self._environment = {**interpreter.child_environment(), "KCLUSTER_CLUSTER": cluster}
+        self._environment = interpreter.child_environment() | variables_for_cluster(cluster)
         self._news: deque[CommandOutput | CommandExited] = deque()
         self._lock = threading.Lock()
         self._running: dict[subprocess.Popen[str], str] = {}
