@@ -250,6 +250,12 @@ class ConsumerBase(ClientRunner):
         with self._lock_core():
             return self._core.reader.progress()
 
+    def _begun_at_end(self) -> dict[TopicPartition, int]:
+        """Return the first offset of each partition in which reading began at the end, and not at a
+        committed offset or another position."""
+        with self._lock_core():
+            return self._core.reader.begun_at_end()
+
     @checked_and_shielded
     def search(
         self,

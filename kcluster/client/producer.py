@@ -69,6 +69,13 @@ class Producer(ProducerMethods):
         """Register a callback that gets the name of each topic that this producer creates."""
         self._core.exchange.on_created = call
 
+    def _partition_count(self, topic: str) -> int:
+        """Return the number of partitions of a topic to which a record was sent, or 0 while it is
+        not known."""
+        with self._lock:
+            view = self._core.exchange.topics.get(topic)
+            return 0 if view is None else len(view.leaders)
+
     def _initialize(self, transport: Transport) -> None:
         if self._is_forked_copy:
             self._core.fail_records_after_fork()

@@ -270,6 +270,15 @@ class ConsumerCore:
                 by_partition[tp] = ReadProgress(state.begin_offset, at, max(at, state.end_offset))
         return by_partition
 
+    def begun_at_end(self) -> dict[TopicPartition, int]:
+        """Return the offset at which reading began, in each partition in which it was to begin at
+        the end."""
+        return {
+            tp: state.begin_offset
+            for tp, state in self._partitions.items()
+            if state.start.place is OffsetSpecType.END
+        }
+
     def fetch_positions(self) -> dict[TopicPartition, int]:
         """The next offset to *fetch* of each partition; -1 while it is not known."""
         return {tp: state.position for tp, state in self._partitions.items()}

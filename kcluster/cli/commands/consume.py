@@ -117,7 +117,11 @@ def consume(
     rate: float | None = option(
         "--rate RATE", "Maximum records per second; no limit by default.", min=0.001
     ),
-    exit_at_end: bool = flag("-e, --exit", "Exit when the end of all partitions is reached."),
+    exit_at_end: bool = flag(
+        "-e, --exit",
+        "Exit when the end of all partitions is reached. To read the existing records first, add"
+        " --from start.",
+    ),
     output_format: ConsumeFormat = option(
         "-o, --output",
         "text: print values only. jsonl: print whole records as JSON.",
@@ -210,12 +214,12 @@ def consume(
         grep = GrepSearch(text, search_decoder, ignores_case=ignores_case)
     line = _record_formatter(fields, decoder, is_json=output_format is ConsumeFormat.JSONL)
 
+    brokers = connection_options.broker_target(cluster, bootstrap)
     masking: AbstractContextManager[RecordTransform] = nullcontext(lambda taken: taken)
     if mask is not None:
         from kcluster.cli.records import consume_masked
         from kcluster.tools.copy.request import CopyEndpoint
 
-        brokers = connection_options.broker_target(cluster, bootstrap)
         name = cluster if is_saved_cluster() else bootstrap or cluster
         source = CopyEndpoint(name, brokers, client, at.strip())
         masking = consume_masked.open_masker(source, topics, position, mask, strict=strict)
@@ -224,10 +228,18 @@ def consume(
         output.write_bytes(b"".join(map(line, change(records))))
 
     reading = ConsumeSession(
-        topics, position, at, print_records, count, rate, exits_at_end=exit_at_end,
-        isolation=isolation_level or default_level, grep=grep,
-    )  # fmt: skip
-    connection = transport_and_errors.open_transport(cluster, bootstrap)
+        topics,
+        position,
+        at,
+        write=print_records,
+        limit=count,
+        rate=rate,
+        exits_at_end=exit_at_end,
+        isolation=isolation_level or default_level,
+        grep=grep,
+        has_default_position=start is None,
+    )
+    connection = transport_and_errors.open_transport(brokers)
     with interrupt_on_termination(), connection as transport, masking as change:
         try:
             if share is not None:
@@ -313,6 +325,7 @@ def _read_without_group(
             consumer.assign(topic, partitions, reading.position)
         while not reading.should_exit(consumer):
             reading.poll_and_print(consumer, ALONE_POLL_MS)
+    reading.hint_if_begun_at_end(consumer)
     if reading.grep is not None and not reading.has_reached_limit:
         reading.grep.raise_if_undecodable()
 
@@ -343,4 +356,5 @@ def _read_in_group(transport: Transport, reading: ConsumeSession, group: str) ->
                     elif not is_idle and reading.any_topic_exists(consumer):
                         is_idle = True
                         output.note(f"group {group}: {no_partition}")
+        reading.hint_if_begun_at_end(consumer, group)
     reading.exit_if_interrupted(interrupted)

@@ -1,15 +1,17 @@
-"""`kcluster produce`: write the lines of the standard input, or one value, to a topic."""
+"""`kcluster produce`: write lines of input, or one value, to a topic."""
 
 from __future__ import annotations
 
 import enum
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable
 from contextlib import closing, nullcontext, suppress
+from pathlib import Path
 
 import typer
 
+from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.admin_access import cluster_hint_options
 from kcluster.cli.framework.options import (
@@ -22,8 +24,9 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.records import transport_and_errors
+from kcluster.cli.records import produce_input, transport_and_errors
 from kcluster.cli.records.sender import ProduceSession
+from kcluster.cli.records.target_topic import TargetTopic
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import InvalidInput, UsageError
@@ -62,10 +65,14 @@ def produce(
     topic: str = argument("", "Topic to write to."),
     value: str | None = argument(
         "",
-        "Value of a single record. Without it, each line of standard input is a record.",
+        "Value of a single record. Without it, each line of standard input, or of --file, is a"
+        " record.",
         default=None,
     ),
     cluster: ClusterName = DEFAULT_CLUSTER,
+    file: Path | None = option(
+        "--file FILE", "Read the lines of this file instead of standard input, and skip empty ones."
+    ),
     key: str | None = option("-k, --key KEY", "Key of every record."),
     key_delimiter: str | None = option(
         "-K, --key-delimiter TEXT",
@@ -87,11 +94,11 @@ def produce(
     rate: float | None = option(
         "--rate RATE", "Maximum records per second; no limit by default.", min=0.001
     ),
-    input_format: InputFormat = option(
+    input_format: InputFormat | None = option(
         "-i, --input",
         "lines: each line is a value. jsonl: each line is a JSON object, as printed by"
-        " kcluster consume -o jsonl.",
-        InputFormat.LINES,
+        " kcluster consume -o jsonl. The default is lines, with a warning if the input seems to be"
+        " something else.",
     ),
     encoding: str = option(
         "--encoding NAME",
@@ -141,19 +148,26 @@ def produce(
 ) -> None:
     """Write records to a topic.
 
-    A topic that does not exist is created, unless the cluster forbids that.
+    A topic that does not exist is created, unless the cluster forbids that. With -i jsonl, it gets
+    the partitions that the records name.
 
     A record that is given up after --delivery-timeout may have been written nevertheless. With
     --no-idempotence, each retry after --request-timeout may be stored as a duplicate.
 
     \b
     kcluster produce orders hello -k greeting
-    kcluster produce orders --rate 100 < lines.txt
+    kcluster produce orders --file lines.txt --rate 100
     kcluster consume orders --from start -e -o jsonl | kcluster produce copy -i jsonl
     kcluster produce orders --schema orders-value.avsc < orders.jsonl
     kcluster produce accounts -K : --transaction transfer
     """
     at = cluster_hint_options(cluster, bootstrap)
+    if value is not None and file is not None:
+        why = "the value is a single record, and each line of the file is one"
+        hint = f"kcluster produce {topic} --file {shell_quote(str(file))}{at}"
+        raise InvalidInput("a value and --file exclude each other", why, hint)
+    checks_format = input_format is None
+    input_format = input_format or InputFormat.LINES
     delimiter = _parse_delimiter(key_delimiter, key, input_format)
     headers = _parse_headers(header or [])
     reader = encodings.LineReader(
@@ -161,7 +175,7 @@ def produce(
         is_json=input_format is InputFormat.JSONL or schema is not None,
         source=f"kcluster produce {topic}{at}",
     )
-    is_typed = value is None and sys.stdin is not None and sys.stdin.isatty()
+    is_typed = value is None and file is None and sys.stdin is not None and sys.stdin.isatty()
     delivery_timeout_ms = _parse_timeout_ms("--delivery-timeout", delivery_timeout)
     _check_transaction(transaction, acks, enable_idempotence=idempotence, aborts=abort)
     request_timeout_ms = _parse_timeout_ms("--request-timeout", request_timeout)
@@ -186,38 +200,45 @@ def produce(
             parse = make_encoding_line_parser(client, topic, schemas, parse, key_bytes, output.note)
         key_bytes = None
     checks_subject = schema is None
+    brokers = connection_options.broker_target(cluster, bootstrap)
     with (
-        transport_and_errors.open_transport(cluster, bootstrap) as transport,
+        produce_input.open_input(file) as stream,
+        transport_and_errors.open_transport(brokers) as transport,
         # Its background thread must not use the transport while that is closed.
         closing(Producer(transport, settings)) as producer,
     ):
-        is_new = f"topic {topic} did not exist, and was created; see kcluster topic ls{at}"
-        producer._set_topic_created_callback(lambda _: output.note(is_new))
-        sender = ProduceSession(producer, settings, topic, at, rate)
-
-        def input_lines() -> Iterator[bytes]:
-            if value is not None:
-                yield os.fsencode(value)
-                return
-            is_last = False
-            while not is_last:
-                chunk = sender.read_stdin_chunk()
-                is_last = not chunk
-                yield from reader.feed(chunk, is_last=is_last)
-                if reader.problem is not None:
-                    raise reader.problem
-
+        key_hint = _key_hint(input_format, is_single=value is not None)
+        sender = ProduceSession(producer, settings, topic, at, rate, key_hint)
+        target = TargetTopic(topic, brokers, at, sender.wait_for_topic)
+        producer._set_topic_created_callback(target.on_created)
+        target.warn_if_name_is_a_partition()
+        lines: Iterable[tuple[int, bytes]]
+        if value is None:
+            lines = produce_input.read_lines(
+                stream, reader, sender.read_chunk, checks_format=checks_format
+            )
+        else:
+            lines = [(1, os.fsencode(value))]
+            if checks_format:
+                produce_input.warn_of_value(value)
         scope = nullcontext() if transaction is None else sender.in_transaction(aborts=abort)
         with sender.flush_and_report_on_exit(), scope:
             if transaction is not None and is_typed:
                 ends = "aborts" if abort else "commits"
                 output.note(f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it")
-            for number, line in enumerate(input_lines(), 1):
+            for number, line in lines:
                 if (record := parse(line, number)) is not None:
                     if checks_subject and _lacks_schema_id(record):
                         checks_subject = False
                         _warn_if_subject_exists(topic, cluster, bootstrap, registry)
                     sender.send(record, key_bytes, headers, partition)
+                    target.check_sent_record(record)
+
+
+def _key_hint(input_format: InputFormat, *, is_single: bool) -> str:
+    if input_format is InputFormat.JSONL:
+        return 'a field "key" in each line, or -k KEY for all records'
+    return "-k KEY" if is_single else "-K : for lines such as KEY:VALUE, or -k KEY for all records"
 
 
 def _lacks_schema_id(record: InputRecord) -> bool:

@@ -1,6 +1,8 @@
 """This package sends and reads the records of `kcluster produce` and `kcluster consume`.
 
 transport_and_errors  opens the connection, and turns error codes into errors for the user
+produce_input         reads the lines of `produce`, and warns of a wrong format
+target_topic          compares the topic of `produce` with its name and its records
 sender                sends records, and counts those that are written
 consume_session       decides what `consume` reads, at which rate, and when it ends
 consume_share         reads as a member of a share group

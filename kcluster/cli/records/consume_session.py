@@ -11,7 +11,7 @@ from dataclasses import KW_ONLY, dataclass
 import typer
 
 from kcluster.basics import command_hints
-from kcluster.basics.model import pluralize, similar_names
+from kcluster.basics.model import partitions_by_topic, pluralize, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.admin_access import note_deleted_unread
 from kcluster.cli.framework.signal_handlers import InterruptEvent
@@ -63,6 +63,8 @@ class ConsumeSession:
     exits_at_end: bool
     isolation: Isolation
     grep: GrepSearch | None = None
+    has_default_position: bool = False
+    """Whether the user has left out --from."""
 
     def __post_init__(self) -> None:
         self._due = time.monotonic()
@@ -147,6 +149,29 @@ class ConsumeSession:
             if self.isolation is Isolation.READ_COMMITTED:
                 command = f"kcluster transaction ls{self.at}"
                 output.note(f"records of open transactions follow after their commit: {command}")
+
+    def hint_if_begun_at_end(self, consumer: Consumer, group: str | None = None) -> None:
+        """Print how to read the records that -e has skipped because the default position is the
+        end. A group has committed that position by now, so --from would no longer apply to it."""
+        if not self.exits_at_end or not self.has_default_position:
+            return
+        begun_at_end = consumer._begun_at_end()
+        if not any(offset > 0 for offset in begun_at_end.values()):
+            return
+        if group is None:
+            output.note("reading began at the end; add --from start to read the existing records")
+            return
+        options = " --to start"
+        assigned = partitions_by_topic(consumer.assignment)
+        for topic, indexes in partitions_by_topic(begun_at_end).items():
+            only = "" if indexes == assigned[topic] else f":{','.join(map(str, indexes))}"
+            options += f" --topic {topic}{only}"
+        output.note(
+            f"group {group} began at the end where it had no committed offset, and has committed"
+            " that position; with --from start, a new group begins at the start"
+        )
+        reset = command_hints.command_with_name("group reset", group, options + self.at)
+        output.note(f"to let this group read the existing records: {reset}")
 
     def print_count(self) -> None:
         """Print the number of records when Ctrl-C ends the command. With --grep, do nothing,

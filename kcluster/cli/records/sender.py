@@ -6,7 +6,6 @@ import enum
 import os
 import select
 import signal
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -24,6 +23,7 @@ from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.producer import DeliveredBatch, Delivery, FailedBatch, ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.jsonl import InputRecord
+from kcluster.observe.files.record_checks import KEY_IS_REQUIRED
 from kcluster.wire.records.batches import Header
 
 CHUNK_BYTES = 1 << 18
@@ -51,6 +51,10 @@ LATE_S = 5.0
 """The seconds that a flush waits beyond the delivery and request timeouts, so that the producer can
 report failed records."""
 
+KEY_IS_MISSING = "Compacted topic cannot accept message without key"
+"""Kafka's `LogValidator.validateKey` has these words. Its error code, INVALID_RECORD, also has
+other causes."""
+
 
 class TransactionOutcome(enum.Enum):
     COMMITTED = "committed"
@@ -77,6 +81,8 @@ class ProduceSession:
     """The options that select the cluster, such as " -c NAME", for the commands in hints."""
     rate: float | None
     """The maximum number of records per second."""
+    key_hint: str
+    """How the user can give keys to the records of this input."""
 
     def __post_init__(self) -> None:
         self._pause_s = 1 / self.rate if self.rate else 0.0
@@ -88,6 +94,7 @@ class ProduceSession:
         """The first record that was refused, if it was large or named its partition."""
         self._has_partition = False
         """Whether a refused record had a partition, so that its topic is not what is missing."""
+        self._first_keyless_line: int | None = None
         self._has_warned_of_seconds = False
         self._commits = False
         """Whether the records are in a transaction that is to be committed."""
@@ -129,12 +136,9 @@ class ProduceSession:
             self._outcome = TransactionOutcome.UNKNOWN
         self._outcome = TransactionOutcome.COMMITTED
 
-    def read_stdin_chunk(self) -> bytes:
-        """Return the next chunk of standard input, or b"" at its end. Records are sent while it
+    def read_chunk(self, descriptor: int) -> bytes:
+        """Return the next chunk of the input, or b"" at its end. Records are sent while it
         waits."""
-        if sys.stdin is None:
-            return b""
-        descriptor = sys.stdin.fileno()
         while not select.select([descriptor], [], [], 0)[0]:
             if self.producer.is_idle:
                 self.producer._raise_background_error()
@@ -142,6 +146,13 @@ class ProduceSession:
             else:
                 self._poll(INPUT_CHECK_MS)
         return os.read(descriptor, CHUNK_BYTES)
+
+    def wait_for_topic(self) -> int:
+        """Wait until the producer knows the topic, and return the number of its partitions. A
+        record must have been sent; if that fails first, its error is raised."""
+        while not (count := self.producer._partition_count(self.topic)):
+            self._poll(INPUT_CHECK_MS)
+        return count
 
     @defers_interrupts
     def _poll(self, timeout_ms: int) -> None:
@@ -159,11 +170,15 @@ class ProduceSession:
                 f"line {record.number}: timestamp {timestamp_ms} is in 1970; timestamps are in"
                 " milliseconds, and this one may be in seconds"
             )
+        if key is None:
+            key = record.key
+        if key is None and self._first_keyless_line is None:
+            self._first_keyless_line = record.number
         keeps_line = record.partition is not None or len(record.value or b"") >= LARGE_BYTES
         self.producer.send(
             self.topic,
             record.value,
-            record.key if key is None else key,
+            key,
             [*headers, *record.headers] if record.headers else headers,
             partition=partition if record.partition is None else record.partition,
             timestamp_ms=record.timestamp_ms,
@@ -188,6 +203,9 @@ class ProduceSession:
     def _raise_with_progress(self, problem: UsageError | ApiError) -> None:
         """Raise the error, with the number of records that were written before it."""
         self._wait_for_in_flight()
+        if isinstance(problem, ApiError) and KEY_IS_MISSING in str(problem):
+            why = f"line {self._first_keyless_line} has no key; {self._progress_before_error()}"
+            raise UsageError(KEY_IS_REQUIRED, why, self.key_hint) from None
         failed, size = self._failed, 0
         if failed is not None:
             size = len(failed.value or b"") + len(failed.key or b"") + OVERHEAD_BYTES

@@ -5,20 +5,18 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from kcluster.cli.framework import connection_options
 from kcluster.cli.reports import wait_reasons
 from kcluster.client.runners.driver import Transport
+from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 
 
 @contextlib.contextmanager
-def open_transport(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
-    """Yield a connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
-    with wait_reasons.print_client_warnings():
-        target = connection_options.broker_target(cluster, bootstrap)
-        with contextlib.closing(target.connect()) as transport:
-            yield transport
+def open_transport(target: ConnectionTarget) -> Iterator[Transport]:
+    """Yield a connection to the brokers of a kcluster cluster, or of any Kafka."""
+    with wait_reasons.print_client_warnings(), contextlib.closing(target.connect()) as transport:
+        yield transport
 
 
 def error_for_code(

@@ -12,6 +12,7 @@ import msgspec
 from kcluster.cluster.project.file import POLICY, Project
 from kcluster.errors import ApiError, UsageError
 from kcluster.observe.files.jsonl import InputRecord
+from kcluster.observe.files.record_checks import KEY_IS_REQUIRED, age_limit_ms
 
 if TYPE_CHECKING:
     from kcluster.cluster.client_methods import ClientMethods
@@ -38,7 +39,7 @@ def check_records(
         is_compacted = "compact" in config(POLICY)
         if is_compacted and (keyless := [record for record in records if record.key is None]):
             what = f"the record in line {keyless[0].number} has no key"
-            raise UsageError(what, "a compacted topic takes only records with a key")
+            raise UsageError(what, KEY_IS_REQUIRED)
         for part in ("key", "value"):
             if (schema := schemas.get(subject := f"{topic}-{part}")) is not None:
                 from kcluster.registry.record_serde import SchemaEncoder  # noqa: PLC0415 - rare
@@ -96,7 +97,7 @@ def _set_partitions_and_times(
     keeps_times = any(record.timestamp_ms is not None for record in records)
     if keeps_times:
         configs = {config.name: config.value for config in cluster.own_admin.configs(topic)}
-        keeps_times = configs["retention.ms"] == "-1" or "delete" not in (configs[POLICY] or "")
+        keeps_times = age_limit_ms(configs) is None
     for record in records:
         partition = record.partition if fits else None
         if partition is None and record.key is None:

@@ -11,7 +11,8 @@ import msgspec
 
 from kcluster.errors import InvalidInput
 from kcluster.observe.files import jsonl
-from kcluster.observe.files.record_file import parse_json_object, read_records
+from kcluster.observe.files.record_checks import parse_json_object
+from kcluster.observe.files.record_file import read_records
 from kcluster.tools.trials.result_comparison import FindingKind
 
 Expectation = Literal["at-least-once", "exactly-once"]

@@ -1,0 +1,97 @@
+"""Reads the lines of `kcluster produce`, and warns if they seem to have another format."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any
+
+from kcluster.basics.command_hints import shell_quote
+from kcluster.cli.framework import output
+from kcluster.errors import InvalidInput
+from kcluster.observe.files import record_checks
+from kcluster.observe.files.encodings import LineReader
+
+
+@dataclass(frozen=True, slots=True)
+class InputStream:
+    """The file of --file, or the standard input."""
+
+    name: str
+    file: IO[Any] | None
+    """None if the shell has closed the standard input."""
+    skips_empty_lines: bool
+
+
+@contextmanager
+def open_input(path: Path | None) -> Iterator[InputStream]:
+    """Open the file of --file, or the standard input for None and `-`. Raises InvalidInput if the
+    file cannot be read."""
+    if path is None or str(path) == "-":
+        yield InputStream("the input", sys.stdin, skips_empty_lines=path is not None)
+        return
+    try:
+        file = path.open("rb")
+    except OSError as error:
+        raise InvalidInput(f"cannot read {path}", error.strerror or "") from None
+    with file:
+        yield InputStream(str(path), file, skips_empty_lines=True)
+
+
+def read_lines(
+    stream: InputStream,
+    reader: LineReader,
+    read_chunk: Callable[[int], bytes],
+    *,
+    checks_format: bool,
+) -> Iterator[tuple[int, bytes]]:
+    """Yield each line with its number, as soon as it arrives. With `checks_format`, the first lines
+    that arrive together are judged by `warn_of_format`."""
+    number = 0
+    is_last = False
+    while not is_last:
+        chunk = b"" if stream.file is None else read_chunk(stream.file.fileno())
+        is_last = not chunk
+        lines = reader.feed(chunk, is_last=is_last)
+        if checks_format and (filled := [line for line in lines if line.strip()]):
+            checks_format = False
+            warn_of_format(stream.name, filled)
+        for line in lines:
+            number += 1
+            if not stream.skips_empty_lines or line.strip():
+                yield number, line
+        if reader.problem is not None:
+            raise reader.problem
+
+
+def warn_of_format(source: str, lines: Sequence[bytes]) -> None:
+    """Print a warning if these lines, which become values, seem to have another format."""
+    if record_checks.is_json_document(lines):
+        what = f"{source} is a JSON document, but each of its lines becomes a record"
+        output.warning(f"{what}; {record_checks.ONE_RECORD_A_LINE}")
+    elif record_checks.are_envelopes(lines):
+        _warn_of_envelopes(source)
+    elif warning := record_checks.other_format_warning(source, lines[0]):
+        output.warning(warning)
+
+
+def warn_of_value(value: str) -> None:
+    """Print a warning if the value of a single record names a file, also in curl's form @FILE, or
+    is a whole record."""
+    name = value.removeprefix("@")
+    if os.path.isfile(name):  # noqa: PTH113 - Path.is_file raises an error for a long value
+        what = f"{name} is a file, but the value of the record is its name"
+        output.warning(f"{what}; --file {shell_quote(name)} writes its lines")
+    elif record_checks.are_envelopes([os.fsencode(value)]):
+        _warn_of_envelopes("the input")
+
+
+def _warn_of_envelopes(source: str) -> None:
+    output.warning(
+        f"{source} has envelopes of consume -o jsonl, and each whole envelope becomes a value;"
+        " -i jsonl writes the records in them, and -i lines turns off this warning"
+    )

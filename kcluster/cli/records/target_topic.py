@@ -1,0 +1,133 @@
+"""Compares the topic of `kcluster produce` with its name and its records."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from kcluster.basics.command_hints import command_with_name, make_hints_runnable
+from kcluster.basics.model import duration_text, format_duration
+from kcluster.cli.framework import output
+from kcluster.cli.framework.admin_access import explain_errors
+from kcluster.client.admin import Admin, connect_admin
+from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.errors import ApiError, ErrorCode
+from kcluster.observe.files.jsonl import InputRecord
+from kcluster.observe.files.record_checks import age_limit_ms
+
+LOOKUP_MS: Final = 5000
+"""How long a request may take whose response is only needed for a warning."""
+
+DEFAULT_RETENTION_MS: Final = 7 * 86_400_000
+"""Kafka's default of `log.retention.hours`, 168."""
+
+ADDED_PARTITIONS_MAX: Final = 1000
+"""A new topic grows to at most this many partitions. A higher number is probably a mistake."""
+
+
+class TargetTopic:
+    """Warns of a topic that the user does not seem to mean, and of records that it will not keep.
+    It also gives a topic that this command has created the partitions that the records name.
+
+    It sends requests only for a name that ends in a number, and for records that have a partition
+    or a timestamp."""
+
+    def __init__(
+        self, name: str, brokers: ConnectionTarget, at: str, wait_for_topic: Callable[[], int]
+    ) -> None:
+        """`at` has the options that select the cluster in hints. `wait_for_topic` waits until the
+        producer knows the topic, and returns the number of its partitions."""
+        self._name = name
+        self._brokers = brokers
+        self._at = at
+        self._wait_for_topic = wait_for_topic
+        self._is_created = False
+        self._partition_count = 0
+        self._has_grown = False
+        self._checks_age = True
+        self._retention: tuple[int, str] | None = None
+        """The age at which records are deleted, and the words for it. None until it is needed."""
+
+    def on_created(self, _: str) -> None:
+        """The producer calls this when it has created the topic."""
+        self._is_created = True
+        output.note(
+            f"topic {self._name} did not exist, and was created; see kcluster topic ls{self._at}"
+        )
+
+    def warn_if_name_is_a_partition(self) -> None:
+        """Print a warning for a name such as `orders-0` if only the topic `orders` exists, because
+        other commands take that name for a partition."""
+        topic, _, index = self._name.rpartition("-")
+        if not topic or not index.isdecimal():
+            return
+        with suppress(ApiError), connect_admin(self._brokers, LOOKUP_MS) as admin:
+            if not _has_topic(admin, self._name) and _has_topic(admin, topic):
+                command = command_with_name("produce", topic, f" -p {index}{self._at}")
+                what = f"{self._name} is taken as a new topic, and not as a partition of {topic}"
+                output.warning(make_hints_runnable(f"{what}; for that partition: {command}"))
+
+    def check_sent_record(self, record: InputRecord) -> None:
+        """Check a record that the producer has taken, so that it creates a missing topic."""
+        if record.partition is not None and record.partition >= self._partition_count:
+            self._add_partitions_if_created(record.partition + 1)
+        if record.timestamp_ms is not None and self._checks_age:
+            self._warn_if_too_old(record.number, record.timestamp_ms)
+
+    def _add_partitions_if_created(self, count: int) -> None:
+        """A topic that existed is never changed. The producer fails for a partition it lacks."""
+        self._partition_count = max(self._partition_count, self._wait_for_topic())
+        if not self._is_created or not self._partition_count < count <= ADDED_PARTITIONS_MAX:
+            return
+        what = f"the new topic {self._name} cannot get the partition {count - 1}"
+        hint = command_with_name("topic alter", self._name, f" -p {count}{self._at}")
+        with explain_errors(what, hint), connect_admin(self._brokers) as admin:
+            admin.add_partitions(self._name, count)
+        self._partition_count = count
+        if not self._has_grown:
+            self._has_grown = True
+            output.note(f"topic {self._name} gets the partitions that the records name")
+
+    def _warn_if_too_old(self, number: int, timestamp_ms: int) -> None:
+        if self._retention is None:
+            self._retention = self._look_up_retention()
+        if self._retention is None:
+            self._checks_age = False
+            return
+        retention_ms, retention_text = self._retention
+        age_ms = time.time_ns() // 1_000_000 - timestamp_ms
+        if age_ms > retention_ms:
+            self._checks_age = False
+            what = f"the record in line {number} is {duration_text(age_ms)} old"
+            result = "so the next retention check can delete it"
+            keep = command_with_name("topic config", self._name, f" -X retention.ms=-1{self._at}")
+            text = f"{what}, and {retention_text}, {result}; to keep such records: {keep}"
+            output.warning(make_hints_runnable(text))
+
+    def _look_up_retention(self) -> tuple[int, str] | None:
+        """Return None if the topic deletes no record for its timestamp. A user who may write to a
+        topic often may not read its configs, and then Kafka's default is assumed."""
+        self._wait_for_topic()
+        try:
+            with connect_admin(self._brokers, LOOKUP_MS) as admin:
+                configs = {config.name: config.value for config in admin.configs(self._name)}
+        except ApiError as error:
+            unknown = f"the retention of topic {self._name} is not known ({error.code.name})"
+            default = format_duration(DEFAULT_RETENTION_MS)
+            return DEFAULT_RETENTION_MS, f"{unknown} but is {default} by default"
+        limit_ms = age_limit_ms(configs)
+        if limit_ms is None:
+            return None
+        return limit_ms, f"the retention of topic {self._name} is {format_duration(limit_ms)}"
+
+
+def _has_topic(admin: Admin, name: str) -> bool:
+    try:
+        admin.topics([name])
+    except ApiError as error:
+        if error.code is not ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            raise
+        return False
+    return True

@@ -1,0 +1,82 @@
+"""Finds the usual mistakes in records that a user gives: the input of `produce` and of `test-app`,
+and the seed records of a topic. Each caller decides whether a finding is an error or a warning."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import PurePath
+from typing import Any, Final
+
+from kcluster.observe.files import jsonl
+
+KEY_IS_REQUIRED: Final = "a compacted topic takes only records with a key"
+
+ONE_RECORD_A_LINE: Final = (
+    "write each record on its own line, as jq -c does; for an array, jq -c '.[]'"
+)
+
+_HEADER: Final = rb'(?:"?[^\d\s",;][^",;\t]*"?(?:[,;\t] ?|$))+'
+"""Columns of which none is empty or begins with a digit."""
+
+
+def is_json_document(lines: Sequence[bytes]) -> bool:
+    """Return whether the lines begin with JSON that spans several of them, or are a single array of
+    objects. `lines` has at least one line, and no empty ones."""
+    first = b"".join(lines[0].split())
+    if first in (b"[", b"{", b"[{") or (len(lines) == 1 and first.startswith(b"[{")):
+        return True
+    if not first.startswith((b"[", b"{")):
+        return False
+    text = b"\n".join(lines).decode(errors="replace").lstrip()
+    try:
+        _, end = json.JSONDecoder().raw_decode(text)
+    except (ValueError, RecursionError):
+        return False
+    return "\n" in text[:end]
+
+
+def are_envelopes(lines: Sequence[bytes]) -> bool:
+    """Return whether the first line or at least half of the lines look like the output of `consume
+    -o jsonl`. `lines` has at least one line, and no empty ones."""
+    return _is_envelope(lines[0]) or 2 * sum(map(_is_envelope, lines)) >= len(lines)
+
+
+def _is_envelope(line: bytes) -> bool:
+    """A line with a key and a value counts even if it has an unknown field, which the parser then
+    reports as a mistake."""
+    names = (parse_json_object(line) or {}).keys() if b'"value' in line else set()
+    return bool(names & {"value", "value_base64"}) and ("key" in names or names <= {*jsonl.FIELDS})
+
+
+def other_format_warning(source: str, first_line: bytes) -> str:
+    """Return a warning if each line becomes a record value although the input seems to be kcat -J
+    output or CSV with a header. Return "" otherwise. `source` is the name of the input."""
+    names = (parse_json_object(first_line) or {}).keys()
+    if {"topic", "partition", "offset", "payload"} <= names:
+        fix = "jq -c '{key, value: .payload}' converts them"
+        return f"{source} has envelopes of kcat -J, and each whole envelope becomes a value; {fix}"
+    if PurePath(source).suffix.lower() in (".csv", ".tsv") and re.fullmatch(_HEADER, first_line):
+        return f"{source} seems to begin with a header, which becomes a record like any other line"
+    return ""
+
+
+def age_limit_ms(configs: Mapping[str, str | None]) -> int | None:
+    """Return the age at which a topic with these configs deletes a record, counted from the
+    timestamp that its producer gave it. Return None if that timestamp deletes nothing."""
+    if "delete" not in (configs.get("cleanup.policy") or ""):
+        return None
+    if configs.get("message.timestamp.type") == "LogAppendTime":
+        return None
+    retention_ms = int(configs.get("retention.ms") or -1)
+    return retention_ms if retention_ms >= 0 else None
+
+
+def parse_json_object(text: bytes) -> dict[str, Any] | None:
+    """Parse `text` as a JSON object. Return None if it is anything else."""
+    with contextlib.suppress(ValueError, RecursionError):
+        if isinstance(value := json.loads(text), dict):
+            return value
+    return None
