@@ -16,6 +16,7 @@ import pytest
 from tests.compat.clients import examples, install
 from tests.compat.clients.releases import Release
 from tests.compat.java.tools import pom
+from tests.support.pages import blocks
 
 pytestmark = [
     pytest.mark.clients,
@@ -146,6 +147,19 @@ def test_a_reset_warns_about_the_consumer_of_a_cached_context(folder: Path) -> N
     assert re.search(r"still connected: .*consumer-billing-1.*\(reset = false\)", warning)
 
 
+def test_a_test_for_embedded_kafka_passes_with_the_changes_of_the_guide(folder: Path) -> None:
+    artifact = (
+        "<groupId>org.springframework.kafka</groupId><artifactId>spring-kafka-test</artifactId>"
+    )
+    added = f"<dependencies><dependency>{artifact}</dependency>"
+    examples.replace_in(folder / "pom.xml", "<dependencies>", added)
+    (settings,) = (block.text for block in blocks(examples.GUIDE) if "count = 1" in block.text)
+    (folder / "kcluster.toml").write_text(settings)
+    shutil.copy(install.PROGRAMS / "java" / "FormerlyEmbeddedTest.java", folder / TESTS / "billing")
+    text = examples.check_passes([*MAVEN, "test", "-Dtest=FormerlyEmbeddedTest"], folder)
+    assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in text
+
+
 def test_gradle_passes_and_runs_the_tests_again_for_a_new_kcluster_toml(folder: Path) -> None:
     install.need("gradle")
     assert examples.spring_starts(examples.check_passes(GRADLE_TEST, folder)) == 1
@@ -173,6 +187,10 @@ def test_each_test_has_a_clean_cluster_for_itself(
 ) -> None:
     text = examples.check_passes([*checks(classes, "Passes"), *options], folder / "src")
     assert counts(text) == (9, 0)
+
+
+def test_a_skipped_test_leaves_nothing_to_the_next_one(classes: str, folder: Path) -> None:
+    assert counts(examples.check_passes(checks(classes, "Skips"), folder)) == (4, 0)
 
 
 def test_a_failed_command_fails_its_test_with_the_error_and_the_report(

@@ -84,6 +84,45 @@ class ExampleChecks {
         }
     }
 
+    /** JUnit also makes an instance for a test that it then skips. */
+    @Kcluster.Enabled
+    @TestMethodOrder(MethodOrderer.MethodName.class)
+    static class SkipsAfterItsConstructor {
+        SkipsAfterItsConstructor(Kcluster cluster) {
+            cluster.run("produce", "invoices", "book");
+        }
+
+        @Test
+        @Disabled
+        void first() {}
+
+        @Test
+        void second(Kcluster cluster) {
+            assertEquals("book\n", records(cluster, "invoices"));
+        }
+
+        @Test
+        @EnabledIfSystemProperty(named = "missing", matches = "true")
+        void third() {}
+
+        @Test
+        void thirdIsForgotten(Kcluster cluster) {
+            second(cluster);
+        }
+    }
+
+    @Kcluster.Enabled
+    @TestInstance(TestInstance.Lifecycle.PER_CLASS)
+    static class SkipsBelowOneInstance {
+        @Nested
+        @TestMethodOrder(MethodOrderer.MethodName.class)
+        class Inner extends SkipsAfterItsConstructor {
+            Inner(Kcluster cluster) {
+                super(cluster);
+            }
+        }
+    }
+
     @Kcluster.Enabled
     abstract static class Parent {}
 
@@ -199,9 +238,13 @@ class ExampleChecks {
         }
     }
 
-    /** JUnit makes an instance for a disabled test, so a reset happens that no test uses. */
+    /** JUnit makes an instance for a disabled test. The next class must not find its topic. */
     @Kcluster.Enabled
     static class Mixed1 {
+        Mixed1(Kcluster cluster) {
+            cluster.run("topic", "create", "mine");
+        }
+
         @Test
         @Disabled
         void isSkipped() {}

@@ -78,8 +78,11 @@ public final class Kcluster implements Serializable {
     /** Runs `kcluster wait`, as in wait("group", "billing", "--no-lag"). */
     public void wait(String... words) { run(join("wait", words)); }
 
-    static final class Callbacks implements ExecutionCondition, BeforeAllCallback,
-            TestInstancePreConstructCallback, BeforeEachCallback, TestWatcher, ParameterResolver {
+    static final class Callbacks implements ExecutionCondition, BeforeAllCallback, BeforeEachCallback,
+            AfterEachCallback, TestInstancePreConstructCallback, TestWatcher, ParameterResolver {
+        /** JUnit has last made an instance of this class, and no test has run since then. */
+        private static volatile Class<?> constructed;
+
         /** JUnit evaluates conditions before it calls any extension that starts an application. */
         @Override public ConditionEvaluationResult evaluateExecutionCondition(ExtensionContext test) {
             try {
@@ -91,18 +94,20 @@ public final class Kcluster implements Serializable {
             return ConditionEvaluationResult.enabled("kcluster skips no test");
         }
 
-        @Override public void beforeAll(ExtensionContext test) { if (!resets(test)) prepare(test); }
+        @Override public void beforeAll(ExtensionContext test) { if (!resets(test)) prepare(test, null); }
 
         /** Spring starts its context for the test's instance, so a reset has to come before that. */
         @Override public void preConstructTestInstance(TestInstanceFactoryContext factory, ExtensionContext test) {
-            prepare(test);
+            prepare(test, factory.getOuterInstance().map(Object::getClass).orElse(null));
+            constructed = factory.getTestClass();
         }
 
         /** This resets only if the tests of a class share one instance. */
-        @Override public void beforeEach(ExtensionContext test) { prepare(test); shared("use"); }
+        @Override public void beforeEach(ExtensionContext test) { prepare(test, test.getRequiredTestClass()); }
+
+        @Override public void afterEach(ExtensionContext test) { constructed = null; }
 
         @Override public void testFailed(ExtensionContext test, Throwable failure) {
-            shared("use");
             var report = shared("report");
             if (report.isEmpty()) return;
             var note = new Exception(report);
@@ -121,12 +126,15 @@ public final class Kcluster implements Serializable {
             return new Kcluster();
         }
 
-        /** The properties are set each time, because another class, as with @EmbeddedKafka, may set them. */
-        private static void prepare(ExtensionContext test) {
-            shared(resets(test) ? "reset" : "keep");
+        /** No reset comes between the new instance of the class `own` and the test or inner instance that uses it. */
+        private static void prepare(ExtensionContext test, Class<?> own) {
+            if (!resets(test)) shared("keep");
+            else if (own == null || own != constructed) shared("reset");
+            // The properties are set each time, because another class, as with @EmbeddedKafka, may set them.
             var cluster = new Kcluster();
             cluster.environment().forEach(System::setProperty);
             System.setProperty("spring.kafka.bootstrap-servers", cluster.bootstrap());
+            System.setProperty("spring.embedded.kafka.brokers", cluster.bootstrap());
             System.setProperty("kafka.bootstrap.servers", cluster.bootstrap()); // Quarkus reads this one.
         }
 
@@ -143,7 +151,6 @@ public final class Kcluster implements Serializable {
     /** The JVM has one instance of this class. It takes only the JDK's types, so any class loader can call it. */
     private static final class Shared implements BiFunction<String, String[], String> {
         private volatile Attached running, kept;
-        private volatile boolean isReset; // Nothing has used the cluster since the last reset.
 
         @Override public String apply(String action, String[] words) {
             switch (action) {
@@ -152,7 +159,6 @@ public final class Kcluster implements Serializable {
                 case "report": return running == null ? "" : running.report();
                 case "reset": reset(); break;
                 case "keep": keep(); break;
-                case "use": isReset = false; break;
                 default: throw new IllegalArgumentException(action);
             }
             return "";
@@ -160,7 +166,6 @@ public final class Kcluster implements Serializable {
 
         /** Starts a cluster if there is none, or if the last one has died. */
         private void reset() {
-            if (isReset) return;
             try {
                 if (running != null) running.reset();
             } catch (AssertionError hasDied) {
@@ -168,14 +173,12 @@ public final class Kcluster implements Serializable {
                 running = null;
             }
             if (running == null) (running = new Attached()).reset();
-            isReset = true;
         }
 
         /** A kept cluster is reset only once. It is never replaced, because an application has its addresses. */
         private void keep() {
             if (kept == null) { reset(); kept = running; }
             kept.ask(OWN_COMMAND_S, "repair");
-            isReset = false;
         }
     }
 
