@@ -42,7 +42,9 @@ export async function start(test) {
   if (!test?.onTestFinished && !test?.after) {
     throw new TypeError("start needs the context of a test: test(name, async (t) => start(t))");
   }
-  if (owner && (test === owner.test || test.fullName?.startsWith(`${owner.test.fullName} > `))) {
+  // The test's own name is cut off, because it may contain " > " too.
+  const parents = test.fullName?.slice(0, -test.name.length);
+  if (owner && (test === owner.test || parents?.startsWith(`${owner.test.fullName} > `))) {
     return owner.cluster;
   }
   const state = { isOver: false, commands: 0, cleanups: [] };

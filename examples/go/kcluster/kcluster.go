@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -75,7 +76,7 @@ func Keep() (*Cluster, error) {
 func Start(t testing.TB) *Cluster {
 	t.Helper()
 	mutex.Lock()
-	isOwner := owner != "" && strings.HasPrefix(t.Name()+"/", owner+"/")
+	isOwner := owner != "" && isWithin(t, owner)
 	mutex.Unlock()
 	if !isOwner {
 		select {
@@ -97,6 +98,21 @@ func Start(t testing.TB) *Cluster {
 		owner = t.Name()
 	}
 	return running.cluster(t)
+}
+
+// isWithin reports whether t is the test with this name, or one of its subtests at any depth. Names
+// cannot tell that, because t.Run("a/b") beside t.Run("a") is named like a subtest of "a". Package
+// testing has the parent only in a private field, so names decide for any other kind of t.
+func isWithin(t testing.TB, name string) bool {
+	standard, isStandard := t.(*testing.T)
+	test := reflect.ValueOf(standard).Elem()
+	if !isStandard || test.FieldByName("parent").Kind() != reflect.Pointer {
+		return strings.HasPrefix(t.Name()+"/", name+"/")
+	}
+	for test.IsValid() && test.FieldByName("name").String() != name {
+		test = test.FieldByName("parent").Elem()
+	}
+	return test.IsValid()
 }
 
 // Run runs any command of kcluster, such as Run("produce", "orders", "book"), and returns its output.

@@ -100,6 +100,12 @@ def test_a_test_whose_turn_never_comes_says_why(folder: Path) -> None:
     assert "--- PASS: TestTurnIsKeptByALateParallel" in text
 
 
+def test_a_parallel_test_whose_name_has_a_slash_waits_for_its_turn(folder: Path) -> None:
+    text = examples.check_fails(checks("Slash"), folder)
+    assert "--- PASS: TestSlashMakesNoSubtest/orders " in text
+    assert "another test has kept the cluster" in text
+
+
 def test_nothing_is_left_after_a_kill_of_the_tests(folder: Path) -> None:
     examples.check_a_kill_leaves_nothing(checks("Held"), folder)
 

@@ -80,6 +80,7 @@ def test_tests_take_turns_and_find_the_toml_file_above_them(folder: Path, framew
     assert passed(text).count("passes as number") == 4
     assert "passes with each method" in passed(text)
     assert "passes without a second reset" in passed(text)
+    assert "not as a subtest" in passed(text)
 
 
 def test_a_kept_cluster_is_repaired_and_keeps_its_records(folder: Path, framework: str) -> None:

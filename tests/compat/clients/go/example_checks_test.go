@@ -67,6 +67,27 @@ func TestPassesWithASubtest(t *testing.T) {
 	kcluster.Start(t).Run("produce", "invoices", "mine")
 	expectRecords(t, kcluster.Start(t), "invoices", 1)
 	t.Run("inner", func(t *testing.T) { expectRecords(t, kcluster.Start(t), "invoices", 1) })
+	t.Run("GET /orders", func(t *testing.T) {
+		t.Run("deeper", func(t *testing.T) { expectRecords(t, kcluster.Start(t), "invoices", 1) })
+		expectRecords(t, kcluster.Start(struct{ testing.TB }{t}), "invoices", 1)
+	})
+}
+
+// The second test asks while the first has the cluster, so it has to wait, and its turn never comes.
+func TestSlashMakesNoSubtest(t *testing.T) {
+	hasCluster, hasAsked := make(chan struct{}), make(chan struct{})
+	t.Run("orders", func(t *testing.T) {
+		t.Parallel()
+		func() { defer close(hasCluster); kcluster.Start(t) }()
+		<-hasAsked
+	})
+	t.Run("orders/new", func(t *testing.T) {
+		t.Parallel()
+		defer close(hasAsked)
+		<-hasCluster
+		kcluster.TurnTimeout = 10 * time.Millisecond
+		kcluster.Start(t)
+	})
 }
 
 func TestFailsAfterAKill(t *testing.T) {

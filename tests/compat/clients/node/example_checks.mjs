@@ -53,6 +53,19 @@ describe("passes concurrently", concurrently, () => {
   }
 });
 
+describe("passes beside a similar name", concurrently, () => {
+  const started = [];
+  for (const name of ["passes alone", "passes alone > not as a subtest"]) {
+    test(name, async (t) => {
+      const earlier = started[0];
+      started.push(Promise.resolve(earlier).then(() => kcluster.start(t)));
+      const cluster = await started.at(-1);
+      await cluster.run("produce", "invoices", "mine");
+      await expectRecords(cluster, "invoices", 1);
+    });
+  }
+});
+
 describe("passes after beforeEach", () => {
   beforeEach(async (t) => {
     if (!t.name?.includes("inner")) await (await kcluster.start(t)).run("produce", "invoices", "a");
