@@ -12,8 +12,8 @@ COPY kcluster /src/kcluster
 RUN grep -o '^[a-z][^\\]*' /src/requirements.lock > /src/versions.txt \
     && python -m venv /opt/kcluster \
     && /opt/kcluster/bin/pip install --no-cache-dir --constraint /src/versions.txt '/src[all]'
-COPY examples/docker/entrypoint.py /opt/kcluster/
-RUN chmod a+r /opt/kcluster/entrypoint.py
+COPY examples/docker/*.py /opt/kcluster/
+RUN chmod a+r /opt/kcluster/*.py
 
 FROM ${BASE}
 RUN useradd --uid 10001 --user-group --create-home kcluster \
@@ -26,6 +26,7 @@ USER 10001:10001
 WORKDIR /project
 VOLUME /data
 EXPOSE 9092-9094
+# With -I and -S, Python does not look for packages, so the check starts faster.
 HEALTHCHECK --interval=5s --timeout=10s --start-period=60s --retries=3 \
-    CMD ["python", "/opt/kcluster/entrypoint.py", "--check-health"]
+    CMD ["python", "-I", "-S", "/opt/kcluster/health_check.py"]
 ENTRYPOINT ["python", "/opt/kcluster/entrypoint.py"]

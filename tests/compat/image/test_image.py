@@ -79,6 +79,7 @@ def test_clients_on_the_host_and_in_a_container_lose_nothing_while_a_broker_is_k
     kafka.wait_until_healthy()
     partitions = json.loads(kafka.kcluster("status", "-o", "json"))["partitions"]
     assert sorted(each["leader"] for each in partitions) == [1, 2, 3]
+    assert "9092-9094:9092-9094" in kafka.logs()
 
     producer = host.program("produce", "localhost:9092", "0")
     assert producer.read() == ["localhost:9092", "localhost:9093", "localhost:9094"]
@@ -99,6 +100,45 @@ def test_clients_on_the_host_and_in_a_container_lose_nothing_while_a_broker_is_k
     assert code == 1 and text.startswith("unavailable")
     kafka.kcluster("repair")
     assert kafka.health() == (0, "ok")
+    assert kafka.exec(*image.config["Entrypoint"], "--check-health").stdout == "ok\n"
+
+
+@pytest.mark.parametrize(
+    ("variables", "bootstrap", "brokers"),
+    [
+        (
+            {"KAFKA_ADVERTISED_HOST_NAME": "kafka", "KAFKA_SOCKET_REQUEST_MAX_BYTES": "2000000000"},
+            "kafka:9092",
+            ["kafka:9092", "kafka:9093", "kafka:9094"],
+        ),
+        (
+            {"KAFKA_CFG_ADVERTISED_LISTENERS": "A://kafka:9092,B://localhost:9093"},
+            "localhost:9093",
+            ["localhost:9093"],
+        ),
+    ],
+    ids=["advertised-host-name", "adjacent-ports"],
+)
+def test_clients_work_with_the_variables_of_other_images(
+    image: Image,
+    host: Host,
+    service: Service,
+    *,
+    variables: dict[str, str],
+    bootstrap: str,
+    brokers: list[str],
+) -> None:
+    kafka = Container(host, image, service | {"environment": variables})
+    kafka.wait_until_healthy()
+    producer = host.program("produce", bootstrap, "0", is_in_container="kafka" in bootstrap)
+    assert producer.read() == brokers
+    producer.tell("finish")
+    written = producer.read()
+    assert written["errors"] == []
+    consumer = host.program("consume", "kafka:9092", "billing", is_in_container=True)
+    consumer.read()
+    consumer.tell(written["end"])
+    assert consumer.read() == list(range(written["end"]))
 
 
 @pytest.mark.parametrize("ending", ["stop", "kill"])
@@ -189,7 +229,7 @@ def test_the_container_is_not_healthy_if_its_volume_differs_from_the_file(
     kafka = Container(host, image, service, {"KAFKA_LISTENERS": "HOST://localhost:9092"})
     kafka.wait_until_healthy()
     assert "also has the data of cluster dev" in kafka.logs()
-    assert "127.0.0.1:9092 can be reached only inside" in kafka.logs()
+    assert "port 9092 can be reached only inside" in kafka.logs()
 
 
 def test_sigterm_during_the_start_ends_the_container(
@@ -243,13 +283,22 @@ def test_a_removed_variable_loses_its_effect_without_a_mounted_file(
         assert kafka.stop() == 0
 
 
+def test_a_start_that_up_refuses_names_the_variables(
+    image: Image, host: Host, service: Service
+) -> None:
+    kafka = Container(host, image, service, {"KAFKA_CREATE_TOPICS": "invoices:1:5"})
+    assert kafka.wait() == 1
+    assert "cannot have 5 replicas" in kafka.logs()
+    assert "KAFKA_CREATE_TOPICS" in kafka.logs()
+
+
 @pytest.mark.parametrize(
     ("variable", "value", "why"),
     [
         ("KAFKA_NUM_PARTITIONS", "many", "KAFKA_NUM_PARTITIONS=many is not accepted"),
         ("KAFKA_ADVERTISED_LISTENERS", "SASL_SSL://kafka:19092", "asks for security"),
-        ("KAFKA_ADVERTISED_LISTENERS", "A://kafka:9092,B://localhost:9093", "another listener"),
-        ("KCLUSTER_WEB_PORT", "yes", "--port"),
+        ("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093", "several controllers"),
+        ("KCLUSTER_WEB_PORT", "yes", "not a port"),
     ],
 )
 def test_a_wrong_variable_ends_the_container_with_the_reason(
@@ -258,3 +307,4 @@ def test_a_wrong_variable_ends_the_container_with_the_reason(
     kafka = Container(host, image, service, {variable: value})
     assert kafka.wait() == 2
     assert why in kafka.logs()
+    assert variable in kafka.logs()

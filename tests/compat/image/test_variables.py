@@ -2,17 +2,39 @@
 
 from __future__ import annotations
 
-import pytest
+import socket
+from pathlib import Path
 
-from examples.docker.entrypoint import UP, Refused, translate
+import pytest
+from entrypoint import UP
+from kafka_variables import Choices, read_choices, translate
+
 from kcluster.config.startup_settings import parse_settings
+from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.listener_options import parse_listen
 
-DEFAULT = ["--listen=0.0.0.0:19092", "--listen=0.0.0.0:9092=localhost:9092"]
+DEFAULT = ["--port=7092", "--listen=0.0.0.0:9092=localhost:9092", "--listen=0.0.0.0:19092"]
+NO_CHOICES = Choices()
+ADJACENT = "KAFKA_CFG_ADVERTISED_LISTENERS=CLIENT://kafka:9092,EXTERNAL://localhost:9093"
 
 
 def variables(text: str) -> dict[str, str]:
     return dict(word.split("=", 1) for word in text.split())
+
+
+def options_of(text: str, choices: Choices = NO_CHOICES) -> list[str]:
+    return translate(variables(text), choices).options
+
+
+def refusal_of(text: str, choices: Choices = NO_CHOICES) -> str:
+    """Return the whole error. It has to name one of the variables, and no option of `up`."""
+    with pytest.raises(InvalidInput) as raised:
+        options_of(text, choices)
+    error = raised.value
+    assert any(name in error.what for name in variables(text))
+    whole = "\n".join([error.what, error.why, error.hint])
+    assert "kcluster up" not in whole
+    return whole
 
 
 def settings(options: list[str]) -> dict[str, str]:
@@ -31,7 +53,8 @@ def listeners(options: list[str]) -> list[str]:
 
 
 def test_without_variables_there_is_a_listener_for_services_and_one_for_the_host() -> None:
-    assert translate({"PATH": "/bin", "KCLUSTER_UP_BROKERS": "5", "KAFKA": "1"}) == (DEFAULT, {})
+    translation = translate({"PATH": "/bin", "KCLUSTER_UP_TLS": "1", "KAFKA": "1"}, NO_CHOICES)
+    assert (translation.options, translation.ignored, translation.warnings) == (DEFAULT, {}, [])
 
 
 def test_a_file_for_the_image_of_apache_keeps_its_addresses_and_settings() -> None:
@@ -47,10 +70,11 @@ def test_a_file_for_the_image_of_apache_keeps_its_addresses_and_settings() -> No
         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT
         KAFKA_NUM_PARTITIONS=4 KAFKA_DEFAULT_REPLICATION_FACTOR=2
     """)
-    options, ignored = translate(ignorable | applied)
+    translation = translate(ignorable | applied, NO_CHOICES)
+    options = translation.options
     assert listeners(options) == ["0.0.0.0:9092=localhost:9092", "0.0.0.0:29092=broker:29092"]
     assert settings(options) == {"num.partitions": "4", "default.replication.factor": "2"}
-    assert ignored.keys() == ignorable.keys()
+    assert translation.ignored.keys() == ignorable.keys()
 
 
 def test_a_file_for_the_images_of_confluent_or_bitnami_keeps_its_settings() -> None:
@@ -65,21 +89,22 @@ def test_a_file_for_the_images_of_confluent_or_bitnami_keeps_its_settings() -> N
         KAFKA_CFG_AUTO_CREATE_TOPICS_ENABLE=false KAFKA_LOG_RETENTION_HOURS=2
         KAFKA_CFG_LOG_RETENTION_HOURS=2
     """)
-    options, ignored = translate(ignorable | applied)
+    translation = translate(ignorable | applied, NO_CHOICES)
+    options = translation.options
     assert settings(options) == {"auto.create.topics.enable": "false", "log.retention.hours": "2"}
-    assert ignored.keys() == ignorable.keys()
-    assert "secret" not in str(ignored)
+    assert translation.ignored.keys() == ignorable.keys()
+    assert "secret" not in str(translation.ignored)
 
 
 def test_two_underscores_stand_for_one_in_the_name_of_a_listener() -> None:
     variable = "KAFKA_LISTENER_NAME_MY__HOST___A_NUM_NETWORK_THREADS"
-    assert "one thread" in translate({variable: "2"})[1][variable]
+    assert "one thread" in translate({variable: "2"}, NO_CHOICES).ignored[variable]
 
 
 def test_a_misspelled_setting_is_ignored_with_the_right_name() -> None:
-    options, ignored = translate({"KAFKA_NUM_PARTITION": "4"})
-    assert options == DEFAULT
-    assert "num.partitions" in ignored["KAFKA_NUM_PARTITION"]
+    translation = translate({"KAFKA_NUM_PARTITION": "4"}, NO_CHOICES)
+    assert translation.options == DEFAULT
+    assert "num.partitions" in translation.ignored["KAFKA_NUM_PARTITION"]
 
 
 @pytest.mark.parametrize(
@@ -89,21 +114,45 @@ def test_a_misspelled_setting_is_ignored_with_the_right_name() -> None:
         "KAFKA_NUM_IO_THREADS=0",
         "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=0",
         "KAFKA_REMOTE_LOG_STORAGE_SYSTEM_ENABLE=true",
-        "KAFKA_CREATE_TOPICS=orders:1:1",
+        "KAFKA_GROUP_CONSUMER_SESSION_TIMEOUT_MS=90000",
         "KAFKA_LOG_MESSAGE_TIMESTAMP_DIFFERENCE_MAX_MS=soon",
     ],
 )
-def test_a_wrong_value_reaches_up_which_refuses_it(given: str) -> None:
-    assert translate(variables(given)) == ([*DEFAULT, "-X", given], {})
-    assert parse_settings(variables(given)).refused
+def test_a_wrong_value_is_refused_with_its_variable(given: str) -> None:
+    assert f"{given} is not accepted" in refusal_of(given)
 
 
 def test_a_value_that_is_valid_only_beside_another_one_is_applied() -> None:
-    given = variables("""
-        KAFKA_GROUP_CONSUMER_SESSION_TIMEOUT_MS=90000
-        KAFKA_GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS=90000
-    """)
-    assert len(settings(translate(given)[0])) == 2
+    given = "KAFKA_GROUP_CONSUMER_SESSION_TIMEOUT_MS=90000"
+    assert (
+        len(settings(options_of(f"{given} KAFKA_GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS=90000"))) == 2
+    )
+    of_file = Choices(settings={"group.consumer.max.session.timeout.ms": "90000"})
+    assert options_of(given, of_file) == [*DEFAULT, "-X", given]
+
+
+def test_the_default_queue_of_requests_grows_with_the_largest_request() -> None:
+    given = "KAFKA_SOCKET_REQUEST_MAX_BYTES=2000000000"
+    assert settings(options_of(given))["queued.max.request.bytes"] == "2000000000"
+    assert len(settings(options_of("KAFKA_SOCKET_REQUEST_MAX_BYTES=2000000"))) == 1
+    assert "at most" in refusal_of(f"{given} KAFKA_QUEUED_MAX_REQUEST_BYTES=1000")
+    assert "at most" in refusal_of(given, Choices(settings={"queued.max.request.bytes": "1000"}))
+
+
+def test_choices_come_from_arguments_then_variables_then_the_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert read_choices({}, ["--tls"]) == NO_CHOICES
+    Path("kcluster.toml").write_text("[brokers]\ncount = 2\nconfig = { num.partitions = 4 }\n")
+    assert read_choices({}, []) == Choices(brokers=2, settings={"num.partitions": "4"})
+    environment = {"KCLUSTER_UP_BROKERS": "4", "KCLUSTER_WEB_PORT": "8092"}
+    assert read_choices(environment, []).brokers == 4
+    assert read_choices(environment, ["-n", "5", "-X", "num.partitions=6"]) == Choices(
+        brokers=5, settings={"num.partitions": "6"}, web_port=8092
+    )
+    with pytest.raises(InvalidInput, match="KCLUSTER_WEB_PORT"):
+        read_choices({"KCLUSTER_WEB_PORT": "yes"}, [])
 
 
 def test_the_setting_that_replaces_those_of_the_last_start_sets_nothing() -> None:
@@ -125,10 +174,100 @@ def test_the_setting_that_replaces_those_of_the_last_start_sets_nothing() -> Non
             "KAFKA_LISTENERS=A://:9092 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A:PLAINTEXT,SSL:SSL",
             "0.0.0.0:9092",
         ),
+        (
+            "KAFKA_LISTENERS=A://:9092,RAFT://:9093 KAFKA_CONTROLLER_LISTENER_NAMES=raft",
+            "0.0.0.0:9092",
+        ),
+        (
+            "KAFKA_LISTENERS=A://:9092 KAFKA_ADVERTISED_LISTENERS=A://:29092",
+            f"0.0.0.0:9092={socket.gethostname()}:29092",
+        ),
+        ("KAFKA_LISTENERS=A://:9192 KAFKA_ADVERTISED_HOST_NAME=kafka", "0.0.0.0:9192=kafka:9192"),
+        ("KAFKA_PORT=19093 KAFKA_ADVERTISED_HOST_NAME=kafka", "0.0.0.0:19093=kafka:19093"),
     ],
 )
 def test_a_listener_has_the_port_and_the_name_of_the_variables(given: str, expected: str) -> None:
-    assert listeners(translate(variables(given))[0]) == [expected]
+    assert listeners(options_of(given)) == [expected]
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka", "0.0.0.0:9092=kafka:9092"),
+        (
+            "KAFKA_ADVERTISED_HOST_NAME=10.0.0.7 KAFKA_ADVERTISED_PORT=39092",
+            "0.0.0.0:9092=10.0.0.7:39092",
+        ),
+        ("KAFKA_HOST_NAME=kafka KAFKA_PORT=9192", "0.0.0.0:9192=kafka:9192"),
+        ("KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181", "0.0.0.0:9092"),
+    ],
+)
+def test_the_addresses_of_kafka_2_replace_the_listener_for_the_host(
+    given: str, expected: str
+) -> None:
+    assert listeners(options_of(given)) == [expected, "0.0.0.0:19092"]
+
+
+def test_advertised_listeners_take_precedence_over_the_advertised_host_name() -> None:
+    given = variables("KAFKA_ADVERTISED_LISTENERS=A://kafka:9092 KAFKA_ADVERTISED_HOST_NAME=old")
+    translation = translate(given, NO_CHOICES)
+    assert listeners(translation.options) == ["0.0.0.0:9092=kafka:9092"]
+    assert "KAFKA_ADVERTISED_LISTENERS" in translation.ignored["KAFKA_ADVERTISED_HOST_NAME"]
+
+
+def test_the_listener_for_commands_avoids_the_ports_of_the_variables() -> None:
+    assert options_of("KAFKA_LISTENERS=A://:7091")[0] == "--port=7192"
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        ADJACENT,
+        "KAFKA_LISTENERS=INSIDE://:9092,OUTSIDE://:9094",
+        "KAFKA_LISTENERS=A://:9092,B://:19092 KAFKA_ADVERTISED_LISTENERS=A://h:9092,B://h:9093",
+        "KAFKA_LISTENERS=A://:65535",
+    ],
+)
+def test_ports_without_room_for_three_brokers_get_one_unless_more_are_asked_for(given: str) -> None:
+    translation = translate(variables(given), NO_CHOICES)
+    assert "--brokers=1" in translation.options
+    (warning,) = translation.warnings
+    assert warning.startswith("KAFKA_") and "only 1 broker" in warning
+    assert translate(variables(given), Choices(brokers=1)).warnings == []
+    assert "no room for 3 brokers" in refusal_of(given, Choices(brokers=3))
+    assert "no room for 3 brokers" in refusal_of(f"{given} KAFKA_DEFAULT_REPLICATION_FACTOR=3")
+
+
+def test_the_tui_cannot_have_the_port_of_a_broker() -> None:
+    assert "port of a broker" in refusal_of("KCLUSTER_WEB_PORT=9094", Choices(web_port=9094))
+    assert options_of("KCLUSTER_WEB_PORT=9095", Choices(web_port=9095)) == DEFAULT
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        "KAFKA_NODE_ID=1 KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093",
+        "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=a:9093,b:9093",
+        "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
+        "KAFKA_PROCESS_ROLES=broker KAFKA_DEFAULT_REPLICATION_FACTOR=2",
+    ],
+)
+def test_one_of_several_broker_services_is_refused(given: str) -> None:
+    assert "does not join the brokers of other services" in refusal_of(given)
+
+
+@pytest.mark.parametrize("given", ["KAFKA_ZOOKEEPER_CONNECT=zk:2181", "KAFKA_PROCESS_ROLES=broker"])
+def test_a_service_that_may_be_one_of_several_gets_a_warning(given: str) -> None:
+    (warning,) = translate(variables(given), NO_CHOICES).warnings
+    assert warning.startswith(given.partition("=")[0]) and "does not join" in warning
+
+
+def test_create_topics_makes_replicated_topics() -> None:
+    expected = [*DEFAULT, "--topic=a:4", "--topic=b:1:2"]
+    assert (
+        translate({"KAFKA_CREATE_TOPICS": "a:4:1, b:1:2:delete,"}, NO_CHOICES).options == expected
+    )
+    assert options_of("KAFKA_CREATE_TOPICS=a:4:1;b:1:2 KAFKA_CREATE_TOPICS_SEPARATOR=;") == expected
 
 
 @pytest.mark.parametrize(
@@ -150,9 +289,9 @@ def test_a_listener_has_the_port_and_the_name_of_the_variables(given: str, expec
     ],
 )
 def test_a_variable_that_asks_for_security_is_refused_without_its_value(given: str) -> None:
-    with pytest.raises(Refused, match="asks for security") as refusal:
-        translate(variables(given))
-    assert "secret" not in str(refusal.value)
+    refusal = refusal_of(given)
+    assert "asks for security" in refusal
+    assert "secret" not in refusal
 
 
 @pytest.mark.parametrize(
@@ -164,8 +303,14 @@ def test_a_variable_that_asks_for_security_is_refused_without_its_value(given: s
         ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=A:TLS", "security protocol"),
         ("KAFKA_LISTENERS=CONTROLLER://:9093", "no listener for clients"),
         ("KAFKA_NUM_PARTITIONS=2 KAFKA_CFG_NUM_PARTITIONS=3", "contradicts"),
+        ("KAFKA_LISTENERS=A://:9092,B://:9092", "no room for 1 broker"),
+        ("KAFKA_LISTENERS=A://:70000", "not a port"),
+        ("KAFKA_ADVERTISED_PORT=any", "not a port"),
+        ("KAFKA_ADVERTISED_HOST_NAME=kafka:9092", "not a host"),
+        ("KAFKA_ADVERTISED_LISTENERS=A://_{HOSTNAME_COMMAND}:9092", "not a host"),
+        ("HOSTNAME_COMMAND=hostname", "KAFKA_ADVERTISED_HOST_NAME"),
+        ("KAFKA_CREATE_TOPICS=a:1:1:compact", "kcluster.toml"),
     ],
 )
 def test_variables_that_make_no_sense_are_refused(given: str, why: str) -> None:
-    with pytest.raises(Refused, match=why):
-        translate(variables(given))
+    assert why in refusal_of(given)
