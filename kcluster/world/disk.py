@@ -45,6 +45,7 @@ from kcluster.core.turn import (
 )
 from kcluster.errors import DiskError
 from kcluster.world import platform
+from kcluster.world.slow_work import raise_failure_in_loop
 
 OPEN_FILES = 1000
 """How many files are kept open. The least recently used is closed first."""
@@ -334,7 +335,8 @@ class RealDisk:
     def _run_in_delete_thread(self, work: Callable[..., object], *args: Any) -> None:
         if self._deleter is None:
             self._deleter = ThreadPoolExecutor(1, "delete")
-        self._deleter.submit(work, *args)
+        assert self._call_in_loop is not None
+        raise_failure_in_loop(self._deleter.submit(work, *args), self._call_in_loop)
 
     def _delete_in_thread(self, path: str, call_in_loop: Callable[..., Any]) -> None:
         """Delete a file or directory. On a busy disk a directory takes milliseconds, and there may
@@ -432,7 +434,7 @@ class RealDisk:
 
         if self._threads is None:
             self._threads = ThreadPoolExecutor(SYNC_THREADS, "sync")
-        self._threads.submit(sync_and_report)
+        raise_failure_in_loop(self._threads.submit(sync_and_report), call_in_loop)
 
     def _sync_now(self, path: str, file: OpenFile, names: Sequence[str]) -> int:
         """Sync the file `path` and the directories of `names`. Runs in a thread, so it must not

@@ -4,11 +4,24 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 from kcluster.core.turn import Event
 from kcluster.world.epoll_loop import Loop
+
+
+def raise_failure_in_loop(work: Future[Any], call_in_loop: Callable[..., object]) -> None:
+    """If `work` fails in its thread, raise the exception in the event loop, which treats it like a
+    bug in any callback. An executor only stores the exception, so whoever waits for the work would
+    wait for ever. `call_in_loop` is the loop's `call_soon_threadsafe`."""
+
+    def on_done(done: Future[Any]) -> None:
+        if not done.cancelled() and done.exception() is not None:
+            with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                call_in_loop(done.result)
+
+    work.add_done_callback(on_done)
 
 
 class SlowWorkThread:
@@ -24,8 +37,9 @@ class SlowWorkThread:
 
     def submit(self, event: Any) -> None:
         """Call `event.run()` in the thread, and then post the event to the state machine. `run`
-        must not touch the state machine."""
-        self._thread.submit(self._run_and_post, event)
+        must not touch the state machine. If it fails, the loop raises its exception instead."""
+        work = self._thread.submit(self._run_and_post, event)
+        raise_failure_in_loop(work, self._loop.call_soon_threadsafe)
 
     def _run_and_post(self, event: Any) -> None:
         event.run()
