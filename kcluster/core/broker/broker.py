@@ -20,7 +20,7 @@ from random import Random
 from typing import Any
 
 from kcluster.basics.model import COORDINATOR, SHARE_STATE_TOPIC, SUPERVISOR, TopicPartition
-from kcluster.config import RACK_AWARE_SELECTOR, Settings
+from kcluster.config import LONG_MAX, RACK_AWARE_SELECTOR, Settings
 from kcluster.core import traces
 from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.admission import LargeRequestDue, RequestAdmission
@@ -377,6 +377,8 @@ class BrokerCore:
             return
         if log.syncs.needs_flush(turn.now_ms):
             log.syncs.flush(turn)
+        elif log.config.flush_ms < LONG_MAX:
+            self.upkeep.schedule_flush(replica, turn)
         leader = replica.leader
         if leader is None:
             if replica not in self.incoming.to_ack:

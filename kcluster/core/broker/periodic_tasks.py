@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.push_sessions import OutgoingStreams
+    from kcluster.core.replication.replica import Replica
 
 PROBE_INTERVAL_MS: Final = 500
 
@@ -71,6 +72,12 @@ class RetentionDue(Timer, msgspec.Struct):
     """The logs that are still to be checked in this round; empty at the start of a round."""
 
 
+class FlushDue(Timer, msgspec.Struct):
+    """The timer for syncing a log because of its `flush.ms`."""
+
+    tp: TopicPartition
+
+
 class ClockJumpDue(Timer, msgspec.Struct):
     """The timer for continuing the work that became due when the cluster's clock was moved."""
 
@@ -89,7 +96,8 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
     _incoming: IncomingStreams
     _channel: ControllerChannel
     compactions: Compactions
-    _is_flush_armed: bool = False
+    _scheduled_flushes: set[TopicPartition] = set()
+    """The logs that have a `FlushDue` timer."""
     _has_checked_producers: bool = False
     _due: ClockJumpDue | None = None
 
@@ -97,6 +105,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
             TaskDue: lambda event, turn: event.task(event, turn),
             RetentionDue: self._on_retention_due,
+            FlushDue: self._on_flush_due,
             FileDeletionDue: lambda event, turn: event.delete_paths(turn),
             ClockJumpDue: self._continue_clock_jump,
             CompactionDue: self.compactions.on_check_due,
@@ -141,27 +150,32 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         self._context.producer_ids.retry_block_request(turn)
         self._context.transactions.ended.report_totals(turn)
         self._channel.report_offline_logs(turn, self._roles.is_leader_or_in_isr)
-        if not self._is_flush_armed and any(
-            replica.log.config.flush_ms < LONG_MAX for replica in self._state.replicas.values()
-        ):
-            self._is_flush_armed = True
-            turn.set_timer(1, TaskDue(self._flush_logs))
+        for replica in self._state.replicas.values():
+            if replica.log.config.flush_ms < LONG_MAX and not replica.offline:
+                self.schedule_flush(replica, turn)
 
-    def _flush_logs(self, event: TaskDue, turn: Turn) -> None:
-        """Sync logs whose oldest unsynced record is older than the topic's `flush.ms`. The timer
-        runs only when a topic has this setting."""
-        timed = [
-            replica
-            for replica in self._state.replicas.values()
-            if not replica.offline and replica.log.config.flush_ms < LONG_MAX
-        ]
-        for replica in timed:
-            if replica.log.syncs.needs_flush(turn.now_ms):
-                replica.log.syncs.flush(turn)
-        self._is_flush_armed = bool(timed)
-        if timed:
-            shortest = min(replica.log.config.flush_ms for replica in timed)
-            turn.set_timer(min(max(shortest // 2, 10), 1000), event)
+    def schedule_flush(self, replica: Replica, turn: Turn) -> None:
+        """Set a timer for the moment at which `flush.ms` demands a flush of this log. A log without
+        unsynced records gets no timer, so an idle broker is not woken. Timers cannot be cancelled,
+        so a distant flush is left to a later round of `_run_frequent_tasks`, which also notices a
+        changed setting."""
+        due_ms = replica.log.syncs.flush_due_ms()
+        if due_ms is None or replica.tp in self._scheduled_flushes:
+            return
+        delay_ms = max(due_ms - turn.now_ms, 1)
+        if delay_ms <= PROBE_INTERVAL_MS:
+            self._scheduled_flushes.add(replica.tp)
+            turn.set_timer(delay_ms, FlushDue(replica.tp))
+
+    def _on_flush_due(self, event: FlushDue, turn: Turn) -> None:
+        self._scheduled_flushes.remove(event.tp)
+        replica = self._state.replicas.get(event.tp)
+        if replica is None or replica.offline:
+            return
+        if replica.log.syncs.needs_flush(turn.now_ms):
+            replica.log.syncs.flush(turn)
+        else:
+            self.schedule_flush(replica, turn)
 
     def on_log_cleanup_request(
         self, message: CleanUp, received: MessageReceived, turn: Turn

@@ -80,6 +80,14 @@ class FsyncTracker:
             or bool(self.unsynced_path)
         )
 
+    def flush_due_ms(self) -> int | None:
+        """Return the monotonic time at which `flush.ms` demands the next flush, or None if all
+        records are durable or covered by a running sync."""
+        running_ends = (target.end_offset for target in self._targets.values())
+        if self._log.log_end_offset <= max(running_ends, default=self.flushed_end):
+            return None
+        return self._last_flush_ms + self._log.config.flush_ms
+
     def flush(self, turn: Turn) -> None:
         """Start to sync everything that was appended. `on_synced` is called for each file."""
         if self._log.failure:
