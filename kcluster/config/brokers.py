@@ -225,7 +225,7 @@ BROKER_SETTINGS: Final = index_by_name(
     ConfigKey("group.consumer.migration.policy", _S, "bidirectional", ignores_case=True,
          choices=("disabled", "downgrade", "upgrade", "bidirectional"),
          doc="Which groups with members may change between the classic and the consumer "
-         "protocol."),
+         "protocol. With disabled, classic members cannot join a consumer group that has members."),
     ConfigKey("group.share.session.timeout.ms", _I, "45000", low=1,
          doc="A member of a share group that has sent no heartbeat for this time is removed."),
     _group_bound_key("group.share.min.session.timeout.ms", "45000"),

@@ -25,6 +25,14 @@ ACCEPTS_EARLIER_EPOCHS: Final = (4, 3)
 """From this release on, a consumer may commit offsets with an earlier member epoch (KIP-1251).
 Members of streams groups may do so in every release that has them."""
 
+STARTS_GROUPS_AT_EPOCH_1: Final = (4, 3)
+"""From this release on, a new consumer or share group has the epoch 1 before its first member joins
+(`ModernGroup`). In earlier releases it has the epoch 0."""
+
+REFUSES_CLASSIC_MEMBERS: Final = (4, 3)
+"""From this release on, `group.consumer.migration.policy=disabled` also keeps classic members out
+of consumer groups (`GroupMetadataManager.throwIfClassicMemberCannotJoinConsumerGroup`)."""
+
 HAS_STATIC_STREAMS_MEMBERS: Final = (4, 4)
 """From this release on, the heartbeat of a streams group may have an instance id, task offsets and
 warm-up tasks (`GroupCoordinatorService`)."""
@@ -40,6 +48,11 @@ def is_since(release: Release | None, change: Release) -> bool:
     """Whether the cluster imitates the Kafka release `change` or a later one. False without
     `--like-kafka`."""
     return release is not None and release >= change
+
+
+def first_group_epoch(release: Release | None) -> int:
+    """Return the epoch that the first member of a new consumer or share group gets."""
+    return 1 if is_before(release, STARTS_GROUPS_AT_EPOCH_1) else 2
 
 
 def parse_release(text: str) -> Release | None:

@@ -14,7 +14,12 @@ from typing import TYPE_CHECKING, TypeVar
 
 from kcluster.basics.model import OFFSETS_TOPIC
 from kcluster.config.groups import RACK_TAGS
-from kcluster.config.releases import ACCEPTS_EARLIER_EPOCHS, is_before
+from kcluster.config.releases import (
+    ACCEPTS_EARLIER_EPOCHS,
+    REFUSES_CLASSIC_MEMBERS,
+    first_group_epoch,
+    is_before,
+)
 from kcluster.config.values import split_list
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.groups.sessions import SessionDeadlines, SessionExpiryDue
@@ -156,6 +161,7 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         number = self._state.settings.int
         text = self._state.settings.get_str
         release = self._state.settings.like_kafka
+        migration_policy = text("group.consumer.migration.policy").lower()
 
         def bounded_setting(name: str, value: int | None = None) -> int:
             """A setting for groups of the consumer protocol, limited to the range that its
@@ -186,7 +192,11 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
             consumer_assignors=tuple(
                 name.strip() for name in text("group.consumer.assignors").split(",")
             ),
-            migration_policy=text("group.consumer.migration.policy"),
+            migration_policy=migration_policy,
+            accepts_classic_members=(
+                migration_policy != "disabled" or is_before(release, REFUSES_CLASSIC_MEMBERS)
+            ),
+            first_epoch=first_group_epoch(release),
             accepts_earlier_epochs=not is_before(release, ACCEPTS_EARLIER_EPOCHS),
             own_session_timeout_ms=group_overrides("session.timeout.ms"),
             own_heartbeat_interval_ms=group_overrides("heartbeat.interval.ms"),

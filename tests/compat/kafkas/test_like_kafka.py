@@ -24,11 +24,17 @@ from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbe
 from kcluster.wire.messages.delete_groups import DeleteGroupsRequest
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
+from kcluster.wire.messages.join_group import JoinGroupRequestProtocol
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from kcluster.wire.messages.streams_group_heartbeat import Subtopology, Topology
 from tests.compat.java import tools
 from tests.compat.kafkas.broker import BROKER_ID, ONE_BROKER, Kafka, running
 from tests.support.core.broker.groups_stage import commit as offset_commit
+from tests.support.core.broker.groups_stage import delete as offset_delete
+from tests.support.core.broker.groups_stage import errors_of
+from tests.support.core.broker.groups_stage import join as join_request
+from tests.support.core.broker.heartbeats import beat as consumer_beat
+from tests.support.core.broker.shares.stage import beat as share_beat
 from tests.support.core.broker.stage import produce
 from tests.support.core.coordinators.groups.streams import beat
 from tests.support.waiting import wait_until
@@ -328,6 +334,39 @@ def test_a_consumer_may_commit_with_an_earlier_epoch_from_4_3_on(pair: Pair) -> 
 
     expected = 0 if pair.kafka.is_at_least(4, 3) else ErrorCode.STALE_MEMBER_EPOCH
     assert (error(pair.real), error(pair.like)) == (expected, expected)
+
+
+def test_first_epochs_and_refusals_of_groups_are_those_of_the_release(pair: Pair) -> None:
+    if not pair.kafka.is_at_least(4, 2):
+        pytest.skip("this release has no share groups")
+
+    def responses(admin: Admin) -> dict[str, object]:
+        found: dict[str, object] = {}
+
+        def join(name: str, member_id: str, group: str, **fields: Any) -> None:
+            response = ask_coordinator(admin, join_request(member_id, group, **fields))
+            found[name] = response.error_code, response.member_id == member_id
+
+        found["share epoch"] = ask_coordinator(admin, share_beat(group="queue")).member_epoch
+        found["epoch"] = ask_coordinator(admin, consumer_beat(group_id="modern")).member_epoch
+        join("share group", "who", "queue")
+        join("consumer group", "who", "modern", protocol_type="connect")
+        join("unknown instance", "who", "modern", group_instance_id="i")
+        join("missing group", "who", "missing")
+        join("short session", "who", "modern", session_timeout_ms=1)
+        ask_coordinator(admin, consumer_beat(epoch=-1, group_id="modern"))
+        join("empty consumer group", "who", "modern")
+        found["type afterwards"] = admin.describe_group("modern").type
+        unreadable = [JoinGroupRequestProtocol(name="range", metadata=b"")]
+        join("first member", "", "classic", group_instance_id="i", protocols=unreadable)
+        join("fenced", "who", "classic", group_instance_id="i")
+        join("other protocol", "who", "classic", protocol_type="connect")
+        deletion = offset_delete(TOPIC)
+        deletion.group_id = "classic"
+        found["offset delete"] = errors_of(admin.ask(deletion))
+        return found
+
+    assert_alike(responses(pair.real), responses(pair.like))
 
 
 @pytest.mark.parametrize("fields", [{"instance_id": "one"}, {"task_offsets": []}], ids=str)

@@ -31,6 +31,8 @@ from tests.support.core.broker.groups_stage import (
     versions,
 )
 from tests.support.core.broker.heartbeats import beat
+from tests.support.core.broker.shares.stage import Queue
+from tests.support.core.broker.shares.stage import beat as share_beat
 from tests.support.core.broker.stage import TOPIC_ID
 
 
@@ -39,10 +41,10 @@ def owning(*partitions: int) -> list[TopicPartitions]:
 
 
 def consumers(brokers: int = 1) -> Groups:
-    """A group with one member, which owns both partitions in epoch 1."""
+    """A group with one member, which owns both partitions in epoch 2."""
     groups = Groups(brokers)
     response = groups.ask(beat(), 1)
-    assert (response.error_code, response.member_epoch) == (0, 1), response
+    assert (response.error_code, response.member_epoch) == (0, 2), response
     return groups
 
 
@@ -50,11 +52,11 @@ def consumers(brokers: int = 1) -> Groups:
 def test_a_member_joins_and_leaves_in_each_version(version: int) -> None:
     groups = Groups()
     response = groups.ask(beat(), version)
-    assert (response.error_code, response.member_id, response.member_epoch) == (0, "a", 1)
+    assert (response.error_code, response.member_id, response.member_epoch) == (0, "a", 2)
     assert response.heartbeat_interval_ms == 5_000
     [topic] = response.assignment.topic_partitions
     assert (topic.topic_id, topic.partitions) == (TOPIC_ID, [0, 1])
-    assert groups.ask(beat(epoch=1), version).assignment is None
+    assert groups.ask(beat(epoch=2), version).assignment is None
     response = groups.ask(beat(epoch=-1), version)
     assert (response.error_code, response.member_epoch) == (0, -1)
 
@@ -75,10 +77,10 @@ def test_a_group_is_described_in_each_version(version: int) -> None:
     group, missing = response.groups
     assert missing.error_code == ErrorCode.GROUP_ID_NOT_FOUND
     assert (group.group_state, group.group_epoch, group.assignment_epoch, group.assignor_name) == (
-        "Stable", 1, 1, "uniform",
+        "Stable", 2, 2, "uniform",
     )  # fmt: skip
     [told] = group.members
-    assert (told.member_id, told.member_epoch, told.subscribed_topic_names) == ("a", 1, ["orders"])
+    assert (told.member_id, told.member_epoch, told.subscribed_topic_names) == ("a", 2, ["orders"])
     assert told.assignment == told.target_assignment
     assert told.assignment.topic_partitions[0].topic_name == "orders"
     assert told.member_type == (1 if version >= 1 else -1)
@@ -123,15 +125,15 @@ def test_offsets_are_committed_and_fetched_with_the_epoch() -> None:
         request.groups[0].member_id, request.groups[0].member_epoch = member_id, epoch
         return ErrorCode(groups.ask(request, 9).groups[0].error_code)
 
-    mine: dict[str, Any] = {"member_id": "a", "generation_id_or_member_epoch": 1}
+    mine: dict[str, Any] = {"member_id": "a", "generation_id_or_member_epoch": 2}
     assert committed(**mine) is ErrorCode.NONE
     assert committed(10, **mine) is ErrorCode.NONE
     assert committed(8, **mine) is ErrorCode.UNSUPPORTED_VERSION
-    assert committed(**mine | {"generation_id_or_member_epoch": 2}) is ErrorCode.STALE_MEMBER_EPOCH
+    assert committed(**mine | {"generation_id_or_member_epoch": 3}) is ErrorCode.STALE_MEMBER_EPOCH
     assert committed(**mine | {"member_id": "b"}) is ErrorCode.UNKNOWN_MEMBER_ID
-    assert fetched("a", 1) is ErrorCode.NONE
-    assert fetched("a", 0) is ErrorCode.STALE_MEMBER_EPOCH
-    assert fetched("b", 1) is ErrorCode.UNKNOWN_MEMBER_ID
+    assert fetched("a", 2) is ErrorCode.NONE
+    assert fetched("a", 1) is ErrorCode.STALE_MEMBER_EPOCH
+    assert fetched("b", 2) is ErrorCode.UNKNOWN_MEMBER_ID
     assert fetched(None, -1) is ErrorCode.NONE
     assert groups.offset() == 5
     response = groups.ask(delete(), 0)
@@ -145,7 +147,7 @@ def test_a_group_is_deleted_when_its_members_are_gone() -> None:
     groups.ask(beat(epoch=-1), 1)
     assert groups.ask(request, 2).results[0].error_code == ErrorCode.NONE
     assert groups.ask(request, 2).results[0].error_code == ErrorCode.GROUP_ID_NOT_FOUND
-    assert groups.ask(beat(epoch=1), 1).error_code == ErrorCode.GROUP_ID_NOT_FOUND
+    assert groups.ask(beat(epoch=2), 1).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
 
 def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -> None:
@@ -163,8 +165,8 @@ def test_classic_requests_are_refused_for_members_of_the_consumer_protocol() -> 
     groups = consumers()
     wanted = ErrorCode.UNKNOWN_MEMBER_ID
     for who in ("a", "b"):
-        assert groups.ask(sync(who), 5).error_code == wanted
-        beats = HeartbeatRequest(group_id="g", member_id=who, generation_id=1)
+        assert groups.ask(sync(who, 2), 5).error_code == wanted
+        beats = HeartbeatRequest(group_id="g", member_id=who, generation_id=2)
         assert groups.ask(beats, 4).error_code == wanted
 
 
@@ -219,32 +221,32 @@ def test_a_classic_member_joins_in_each_version() -> None:
             response = groups.ask(join(response.member_id), version)
         assert (response.error_code, response.generation_id, response.protocol_name) == (
             0,
-            2,
+            3,
             "range",
         )
         assert (response.leader, response.members) == ("", [])
-        assert groups.ask(sync(response.member_id, 2), 5).error_code == 0
+        assert groups.ask(sync(response.member_id, 3), 5).error_code == 0
 
 
 def test_new_partitions_are_assigned_with_the_next_heartbeat() -> None:
     groups = consumers()
     groups.stage.dictate(r.PartitionChanged(TOPIC_ID, 2, [1], [1], 1, 0, 0))
     groups.settle()
-    response = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1)
-    assert response.member_epoch == 2
+    response = groups.ask(beat(epoch=2, topic_partitions=owning(0, 1)), 1)
+    assert response.member_epoch == 3
     assert response.assignment.topic_partitions[0].partitions == [0, 1, 2]
 
 
 def test_the_next_coordinator_continues_with_the_same_state() -> None:
     groups = consumers(3)
-    assert groups.ask(beat("b"), 1).member_epoch == 2
+    assert groups.ask(beat("b"), 1).member_epoch == 3
     groups.lead(2)
-    assert groups.ask(beat(epoch=1), 1).error_code == ErrorCode.NOT_COORDINATOR
-    response = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1, to=2)
-    assert (response.error_code, response.member_epoch) == (0, 1)
+    assert groups.ask(beat(epoch=2), 1).error_code == ErrorCode.NOT_COORDINATOR
+    response = groups.ask(beat(epoch=2, topic_partitions=owning(0, 1)), 1, to=2)
+    assert (response.error_code, response.member_epoch) == (0, 2)
     assert response.assignment.topic_partitions[0].partitions == [0]
-    assert groups.ask(beat(epoch=1, topic_partitions=owning(0)), 1, to=2).member_epoch == 2
-    response = groups.ask(beat("b", epoch=2, topic_partitions=[]), 1, to=2)
+    assert groups.ask(beat(epoch=2, topic_partitions=owning(0)), 1, to=2).member_epoch == 3
+    response = groups.ask(beat("b", epoch=3, topic_partitions=[]), 1, to=2)
     assert response.assignment.topic_partitions[0].partitions == [1]
 
 
@@ -256,7 +258,7 @@ def test_changed_settings_of_a_group_apply_from_the_next_heartbeat_on() -> None:
         # This is below the minimum of the brokers, which is then used, as in Kafka.
         r.ConfigChanged(32, "other", "consumer.heartbeat.interval.ms", "1"),
     )
-    assert groups.ask(beat(epoch=1), 1).heartbeat_interval_ms == 1000
+    assert groups.ask(beat(epoch=2), 1).heartbeat_interval_ms == 1000
     other = beat(group_id="other")
     assert groups.ask(other, 1).heartbeat_interval_ms == 500
     groups.stage.wait(6900)
@@ -264,3 +266,73 @@ def test_changed_settings_of_a_group_apply_from_the_next_heartbeat_on() -> None:
     groups.stage.wait(600)
     assert len(groups.shard().find_consumer_group("g").members) == 0
     assert len(groups.shard().find_consumer_group("other").members) == 1
+
+
+def test_a_member_is_described_with_the_partitions_that_it_has_yet_to_give_up() -> None:
+    groups = consumers()
+
+    def described() -> dict[str, tuple[list[int], list[int]]]:
+        """The current and the target partitions of each member."""
+        [group] = groups.ask(ConsumerGroupDescribeRequest(group_ids=["g"]), 1).groups
+        return {
+            each.member_id: (indexes(each.assignment), indexes(each.target_assignment))
+            for each in group.members
+        }
+
+    def indexes(assignment: Any) -> list[int]:
+        return [index for topic in assignment.topic_partitions for index in topic.partitions]
+
+    groups.ask(beat("b"), 1)
+    response = groups.ask(beat(epoch=2, topic_partitions=owning(0, 1)), 1)
+    assert indexes(response.assignment) == [0]
+    assert described() == {"a": ([0, 1], [0]), "b": ([], [1])}
+    groups.ask(beat(epoch=2, topic_partitions=owning(0)), 1)
+    assert described() == {"a": ([0], [0]), "b": ([], [1])}
+
+
+@pytest.mark.parametrize(
+    ("settings", "epoch"), [({}, 2), ({"like_kafka": "4.3"}, 2), ({"like_kafka": "4.2"}, 1)]
+)
+def test_the_first_member_gets_the_epoch_of_the_release(settings: Any, epoch: int) -> None:
+    assert Groups(**settings).ask(beat(), 1).member_epoch == epoch
+    assert Queue(settings=settings).ask(share_beat(), 1).member_epoch == epoch
+
+
+def test_a_group_that_was_stored_with_epoch_1_continues_from_there() -> None:
+    groups = Groups(like_kafka="4.2")
+    assert groups.ask(beat(), 1).member_epoch == 1
+    del groups.stage.settings["like.kafka"]
+    groups.stage.restart(1, "clean")
+    groups.lead(1)
+    response = groups.ask(beat(epoch=1, topic_partitions=owning(0, 1)), 1)
+    assert (response.error_code, response.member_epoch, response.assignment) == (0, 1, None)
+    assert groups.ask(beat("b"), 1).member_epoch == 2
+    assert groups.ask(beat(group_id="new"), 1).member_epoch == 2
+
+
+@pytest.mark.parametrize(
+    ("policy", "release", "is_refused"),
+    [
+        ("disabled", {}, True),
+        ("DISABLED", {}, True),
+        ("disabled", {"like_kafka": "4.3"}, True),
+        ("disabled", {"like_kafka": "4.2"}, False),
+        ("upgrade", {}, False),
+        ("downgrade", {}, False),
+    ],
+)
+def test_a_classic_member_is_refused_while_migration_is_disabled(
+    policy: str, release: Any, is_refused: bool
+) -> None:
+    groups = Groups(group_consumer_migration_policy=policy, **release)
+    groups.ask(beat(), 1)
+    expected = ErrorCode.INCONSISTENT_GROUP_PROTOCOL if is_refused else ErrorCode.NONE
+    assert groups.ask(join(), 3).error_code == expected
+    assert len(groups.shard().find_consumer_group("g").members) == (1 if is_refused else 2)
+
+
+def test_an_empty_group_changes_its_protocol_while_migration_is_disabled() -> None:
+    groups = Groups(group_consumer_migration_policy="disabled")
+    groups.ask(beat(), 1)
+    groups.ask(beat(epoch=-1), 1)
+    assert groups.ask(join(), 3).error_code == ErrorCode.NONE

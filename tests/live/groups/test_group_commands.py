@@ -200,15 +200,15 @@ def test_groups_of_the_consumer_protocol_are_shown_with_their_epochs(cluster: Li
         groups = json.loads(ok("groups", "-c", "live", "-o", "json"))["groups"]
         [row] = [row for row in groups if row["group"] == group]
         assert (row["type"], row["protocol"], row["state"]) == ("consumer", "uniform", "Stable")
-        assert row["epoch"] == row["assignment_epoch"] == 1
+        assert row["epoch"] == row["assignment_epoch"] == 2
         told = json.loads(ok("group", "members", group, "-c", "live", "-o", "json"))
         [member] = told["members"]
         assert (member["epoch"], member["protocol"], member["client_id"]) == (
-            1, "consumer", "stock",
+            2, "consumer", "stock",
         )  # fmt: skip
         assert member["target"] == member["partitions"]
         assert f"{topic} 0-2" in ok("group", "members", group, "-c", "live")
-        assert "uniform  epoch 1  members 1" in ok("group", "describe", group, "-c", "live")
+        assert "uniform  epoch 2  members 1" in ok("group", "describe", group, "-c", "live")
         assert has_read_all(described(group))
         refused = kcluster("group", "delete", group, "-c", "live")
         assert (refused.returncode, len(refused.stderr.splitlines())) == (1, 3)

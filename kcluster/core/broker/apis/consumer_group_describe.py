@@ -3,6 +3,9 @@
 Versions 0-1. Version 1 adds the protocol that each member uses (KIP-1099). A classic group is
 reported as GROUP_ID_NOT_FOUND, as in Kafka; DescribeGroups describes those. The response is sent
 when the state that it describes is committed.
+
+A member's assignment includes the partitions that it has yet to give up, because it may still read
+them (Kafka's `ConsumerGroupMember.asConsumerGroupDescribeMember`).
 """
 
 from __future__ import annotations
@@ -87,7 +90,7 @@ def _describe_group(group: ConsumerGroup, assignor: str, image: ClusterImage) ->
                 client_host=member.client_host,
                 subscribed_topic_names=list(member.topics),
                 subscribed_topic_regex=member.pattern or "",
-                assignment=describe_assignment(member.assigned, image),
+                assignment=describe_assignment({*member.assigned, *member.revoking}, image),
                 target_assignment=describe_assignment(group.facts.target.get(member.id, ()), image),
                 member_type=CONSUMER_MEMBER if member.classic is None else CLASSIC_MEMBER,
             )

@@ -33,7 +33,9 @@ def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: T
         call.respond(later, response)
 
     def refuse(later: Turn, error: ErrorCode) -> None:
-        respond(later, join_error(error, request.member_id))
+        # Kafka's GroupCoordinatorService repeats the member id only for a request that is invalid.
+        member_id = request.member_id if error == ErrorCode.INVALID_GROUP_ID else ""
+        respond(later, join_error(error, member_id))
 
     def join(later: Turn, shard: GroupShard) -> None:
         client = call.header.client_id or "", call.client_host

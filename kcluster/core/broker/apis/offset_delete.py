@@ -1,8 +1,9 @@
 """OffsetDelete (key 47): delete a group's committed offsets of topics that it no longer reads.
 
 Version 0 (KIP-496). Partitions of topics that a member of the group subscribes to are refused with
-GROUP_SUBSCRIBED_TO_TOPIC. When the members' subscriptions are not known, the whole request is
-refused with NON_EMPTY_GROUP. The response is sent when the deletions are committed.
+GROUP_SUBSCRIBED_TO_TOPIC, and so are all partitions while the subscriptions are not known. When the
+members are not consumers, the whole request is refused with NON_EMPTY_GROUP. The response is sent
+when the deletions are committed.
 """
 
 from __future__ import annotations

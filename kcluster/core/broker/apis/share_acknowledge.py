@@ -30,9 +30,10 @@ def handle(
     broker: BrokerContext, call: Call, request: ShareAcknowledgeRequest, turn: Turn
 ) -> ShareAcknowledgeResponse | None:
     shares, epoch = broker.shares, request.share_session_epoch
-    if epoch == OPENS:
-        return ShareAcknowledgeResponse(error_code=ErrorCode.INVALID_SHARE_SESSION_EPOCH)
     try:
+        shares.check_enabled()
+        if epoch == OPENS:
+            return ShareAcknowledgeResponse(error_code=ErrorCode.INVALID_SHARE_SESSION_EPOCH)
         session = shares.resolve_session(
             call.connection, request.group_id, request.member_id, epoch, turn
         )

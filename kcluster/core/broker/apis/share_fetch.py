@@ -40,6 +40,7 @@ def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: 
     named = acknowledging.batches_by_partition(request)
     batches = {part: acks for part, acks in named.items() if acks}
     try:
+        shares.check_enabled()
         _check_request(request, has_acknowledgements=bool(batches))
         session = shares.resolve_session(
             call.connection, request.group_id, request.member_id, epoch, turn

@@ -131,7 +131,6 @@ class SharePartitions:
         turn: Turn,
     ) -> MemberShareSession:
         """The session that a request with this epoch opens or continues. Raises ApiError."""
-        self.check_enabled()
         if not group_id or not member_id or len(member_id) > MEMBER_ID_MAX:
             text = f"A GroupId is needed, and a MemberId of 1 to {MEMBER_ID_MAX} characters."
             raise ApiError(ErrorCode.INVALID_REQUEST, text)

@@ -17,6 +17,7 @@ from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.wire.consumer_protocol import PROTOCOL_TYPE
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
@@ -220,14 +221,17 @@ def offset_deletion_errors(
     shard: GroupShard, group_id: str, partitions: list[TopicAndPartition]
 ) -> dict[TopicAndPartition, ErrorCode]:
     """Return the error for each partition whose offsets must not be deleted, because the group
-    subscribes to their topic (KIP-496). Raises ApiError when the group does not exist, or its
-    subscriptions are not known."""
+    subscribes to their topic (KIP-496). If the subscriptions of consumers are not known, this
+    applies to all topics (Kafka's `ClassicGroup.isSubscribedToTopic`). Raises ApiError when the
+    group does not exist, or has members that are not consumers."""
     group = shard.find_group(group_id)
     if group is None:
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
     subscribed = group.subscribed_topics()
     if subscribed is None:
-        raise ApiError(ErrorCode.NON_EMPTY_GROUP)
+        if group.protocol_type != PROTOCOL_TYPE:
+            raise ApiError(ErrorCode.NON_EMPTY_GROUP)
+        subscribed = {topic for topic, _ in partitions}
     refused = (partition for partition in partitions if partition[0] in subscribed)
     return dict.fromkeys(refused, ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC)
 

@@ -163,7 +163,7 @@ class ClassicMember(Waiter):
         self.shard.session_expired(self, turn)
 
 
-def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
+def join_error(error: ErrorCode, member_id: str = "") -> JoinGroupResponse:
     return JoinGroupResponse(error_code=error, protocol_name=None, member_id=member_id)
 
 

@@ -9,7 +9,7 @@
                                   leader, or a member that supports other protocols now.
 
 A group of the consumer protocol also accepts classic members (`consumer/classic_members.py`). If it
-has no members, it is replaced by a classic group.
+has no members, it is replaced by a classic group, unless the request is refused.
 
 The rules are those of Kafka's GroupMetadataManager, and of KIP-62, KIP-345, KIP-394 and KIP-814.
 """
@@ -51,6 +51,16 @@ session cannot expire. Without this limit, clients that give up would leave memb
 
 SKIPS_ASSIGNMENT_VERSION: Final = 9
 
+ERRORS_WITH_MEMBER_ID: Final = frozenset(
+    {
+        ErrorCode.FENCED_INSTANCE_ID,
+        ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
+        ErrorCode.UNKNOWN_MEMBER_ID,
+    }
+)
+"""When a classic group refuses a request with one of these errors, the response repeats the member
+id (Kafka's `classicGroupJoinExistingMember`). Groups of other types never repeat it."""
+
 
 def handle_join(
     shard: GroupShard,
@@ -63,11 +73,12 @@ def handle_join(
     may_see_topic: MaySeeTopic = None,
 ) -> None:
     """Handle a JoinGroup request. `respond` is called now, or when the rebalance is over. Raises
-    ApiError when the request is refused."""
+    ApiError for a refusal whose response has no member id."""
     settings = shard.settings
     session_ms = request.session_timeout_ms
     if not settings.min_session_timeout_ms <= session_ms <= settings.max_session_timeout_ms:
-        raise ApiError(ErrorCode.INVALID_SESSION_TIMEOUT)
+        respond(turn, join_error(ErrorCode.INVALID_SESSION_TIMEOUT, request.member_id))
+        return
     if shard.is_share_group(request.group_id):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     # Requests of version 0 have no rebalance timeout; the session timeout is used instead.
@@ -75,23 +86,38 @@ def handle_join(
     protocols = tuple((protocol.name, bytes(protocol.metadata)) for protocol in request.protocols)
     properties = JoinProperties(client_id, client_host, session_ms, rebalance_ms, protocols)
     join = JoinAttempt(request, version, properties, respond)
-    consumer_group = shard.find_group(request.group_id)
-    if isinstance(consumer_group, ConsumerGroup):
-        if not consumer_group.is_empty:
-            if consumer_group.TYPE != ConsumerGroup.TYPE:
-                raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-            classic_members.handle_join(shard, consumer_group, join, turn, may_see_topic)
-            return
-        conversion.convert_empty_to_classic(shard, consumer_group, turn)
-    group = shard.find_classic(request.group_id)
-    if group is None:
-        if request.member_id:
-            raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
-        group = shard.get_or_create_classic(request.group_id)
+    group = shard.find_group(request.group_id)
+    if isinstance(group, ConsumerGroup) and not group.is_empty:
+        if group.TYPE != ConsumerGroup.TYPE:
+            raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+        classic_members.handle_join(shard, group, join, turn, may_see_topic)
+        return
     try:
+        if not isinstance(group, ClassicGroup):
+            group = _create_classic_group(shard, request, group, turn)
         _join_classic_group(shard, group, join, turn)
+    except ApiError as error:
+        if error.code not in ERRORS_WITH_MEMBER_ID:
+            raise
+        respond(turn, join_error(error.code, request.member_id))
     finally:
-        shard.forget_if_unused(group)
+        if group is not None:
+            shard.forget_if_unused(group)
+
+
+def _create_classic_group(
+    shard: GroupShard, request: JoinGroupRequest, replaced: ConsumerGroup | None, turn: Turn
+) -> ClassicGroup:
+    """Create the classic group that a first member joins. `replaced` is the empty consumer or
+    streams group with the same id, if there is one. Raises ApiError, and changes nothing, if the
+    new group would refuse the request."""
+    if request.member_id:
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
+    if not request.protocol_type or not request.protocols:
+        raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+    if replaced is not None:
+        conversion.convert_empty_to_classic(shard, replaced, turn)
+    return shard.get_or_create_classic(request.group_id)
 
 
 def _join_classic_group(
@@ -180,7 +206,7 @@ def _join_again(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn:
     rebalance_tracing.trace_rejoin(member, properties.protocols, request.reason or "", turn)
     group.update_member(member, properties)
     if has_too_many_duplicates(member.join):
-        rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
+        rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS, member.id)
     member.join = add_duplicate_responder(member.join, respond)
     rebalance.rebalance_or_complete_join(shard, group, turn, f"{member.id} joined again")
 
@@ -195,7 +221,7 @@ def _replace_static(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, t
     old_id, old_leader = group.static[instance_id], group.leader
     new_id = _new_member_id(shard, instance_id)
     member = group.replace_static(instance_id, new_id)
-    rebalance.refuse_join(member, turn, ErrorCode.FENCED_INSTANCE_ID)
+    rebalance.refuse_join(member, turn, ErrorCode.FENCED_INSTANCE_ID, old_id)
     rebalance.respond_to_sync(member, turn, ErrorCode.FENCED_INSTANCE_ID)
     # Its session timeout applies from now on, not the longer limit for new members.
     member.is_new = False

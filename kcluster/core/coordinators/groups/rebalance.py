@@ -143,7 +143,7 @@ def unload_group(
         shard.deadlines.remove(pending)
     for member in group.members.values():
         shard.deadlines.remove(member)
-        refuse_join(member, turn, error)
+        refuse_join(member, turn, error, member.id)
         respond_to_sync(member, turn, error)
     group.transition_to(ClassicGroupState.DEAD, turn.wall_ms)
 
@@ -166,10 +166,11 @@ def join_response(group: ClassicGroup, member: ClassicMember) -> JoinGroupRespon
     )
 
 
-def refuse_join(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
+def refuse_join(member: ClassicMember, turn: Turn, error: ErrorCode, member_id: str = "") -> None:
+    """Refuse the member's waiting JoinGroup, if it has one. The response names `member_id`."""
     respond, member.join = member.join, None
     if respond is not None:
-        respond(turn, join_error(error, member.id))
+        respond(turn, join_error(error, member_id))
 
 
 # --- the join phase -----------------------------------------------------------------------

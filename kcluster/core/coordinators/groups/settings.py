@@ -44,6 +44,10 @@ class GroupSettings(msgspec.Struct, frozen=True):
     consumer_assignors: tuple[str, ...] = ("uniform", "range")
     """The supported assignors. The first is used when no member asks for one."""
     migration_policy: str = "bidirectional"
+    accepts_classic_members: bool = True
+    """Whether a classic member may join a consumer group that has members."""
+    first_epoch: int = 2
+    """The epoch that a new group has when its first member has joined."""
     accepts_earlier_epochs: bool = True
     """Whether a member may commit offsets with an earlier member epoch (KIP-1251)."""
     own_session_timeout_ms: dict[str, int] = msgspec.field(default_factory=dict)

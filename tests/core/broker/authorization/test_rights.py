@@ -521,7 +521,7 @@ def test_a_pattern_finds_only_topics_that_the_member_may_see() -> None:
     response = groups.ask(request, 1)
     assert [each.topic_id for each in response.assignment.topic_partitions] == [TOPIC_ID]
     allow(stage, acl(READ, "returns"))
-    later = ConsumerGroupHeartbeatRequest(group_id="g", member_id="m", member_epoch=1)
+    later = ConsumerGroupHeartbeatRequest(group_id="g", member_id="m", member_epoch=2)
     assigned = groups.ask(later, 1).assignment.topic_partitions
     assert {each.topic_id for each in assigned} == {TOPIC_ID, RETURNS_ID}
 

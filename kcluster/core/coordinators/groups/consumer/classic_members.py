@@ -57,9 +57,11 @@ def handle_join(
 ) -> None:
     """Handle JoinGroup. The response is sent when the change is committed. Raises ApiError."""
     request, version, properties, respond = join
+    if not shard.settings.accepts_classic_members:
+        raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     member_id = request.member_id or shard.new_member_id()
     protocols = properties.protocols
-    transitions.check_group_size(shard, group, member_id)
+    transitions.check_group_size(shard, group, member_id, request.group_instance_id)
     if not group.supports_classic(request.protocol_type, [name for name, _ in protocols]):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     has_no_id = not request.member_id and request.group_instance_id is None
@@ -93,8 +95,9 @@ def handle_join(
         draft.then.append(start_session_and_sync_timers)
 
         def send_response(later: Turn, error: ErrorCode) -> None:
-            response = join_error(error, member.id)
+            response = join_error(error)
             if not error:
+                response.member_id = member.id
                 response.generation_id = member.epoch
                 response.protocol_type = PROTOCOL_TYPE
                 response.protocol_name = protocols[0][0]

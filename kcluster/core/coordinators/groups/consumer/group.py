@@ -7,9 +7,9 @@
     STABLE        All members have their target assignment.
     DEAD          It was deleted, or another broker coordinates it.
 
-There are three epochs. The group's epoch rises when a subscription or a topic changes. The epoch of
-the target assignment says from which of these it was computed. The epoch of a member says how far
-it has moved towards its target.
+There are three epochs. The group's epoch rises when a subscription, a topic or the assignor
+changes. The epoch of the target assignment says from which of these it was computed. The epoch of a
+member says how far it has moved towards its target.
 
 Only records change the state, when they are appended and when the log is loaded. Compaction may
 change their order. So a partition belongs to a member until a later record of that member lacks it,

@@ -72,7 +72,7 @@ def handle_heartbeat(
     owned = None if sent_topics is None else flatten_partitions(sent_topics)
     with conversion.begin_group_update(shard, request.group_id, turn, creates=is_joining) as draft:
         group = draft.group
-        transitions.check_group_size(shard, group, request.member_id)
+        transitions.check_group_size(shard, group, request.member_id, request.instance_id)
         member_id = request.member_id or shard.new_member_id()
         before = transitions.resolve_member(
             draft, member_id, request.instance_id, request.member_epoch, owned

@@ -67,10 +67,14 @@ FENCE_AGAIN_MS: Final = 500
 # --- joining ------------------------------------------------------------------------------
 
 
-def check_group_size(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
-    """Raise ApiError with GROUP_MAX_SIZE_REACHED if the group is too full for this member."""
+def check_group_size(
+    shard: GroupTable, group: ConsumerGroup, member_id: str, instance_id: str | None
+) -> None:
+    """Raise ApiError with GROUP_MAX_SIZE_REACHED if the group is too full for this member. A static
+    member that returns takes its former place, so it always fits."""
     limit = min(group.max_size(shard.settings), LIMITS.group_members)
-    if len(group.members) >= limit and member_id not in group.members:
+    has_place = member_id in group.members or instance_id in group.facts.static
+    if len(group.members) >= limit and not has_place:
         text = f"The {group.TYPE} group has reached its maximum capacity of {limit} members."
         raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
 
@@ -160,11 +164,17 @@ def update_and_reconcile(
     if is_new or updated != before:
         if updated.pattern and updated.pattern != before.pattern:
             patterns.check_pattern(updated.pattern, group.facts.patterns)
+        supported = draft.shard.settings.consumer_assignors
+        previous_assignor = group.preferred_assignor(supported)
         draft.add_records(member_entry(group.id, updated))
+        assignor = group.preferred_assignor(supported)
         if is_new or updated.topics != before.topics or updated.pattern != before.pattern:
             has_changed = True
             cause = f"{updated.id} joined" if is_new else f"{updated.id} subscribes to other topics"
             draft.then.append(partial(trace_subscription, group, updated, is_new=is_new))
+        elif assignor != previous_assignor:  # KAFKA-20434
+            has_changed = True
+            cause = f"its assignor has changed from {previous_assignor} to {assignor}"
     if has_changed or group.is_stale:
         _resolve_patterns(draft, turn, may_see_topic)
         bump_epoch(draft, turn, cause, always=has_changed)
@@ -215,7 +225,7 @@ def bump_epoch(draft: GroupUpdate, turn: Turn, cause: str, *, always: bool) -> N
     if hashed != group.facts.metadata_hash and not always:
         always, cause = True, traces.TOPICS_CHANGED
     if always:
-        epoch = group.epoch + 1 & 0x7FFFFFFF
+        epoch = max(group.epoch + 1 & 0x7FFFFFFF, draft.shard.settings.first_epoch)
         draft.add_records(draft.records.epoch_entry(draft.shard, group, epoch, hashed))
         trace = traces.GroupEpoch(group.id, epoch, traces.shorten_text(cause))
         draft.then.append(lambda later: later.trace(trace))

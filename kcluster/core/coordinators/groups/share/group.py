@@ -88,9 +88,9 @@ class ShareGroup:
 
     # --- entries --------------------------------------------------------------------------
 
-    def next_epoch_entry(self) -> Entry:
+    def next_epoch_entry(self, *, at_least: int = 1) -> Entry:
         """Return the entry that begins the group's next epoch."""
-        epoch = self.epoch % 0x7FFFFFFF + 1
+        epoch = max(self.epoch % 0x7FFFFFFF + 1, at_least)
         return wire.ShareGroupMetadataKey(self.id), wire.ShareGroupMetadataValue(epoch)
 
     def member_entry(self, member_id: str, subscription: Subscription | None) -> Entry:

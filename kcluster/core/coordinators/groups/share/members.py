@@ -167,7 +167,8 @@ def _reassign_partitions(
     entries = [group.member_entry(member_id, subscription)] if subscription != known else []
     moves = _target_entries(group, assign_partitions(subscriptions, group.states.initialized))
     if moves or change:
-        entries += [*moves, group.next_epoch_entry()]
+        first_epoch = table.broker.settings_of(group.id).first_epoch
+        entries += [*moves, group.next_epoch_entry(at_least=first_epoch)]
     missing = offsets.partitions_of(image, set().union(*subscriptions.values()))
     missing -= group.states.initialized
     initializes = bool(missing) and not group.states.is_changing

@@ -13,12 +13,15 @@ from kcluster.config.groups import (
     GROUP_SETTINGS,
     offset_reset_duration_ms,
 )
+from kcluster.config.releases import first_group_epoch
 
 
 class ShareSettings(msgspec.Struct, frozen=True):
     session_timeout_ms: int
     heartbeat_interval_ms: int
     max_size: int
+    first_epoch: int
+    """The epoch that the first member of a new group gets."""
     lock_duration_ms: int
     delivery_limit: int
     lock_limit: int
@@ -49,6 +52,7 @@ def settings_of(broker: Settings, overrides: Mapping[str, str]) -> ShareSettings
         session_timeout_ms=session_ms,
         heartbeat_interval_ms=heartbeat_ms,
         max_size=broker.int("group.share.max.size"),
+        first_epoch=first_group_epoch(broker.like_kafka),
         lock_duration_ms=broker.group_int("share.record.lock.duration.ms", overrides),
         delivery_limit=broker.group_int("share.delivery.count.limit", overrides),
         lock_limit=broker.group_int("share.partition.max.record.locks", overrides),

@@ -143,8 +143,7 @@ def handle_heartbeat(
         if request.active_tasks is not None:
             standby, warmup = request.standby_tasks or (), request.warmup_tasks or ()
             owned = decode_tasks(request.active_tasks, standby, warmup)
-        known_id = group.facts.static.get(request.instance_id or "", member_id)
-        transitions.check_group_size(shard, group, known_id)
+        transitions.check_group_size(shard, group, member_id, request.instance_id)
         before = transitions.resolve_member(draft, member_id, request.instance_id, epoch, owned)
         updated = _updated_member(before, request, client_id, client_host)
         member = _update_and_reconcile(draft, group, request, before, updated, owned, turn)

@@ -66,3 +66,49 @@ def test_a_static_member_may_return_with_another_subscription() -> None:
     story >> Heart("s", epoch=-2) << Beaten("s", -2)
     story >> Heart("t", instance="i", topics=["clicks"]) << Beaten("t", 2, {"clicks": [0]})
     story.check_owners()
+
+
+def test_static_members_that_return_with_another_assignor_get_its_assignment() -> None:
+    story = ConsumerStory({"left": 3, "right": 3})
+    topics = ["left", "right"]
+
+    def settle(*names: str) -> None:
+        for name in names * 3:
+            story >> Heart(name)
+            story.heard.clear()
+        assert story.state == "Stable"
+
+    def restart_with_range(old: str, new: str, instance: str) -> None:
+        story >> Heart(old, epoch=-2) << Beaten(old, -2)
+        story >> Heart(new, topics, instance=instance, assignor="range")
+        story.heard.clear()
+
+    for name, instance in (("a", "i"), ("b", "j")):
+        story >> Heart(name, topics, instance=instance, assignor="uniform")
+        story.heard.clear()
+    settle("a", "b")
+    assert story.owned["a"] == {"left": [0, 1, 2]}
+
+    # With equal votes, the group keeps the first of the broker's assignors.
+    restart_with_range("a", "c", "i")
+    assert story.consumer_group.epoch == 2
+    restart_with_range("b", "d", "j")
+    settle("c", "d")
+    assert story.consumer_group.epoch == 3
+    assert story.owned["c"] == {"left": [0, 1], "right": [0, 1]}
+    assert story.owned["d"] == {"left": [2], "right": [2]}
+    story.check_owners()
+
+
+def test_naming_the_default_assignor_does_not_rebalance() -> None:
+    story = static_and_dynamic()
+    story >> Heart("s", epoch=-2) << Beaten("s", -2)
+    story >> Heart("t", instance="i", assignor="uniform") << Beaten("t", 2, {"orders": [0, 1]})
+
+
+def test_a_static_member_returns_to_a_full_group() -> None:
+    story = ConsumerStory({"orders": 1}, consumer_max_size=1)
+    story >> Heart("s", instance="i") << Beaten("s", 1, {"orders": [0]})
+    story >> Heart("s", epoch=-2) << Beaten("s", -2)
+    story >> Heart("u", instance="j") << Refused("u", ErrorCode.GROUP_MAX_SIZE_REACHED)
+    story >> Heart("t", instance="i") << Beaten("t", 1, {"orders": [0]})

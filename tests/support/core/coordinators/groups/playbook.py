@@ -188,7 +188,8 @@ class Story:
         self.id = id
         self.log = log or FakeShardLog()
         self.replicates = replicates
-        self.settings = GroupSettings(**settings)
+        # Stories count epochs from 1, as Kafka did before 4.3, so that they match generations.
+        self.settings = GroupSettings(**{"first_epoch": 1, **settings})
         self.turn = Turn()
         self.turn.now_ms = 1_000
         self.turn.wall_ms = WALL_MS
