@@ -48,6 +48,7 @@ Admin
     coordinator_operations, transaction_operations, replica_operations, security_operations,
     member_operations, throttle_operations
                         operations on the subjects that they name
+    totals              operations that sum the records and sizes of topics, and the lag of groups
     batch_reader        operations that read record batches
     retry_policy        decides whether an operation retries a request
     concurrent          runs several operations at once

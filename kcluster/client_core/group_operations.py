@@ -373,18 +373,19 @@ def _add_offsets_and_lag(
     described = []
     for group in bare_groups:
         name = group.group
-        rows = _group_offset_rows(group, by_group[name], starts, ends, shared.get(name, {}))
+        rows = group_offset_rows(group, by_group[name], starts, ends, shared.get(name, {}))
         described.append(msgspec.structs.replace(group, partitions=rows))
     return described
 
 
-def _group_offset_rows(
+def group_offset_rows(
     group: r.Group,
     committed: Mapping[TopicPartition, int | None],
     starts: Mapping[TopicPartition, r.Offset],
     ends: Mapping[TopicPartition, r.Offset],
     shared: StartOffsets,
 ) -> list[r.GroupOffset]:
+    """Return the offsets and the lag in each partition that the group has committed or assigned."""
     owners = {tp: holder for holder in group.members for tp in holder.partitions}
     rows = []
     for tp in sorted(committed.keys() | owners.keys()):

@@ -42,6 +42,7 @@ from kcluster.client.offset_reset import compute_reset_offsets, require_inactive
 from kcluster.client.position_parser import parse_position
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, STREAMS, Group
+from kcluster.client_core.totals import group_lags
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
 
 if TYPE_CHECKING:
@@ -79,13 +80,18 @@ def ls(
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """List consumer, share and streams groups.
+    """List consumer, share and streams groups, with their lag.
+
+    LAG is the sum over the partitions in which a group has committed an offset, among the topics
+    that the user may describe. It is shown as -, and in JSON as null, if the group has no offset,
+    or if the lag in one of these partitions is not known.
 
     \b
     kcluster group ls
     """
     with open_group_or_txn_admin(cluster, bootstrap) as admin:
         groups = admin.describe_groups(with_offsets=False)
+        lags = admin.do(group_lags(groups))
     rows = [
         {
             "group": group.group,
@@ -97,16 +103,24 @@ def ls(
             "type": group.type,
             "epoch": group.epoch,
             "assignment_epoch": group.assignment_epoch,
+            "lag": lags.get(group.group),
         }
         for group in groups
     ]
-    texts, numbers = ["GROUP", "TYPE", "STATE", "PROTOCOL"], ["EPOCH", "MEMBERS", "COORDINATOR"]
+    texts = ["GROUP", "TYPE", "STATE", "PROTOCOL"]
+    numbers = ["EPOCH", "MEMBERS", "COORDINATOR", "LAG"]
     cells = [
         [row[name.lower()] or None for name in texts] + [row[name.lower()] for name in numbers]
         for row in rows
     ]
     no_groups = "no groups; start one with kcluster consume TOPIC -g GROUP"
-    display(output_format, Table(texts + numbers, cells, numbers, if_empty=no_groups), groups=rows)
+    table = Table(texts + numbers, cells, numbers, is_whole=True, if_empty=no_groups)
+    display(output_format, table, groups=rows)
+    unknown = [name for name, lag in lags.items() if lag is None]
+    if unknown and output_format is not Format.JSON:
+        what = f"the lag of {pluralize(len(unknown), 'group')} is not known"
+        hint = command_with_name("group describe", unknown[0])
+        output.note(f"{what}, because some offsets cannot be read; see {hint}")
 
 
 @app.command()

@@ -6,7 +6,7 @@ import typer
 
 from kcluster.cli.commands import group
 
-HELP = """List consumer, share and streams groups.
+HELP = """List consumer, share and streams groups, with their lag.
 
 \b
 kcluster groups

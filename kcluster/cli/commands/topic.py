@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Annotated, Any, NamedTuple
 
 import typer
@@ -43,6 +43,7 @@ from kcluster.cli.reports.settings import (
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, NewTopic, Topic
+from kcluster.client_core.totals import TopicTotals, topic_totals
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 
 app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up and delete topics.",
@@ -138,13 +139,19 @@ def ls(
     internal: bool = flag("--internal", "Include internal topics, such as __consumer_offsets."),
     bootstrap: Bootstrap = None,
 ) -> None:
-    """List topics.
+    """List topics, with their records and sizes.
+
+    RECORDS counts the offsets from the log starts to the high watermarks. That includes the markers
+    of transactions, aborted records, and those that compaction has removed. SIZE is that of the
+    leaders' logs, without the other replicas. A total that is not known for all partitions is shown
+    as -, and in JSON as null.
 
     \b
     kcluster topic ls --internal
     """
     with open_admin(cluster, bootstrap) as admin:
         topics = admin.topics(internal=internal)
+        totals = admin.do(topic_totals(topics))
     rows = [
         {
             "topic": topic.name,
@@ -152,12 +159,29 @@ def ls(
             "replication_factor": topic.replication_factor,
             "under_replicated": sum(len(p.isr) < len(p.replicas) for p in topic.partitions),
             "offline": sum(p.leader < 0 for p in topic.partitions),
+            "records": totals[topic.name].records,
+            "size": totals[topic.name].size,
         }
         for topic in topics
     ]
-    columns = ["TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "OFFLINE"]
-    table = Table(columns, rows, numbers=columns[1:], if_empty=cleanup.NO_TOPICS)
+    columns = ["TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "OFFLINE", "RECORDS", "SIZE"]
+    cells = [
+        row | {"size": None if total.size is None else output.size(total.size)}
+        for row, total in zip(rows, totals.values(), strict=True)
+    ]
+    table = Table(columns, cells, numbers=columns[1:], is_whole=True, if_empty=cleanup.NO_TOPICS)
     display(output_format, table, topics=rows)
+    if output_format is not Format.JSON:
+        _note_unknown_totals(totals.values())
+
+
+def _note_unknown_totals(totals: Collection[TopicTotals]) -> None:
+    if count := sum(total.records is None for total in totals):
+        why = "a partition has no leader, or its leader does not report its offsets"
+        output.note(f"the records and size of {pluralize(count, 'topic')} are not known: {why}")
+    if count := sum(total.records is not None and total.size is None for total in totals):
+        why = "brokers do not report it, or this user lacks the permission DESCRIBE on the cluster"
+        output.note(f"the size of {pluralize(count, 'topic')} is not known: {why}")
 
 
 @app.command()

@@ -169,7 +169,8 @@ def test_status_shows_the_broker_and_the_offsets(kafka: Kafka) -> None:
 
 def test_topics_are_described_changed_trimmed_and_deleted(kafka: Kafka) -> None:
     name, at = filled(kafka.bootstrap), ("-b", kafka.bootstrap)
-    assert name in ok("topic", "ls", *at)
+    [listed] = [x for x in printed("topic", "ls", *at)["topics"] if x["topic"] == name]
+    assert listed["records"] == 8 and listed["size"] > 0
     ok("topic", "alter", name, "-X", "segment.ms=7654321", *at)
     wait_until(lambda: "7654321" in ok("topic", "describe", name, *at), "the new setting")
     done = kcluster("topic", "offsets", f"{name}-0", "--at", "@-2h", "-o", "json", *at)
@@ -206,6 +207,7 @@ def test_groups_are_listed_described_reset_and_deleted(kafka: Kafka) -> None:
         listed = {x["group"]: x for x in printed("group", "ls", *at)["groups"]}
         found = [(listed[x]["type"], listed[x]["state"], listed[x]["members"]) for x in groups]
         assert found == [("classic", "Empty", 0), ("classic", "Stable", 1), ("classic", "Empty", 0)]
+        assert [listed[x]["lag"] for x in groups] == [4, 4, 4]
         [member] = printed("group", "members", busy, *at)["members"]
         assert [x["partition"] for x in member["partitions"]] == [0, 1]
     for group in printed("group", "describe", *groups, *at)["groups"]:

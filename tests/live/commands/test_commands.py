@@ -151,7 +151,7 @@ def test_a_topics_life_from_the_command_line(cluster: LiveCluster) -> None:
     ok("topic", "create", "orders", "-p", "2", "-X", "retention.ms=60000", "-c", "live")
     listed = json.loads(ok("topic", "ls", "-c", "live", "-o", "json"))
     assert {"topic": "orders", "partitions": 2, "replication_factor": 3, "under_replicated": 0,
-            "offline": 0} in listed["topics"]  # fmt: skip
+            "offline": 0, "records": 0, "size": 0} in listed["topics"]  # fmt: skip
     ok("topic", "alter", "orders", "-p", "4", "-X", "retention.ms=70000", "-c", "live")
     described = json.loads(ok("topic", "describe", "orders", "-c", "live", "-o", "json"))
     assert described["configs"] == {"retention.ms": "70000"}

@@ -139,6 +139,7 @@ def test_groups_are_listed_described_reset_and_deleted(cluster: LiveCluster, sta
     assert row | {"coordinator": 0} == {
         "group": group, "state": "Stable", "protocol": "range", "members": 1, "coordinator": 0,
         "protocol_type": "consumer", "type": "classic", "epoch": None, "assignment_epoch": None,
+        "lag": 0,
     }  # fmt: skip
     [member] = json.loads(ok("group", "members", group, "-c", "live", "-o", "json"))["members"]
     assert [p["partition"] for p in member["partitions"]] == [0, 1, 2]

@@ -1,0 +1,179 @@
+"""Operations that add up the records and sizes of topics, and the lag of groups, for lists.
+
+A list has to appear while brokers are down, and for a user with few permissions. So these
+operations do not wait for a partition to get a leader, and an error makes only the totals unknown
+that depend on it. A total is never the sum of only some of its partitions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from kcluster.basics.model import NO_LEADER, TopicPartition
+from kcluster.client_core import results as r
+from kcluster.client_core.admin import Operation, Pause, SendRequest
+from kcluster.client_core.coordinator_operations import if_supported
+from kcluster.client_core.exchange import ASK_AGAIN
+from kcluster.client_core.group_operations import (
+    committed_offsets_by_group,
+    group_offset_rows,
+    share_start_offsets,
+)
+from kcluster.client_core.operations import EARLIEST, LATEST, fetch_metadata, leaders_in_metadata
+from kcluster.client_core.partition_requests import (
+    build_request_topics,
+    list_offsets_request,
+    partition_results,
+)
+from kcluster.wire.codec.message import Message
+from kcluster.wire.messages.describe_log_dirs import DescribableLogDirTopic, DescribeLogDirsRequest
+
+RESPONSE_MS: Final = 3_000
+"""How long to wait for a leader. One that has not responded gets no further request."""
+
+ATTEMPTS: Final = 5
+"""How often a leader is asked that responds with a retriable error, as a new one does."""
+
+Leaders = Mapping[TopicPartition, int]
+"""The id of the leader of each partition, or NO_LEADER."""
+
+Offsets = dict[TopicPartition, r.Offset]
+
+
+class TopicTotals(NamedTuple):
+    """The sums over all partitions of a topic. None stands for a sum that is not known."""
+
+    records: int | None
+    """The number of offsets from the log starts to the high watermarks. Compaction and transactions
+    leave offsets without a record."""
+    size: int | None
+    """The bytes of the leaders' logs."""
+
+
+def topic_totals(topics: Sequence[r.Topic]) -> Operation[dict[str, TopicTotals]]:
+    """Return the totals of each of these topics, by name."""
+    leaders = {
+        TopicPartition(topic.name, partition.index): partition.leader
+        for topic in topics
+        for partition in topic.partitions
+    }
+    starts, ends = yield from _log_ranges(leaders)
+    records = {tp: max(0, end.offset - starts[tp].offset) for tp, end in ends.items()}
+    sizes = yield from _log_sizes({tp: leaders[tp] for tp in ends})
+    totals = {}
+    for topic in topics:
+        partitions = [TopicPartition(topic.name, partition.index) for partition in topic.partitions]
+        totals[topic.name] = TopicTotals(
+            records=_complete_sum(map(records.get, partitions)),
+            size=_complete_sum(map(sizes.get, partitions)),
+        )
+    return totals
+
+
+def group_lags(groups: Sequence[r.Group]) -> Operation[dict[str, int | None]]:
+    """Return the lag of these groups by name, summed over the partitions in which each has an
+    offset. It is None if the offsets of the group, or of one of these partitions, cannot be read.
+    A group without any offset is left out."""
+    listed = [
+        r.GroupListing(group.group, group.state, group.protocol_type, group.type, group.coordinator)
+        for group in groups
+    ]
+    positions = yield from committed_offsets_by_group(listed)
+    shared = yield from share_start_offsets(listed)
+    for name, by_partition in shared.items():
+        positions[name] = {
+            tp: start.offset for tp, start in by_partition.items() if start.offset is not None
+        }
+    wanted = {tp for committed in positions.values() for tp in committed}
+    leaders = leaders_in_metadata((yield from fetch_metadata(sorted({tp.topic for tp in wanted}))))
+    starts, ends = yield from _log_ranges({tp: leaders.get(tp, NO_LEADER) for tp in wanted})
+    lags: dict[str, int | None] = {}
+    for group in groups:
+        name = group.group
+        if name not in positions:
+            lags[name] = None
+        elif positions[name]:
+            rows = group_offset_rows(group, positions[name], starts, ends, shared.get(name, {}))
+            lags[name] = _complete_sum(row.lag for row in rows if row.committed is not None)
+    return lags
+
+
+def _complete_sum(values: Iterable[int | None]) -> int | None:
+    total = 0
+    for value in values:
+        if value is None:
+            return None
+        total += value
+    return total
+
+
+def _ask_leaders(
+    leaders: Leaders, build_request: Callable[[list[TopicPartition]], Message]
+) -> Operation[dict[int, Any]]:
+    """Send one request to each leader, about its partitions. Return the responses that arrive by
+    the id of the leader, and none if a broker does not support the request."""
+    by_leader: dict[int, list[TopicPartition]] = {}
+    for tp, leader in leaders.items():
+        if leader != NO_LEADER:
+            by_leader.setdefault(leader, []).append(tp)
+
+    def send_requests() -> Operation[dict[int, Any]]:
+        responses = yield [
+            SendRequest(leader, build_request(partitions), timeout_ms=RESPONSE_MS)
+            for leader, partitions in by_leader.items()
+        ]
+        pairs = zip(by_leader, responses, strict=True)
+        return {leader: response for leader, response in pairs if response is not None}
+
+    return (yield from if_supported(send_requests())) or {}
+
+
+def _log_ranges(leaders: Leaders) -> Operation[tuple[Offsets, Offsets]]:
+    """Return the log start offsets and the high watermarks that the leaders report. Each partition
+    with a high watermark also has a log start offset."""
+    starts = yield from _available_offsets(leaders, EARLIEST)
+    ends = yield from _available_offsets({tp: leaders[tp] for tp in starts}, LATEST)
+    return starts, ends
+
+
+def _available_offsets(leaders: Leaders, at: int) -> Operation[Offsets]:
+    """Like `operations.offsets`, but leave out the partitions whose offset cannot be read."""
+    found: Offsets = {}
+    for attempt in range(ATTEMPTS):
+        if attempt:
+            yield Pause()
+        responses = yield from _ask_leaders(
+            leaders, lambda partitions: list_offsets_request(dict.fromkeys(partitions, at))
+        )
+        to_repeat = {}
+        for leader, response in responses.items():
+            for tp, part in partition_results(response.topics):
+                if part.error_code in ASK_AGAIN:
+                    to_repeat[tp] = leader
+                elif not part.error_code and part.offset >= 0:
+                    found[tp] = r.Offset(part.offset, part.timestamp, leader)
+        if not to_repeat:
+            break
+        leaders = to_repeat
+    return found
+
+
+def _log_sizes(leaders: Leaders) -> Operation[dict[TopicPartition, int]]:
+    """Return the sizes that the leaders report of their logs. A broker lists no directory for a
+    user without DESCRIBE on the cluster (`KafkaApis.handleDescribeLogDirsRequest`)."""
+    responses = yield from _ask_leaders(leaders, _log_dirs_request)
+    return {
+        tp: replica.partition_size
+        for response in responses.values()
+        for directory in response.results
+        # Redpanda lists tiered storage as a directory, which has the local records once more.
+        if not directory.error_code and not directory.log_dir.startswith("remote://")
+        for tp, replica in partition_results(directory.topics)
+        if not replica.is_future_key
+    }
+
+
+def _log_dirs_request(partitions: Iterable[TopicPartition]) -> DescribeLogDirsRequest:
+    topics = build_request_topics(partitions, DescribableLogDirTopic, lambda tp: tp.partition)
+    return DescribeLogDirsRequest(topics=topics)
