@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import functools
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Set
 from typing import NamedTuple, NewType
 
 BrokerId = NewType("BrokerId", int)
@@ -185,6 +185,13 @@ def partitions_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[
     for tp in sorted(partitions):
         topics.setdefault(tp.topic, []).append(tp.partition)
     return topics
+
+
+def partitions_named(name: str, known: Set[TopicPartition]) -> list[TopicPartition]:
+    """Return all known partitions of the topic `name`, sorted. Only if there is no such topic, a
+    name such as orders-2 stands for one partition. The list is empty if neither is known."""
+    of_topic = sorted(tp for tp in known if tp.topic == name)
+    return of_topic or [tp for tp in known if str(tp) == name]
 
 
 def consecutive_ranges(numbers: Iterable[int]) -> list[tuple[int, int]]:

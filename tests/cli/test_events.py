@@ -29,5 +29,6 @@ def test_lost_events_are_noted_only_when_they_were_asked_for(
     for each in (event(1), of_partition(2), of_partition(90), of_partition(91)):
         journal.append([each])
     journal.close()
-    events._warn_of_lost_events(tmp_path, events._parse_filter(None, types, [], None), since_ms)
+    wanted = events._parse_filter(tmp_path, "", types, [], None)
+    events._warn_of_lost_events(tmp_path, wanted, since_ms)
     assert capsys.readouterr().err == note

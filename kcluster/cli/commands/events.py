@@ -24,6 +24,7 @@ from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, NotRunning
+from kcluster.observe.files.partition_names import is_topic_name
 from kcluster.observe.local_time import format_local_time
 from kcluster.wire.bus.events import (
     LASTING_TYPES,
@@ -49,10 +50,11 @@ class EventFilter(NamedTuple):
 
     types: frozenset[str]
     """The event types to print; empty for all."""
-    topic: str
-    """The topic whose events are printed; empty for all."""
-    partition: int
-    """The partition whose events are printed; -1 for all."""
+    name: str
+    """The topic whose events are printed, or a partition such as orders-2; empty for all."""
+    is_topic: bool | None
+    """Whether `name` is a topic and not a partition. None if neither has existed yet, so that the
+    events of both are printed."""
     brokers: frozenset[int]
     """The ids of the processes whose events are printed; empty for all."""
     since_ms: int
@@ -61,11 +63,16 @@ class EventFilter(NamedTuple):
     def matches(self, event: ClusterEvent) -> bool:
         return (
             (not self.types or event.type in self.types)
-            and (not self.topic or event.topic == self.topic)
-            and (self.partition < 0 or event.partition == self.partition)
+            and (not self.name or self._is_about_name(event))
             and (not self.brokers or event.broker in self.brokers or event.process in self.brokers)
             and event.at_ms >= self.since_ms
         )
+
+    def _is_about_name(self, event: ClusterEvent) -> bool:
+        if event.topic == self.name:
+            return self.is_topic is not False
+        is_partition = event.partition >= 0 and f"{event.topic}-{event.partition}" == self.name
+        return is_partition and not self.is_topic
 
 
 @app.command()
@@ -96,6 +103,8 @@ def events(
 
     Events are process starts and exits, leader elections, ISR changes, new segments and more.
 
+    A name such as orders-2 stands for partition 2 of orders, unless a topic has that name.
+
     A cluster keeps its newest 8 to 16 MiB of events, and also the newest 1 to 2 MiB of the types
     process, broker and chaos. The command says when older events are gone.
 
@@ -115,7 +124,7 @@ def events(
         why = "there are no new events to wait for"
         raise NotRunning(f"cluster {cluster} is not running", why, f"kcluster events -c {cluster}")
     processes = parse_process_ids(broker, [node.id for node in cluster_file.brokers])
-    wanted = _parse_filter(what, types, processes, since)
+    wanted = _parse_filter(directory, what or "", types, processes, since)
     last = -1
     newest: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
     for event in _read_journal(directory):
@@ -151,16 +160,14 @@ def _print_failed_test_report(name: str) -> None:
 
 
 def _parse_filter(
-    topic_or_partition: str | None, types: str | None, brokers: list[int], since: str | None
+    directory: Path, name: str, types: str | None, brokers: list[int], since: str | None
 ) -> EventFilter:
     chosen = frozenset(word.strip().lower() for word in (types or "").split(",") if word.strip())
     if unknown := sorted(chosen - TYPES.keys()):
         why = f"types are {', '.join(TYPES)}"
         raise InvalidInput(f"there is no event type {unknown[0]!r}", why, "--type isr")
-    topic, dash, number = (topic_or_partition or "").rpartition("-")
-    is_partition = bool(dash and topic) and number.isdigit()
-    topic, partition = (topic, int(number)) if is_partition else (topic_or_partition or "", -1)
-    return EventFilter(chosen, topic, partition, frozenset(brokers), parse_since_ms(since))
+    is_topic = is_topic_name(name, directory, _read_journal(directory)) if name else None
+    return EventFilter(chosen, name, is_topic, frozenset(brokers), parse_since_ms(since))
 
 
 def _read_journal(directory: Path) -> Iterator[ClusterEvent]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
-from kcluster.basics.model import COORDINATOR, duration_text, process_id_for_json
+from kcluster.basics.model import COORDINATOR, duration_text, partitions_named, process_id_for_json
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -104,6 +104,7 @@ def _select_replicas(
     """Return the replicas to list, as (partition, broker), sorted by partition. Raises NotFound for
     a broker or topic that does not exist."""
     from kcluster.core.metadata.metadata_log import DIRECTORY
+    from kcluster.observe.files.partition_names import stored_partitions
     from kcluster.observe.files.segments import list_stored_partitions
 
     for id in brokers:
@@ -114,7 +115,11 @@ def _select_replicas(
     is_metadata = DIRECTORY in (topic_or_partition, f"{topic_or_partition}-0")
     processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
     on_disk = [(tp, id) for id in processes for tp in list_stored_partitions(directory, id)]
-    replicas = [(tp, id) for tp, id in on_disk if topic_or_partition in (None, tp.topic, str(tp))]
+    chosen = {tp for tp, _ in on_disk}
+    if topic_or_partition is not None:
+        # The topic may have no replica on the chosen brokers.
+        chosen = {*partitions_named(topic_or_partition, chosen | stored_partitions(directory))}
+    replicas = [(tp, id) for tp, id in on_disk if tp in chosen]
     if topic_or_partition is not None and not replicas:
         topics = sorted({tp.topic for tp, _ in on_disk})
         why = f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions"

@@ -123,18 +123,18 @@ def why(
 def _partitions_named(
     name: str, events: Sequence[ClusterEvent], directory: Path, cluster: str
 ) -> list[TopicPartition]:
-    """Return the partition with this name, or else all partitions of the topic with this name. A
-    partition whose events were deleted is known from its files. Raises UsageError for no match."""
-    known = {TopicPartition(e.topic, e.partition) for e in events if e.topic and e.partition >= 0}
-    for topic, _, index in (path.name.rpartition("-") for path in directory.glob("broker-*/*-*")):
-        if index.isdecimal():
-            known.add(TopicPartition(topic, int(index)))
-    topic, _, index = name.rpartition("-")
-    if index.isdecimal() and (named := TopicPartition(topic, int(index))) in known:
-        return [named]
-    if of_topic := sorted(tp for tp in known if tp.topic == name):
-        return of_topic
+    """Return all partitions of the topic with this name, or else the partition with this name.
+    Raises UsageError for no match."""
+    from kcluster.observe.files import partition_names
+
+    known = partition_names.stored_partitions(directory)
+    known |= partition_names.partitions_in_events(events)
+    if partition_names.is_topic_name(name, directory, events):
+        return sorted(tp for tp in known if tp.topic == name)
+    if named := [tp for tp in known if str(tp) == name]:
+        return named
     _refuse_bare_group_name(name, cluster)
+    topic, _, index = name.rpartition("-")
     kind, topic = ("partition", topic) if index.isdecimal() else ("topic", name)
     similar = similar_names(topic, {tp.topic for tp in known})
     why = f"similar topics: {', '.join(similar)}" if similar else "it never had any events"

@@ -1,6 +1,7 @@
 """This package reads and checks the files of a cluster, and reads and writes records as text.
 
 segments             the segment files of each replica: `kcluster segments`
+partition_names      the partitions that a name stands for: `kcluster events` and `kcluster why`
 dump                 the content of any file: `kcluster dump-segment`
 dump_log             the batches and records of a segment
 verify               a check of all files of a cluster: `kcluster verify`

@@ -17,6 +17,7 @@ import msgspec
 
 from kcluster.basics.model import COORDINATOR, REGISTRY, bus_address_of_id
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
+from kcluster.observe.files.partition_names import stored_partitions
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
 from kcluster.processes.supervisor.advance_clock import ClockCommands
@@ -316,6 +317,8 @@ class CommandHandler:
         fault.validate()
         if isinstance(fault, DiskFault):
             self._require_disk_faults_enabled()
+            topics = {tp.topic for tp in stored_partitions(supervisor.workdir.directory)}
+            fault = msgspec.structs.replace(fault, is_topic=fault.topic in topics)
         shown = supervisor.faults.activate(fault, command.for_ms)
         await supervisor.faults.await_confirmation()
         return c.Done(fault.process_ids, faults=[shown])

@@ -215,11 +215,15 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
     """By how much each write and sync takes longer."""
     topic: str = ""
     """The topic or the partition whose files are affected; empty for all files."""
+    is_topic: bool = False
+    """Whether a topic has the name in `topic`, so that a partition of that name is not affected.
+    The supervisor sets it."""
 
     def affects(self, path: str) -> bool:
         """Whether the fault affects the file at `path`, which is relative to the data directory."""
         directory = path.partition("/")[0]
-        return self.topic in ("", directory, directory.rpartition("-")[0])
+        is_partition = not self.is_topic and self.topic == directory
+        return is_partition or self.topic in ("", directory.rpartition("-")[0])
 
     def with_bus_addresses(self, broker_ids: Container[int]) -> DiskFault:
         ids = [bus_address_of_id(id, broker_ids) for id in self.brokers]

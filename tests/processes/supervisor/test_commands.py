@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -42,3 +43,22 @@ def test_faults_of_disks_are_refused_where_the_setting_is_off(command: c.Command
     assert "-X fault.injection.enable=true" in response.hint
     supervisor.signal.assert_not_called()
     supervisor.faults.activate.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    ("logs", "affected"),
+    [(["orders-2"], ["orders-2"]), (["orders-2", "orders-2-0"], ["orders-2-0"])],
+)
+def test_a_disk_fault_for_a_topic_spares_the_partition_of_the_same_name(
+    logs: list[str], affected: list[str], tmp_path: Path
+) -> None:
+    for name in logs:
+        (tmp_path / "broker-1" / name).mkdir(parents=True)
+    supervisor = Mock(phase="up", processes={1: Mock(id=1)})
+    supervisor.faults.await_confirmation = AsyncMock()
+    supervisor.workdir.directory = tmp_path
+    supervisor.workdir.cluster.options = {}
+    command = c.SetFault(DiskFault([1], is_full=True, topic="orders-2"))
+    asyncio.run(CommandHandler(supervisor).execute(command))
+    fault, _ = supervisor.faults.activate.call_args.args
+    assert [name for name in logs if fault.affects(f"{name}/0.log")] == affected
