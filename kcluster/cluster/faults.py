@@ -118,6 +118,7 @@ class Faults:
             return [InjectedFault(shown, self._send_command) for shown in control.describe().faults]
 
     def _inject(self, fault: Fault, duration: float | None) -> InjectedFault:
+        fault.validate()  # The check of a scenario has no supervisor that would refuse the fault.
         [shown] = self._send_command(c.SetFault(fault, seconds_to_ms(duration))).faults
         return InjectedFault(shown, self._send_command)
 

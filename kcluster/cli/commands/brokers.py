@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from kcluster.basics.model import COORDINATOR, format_address
+from kcluster.basics.model import COORDINATOR, TopicPartition, format_address
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -85,10 +85,11 @@ def start_broker(
     kcluster start-broker --all
     """
     require_broker_ids(ids, "start-broker", has_other_selector=coordinator or all)
+    timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
         chosen += [id for id in all_broker_ids(control) if all and id not in chosen]
-        _run_process_command(control, c.Start(chosen, parse_duration_ms(timeout)))
+        _run_process_command(control, c.Start(chosen, timeout_ms))
 
 
 @app.command(name="stop-broker")
@@ -104,9 +105,10 @@ def stop_broker(
     kcluster stop-broker 2
     """
     require_broker_ids(ids, "stop-broker")
+    timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids)
-        _run_process_command(control, c.Stop(chosen, parse_duration_ms(timeout)))
+        _run_process_command(control, c.Stop(chosen, timeout_ms))
 
 
 @app.command(name="restart-broker")
@@ -123,9 +125,10 @@ def restart_broker(
     kcluster restart-broker 2
     """
     require_broker_ids(ids, "restart-broker", has_other_selector=coordinator)
+    timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
-        _run_process_command(control, c.Restart(chosen, parse_duration_ms(timeout)))
+        _run_process_command(control, c.Restart(chosen, timeout_ms))
 
 
 @app.command(name="pause-broker")
@@ -151,18 +154,19 @@ def pause_broker(
         ids, "pause-broker", has_other_selector=coordinator or followers_of is not None
     )
     for_ms = optional_ms(for_time)
+    example = "kcluster pause-broker --followers-of orders-0"
+    tp = None if followers_of is None else parse_partition(followers_of, example)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
-        if followers_of is not None:
-            chosen += [id for id in _followers_of(cluster, followers_of) if id not in chosen]
+        if tp is not None:
+            chosen += [id for id in _followers_of(cluster, tp) if id not in chosen]
         _run_process_command(control, c.Pause(chosen, for_ms))
 
 
-def _followers_of(cluster: str, text: str) -> list[int]:
+def _followers_of(cluster: str, tp: TopicPartition) -> list[int]:
     from kcluster.cluster import process_lookup
     from kcluster.cluster.process_connections import ProcessConnections
 
-    tp = parse_partition(text, "kcluster pause-broker --followers-of orders-0")
     with ProcessConnections.for_cluster(cluster) as connections:
         return process_lookup.followers_of(
             tp, connections.metadata_image(), connections.ids_in_state("running")
@@ -200,9 +204,10 @@ def add_broker(
     \b
     kcluster add-broker
     """
+    timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control:
         with show_log_recovery(control):
-            done = control.run_command(c.AddBroker(parse_duration_ms(timeout), rack))
+            done = control.run_command(c.AddBroker(timeout_ms, rack))
         info = next(i for i in control.describe().processes if i.state.id == done.ids[0])
         address = format_address(info.host, info.port)
         output.success(f"{process_names(done.ids)}: running on {address}")

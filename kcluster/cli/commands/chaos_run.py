@@ -164,6 +164,9 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
 def show_scenario(scenario: str = argument("SCENARIO", "Name of a scenario, or a file.")) -> None:
     """Check and print a scenario, to write another one like it.
 
+    The command of each step checks its options and their values, as it would before it looks for
+    its cluster. Whether a broker or a topic exists shows only in a run.
+
     \b
     kcluster chaos show split > my-split.toml
     """

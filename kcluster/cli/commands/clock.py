@@ -55,9 +55,10 @@ def advance(
     from kcluster.supervisor_client.find import connect
     from kcluster.wire.bus import control as c
 
+    by_ms = parse_duration_ms(by)
+    timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control:
-        by_ms = parse_duration_ms(by)
-        done = control.advance_clock(c.AdvanceClock(by_ms, parse_duration_ms(timeout)))
+        done = control.advance_clock(c.AdvanceClock(by_ms, timeout_ms))
     if not by.strip()[-1].isalpha() and by_ms:
         number = by.strip()
         output.note(f"moved by {number} second{'' if number == '1' else 's'}; for days: {number}d")

@@ -153,6 +153,7 @@ def trim(
     """
     allowed = OffsetSpecType.END, OffsetSpecType.OFFSET, OffsetSpecType.TIME
     position = _parse_position(before, "kcluster topic trim --help", *allowed)
+    timeout_ms = parse_duration_ms(timeout)
     hint_options = admin_access.cluster_hint_options(cluster, bootstrap)
     with admin_access.open_admin(cluster, bootstrap) as admin:
         partitions = admin_access.find_partitions(admin, [name], hint_options)
@@ -163,7 +164,7 @@ def trim(
             raise InvalidInput(what, why, f"kcluster topic trim {name}-0 --before {before}")
         with _convert_offset_errors(topic):
             wanted = trimming.offsets_at(admin, partitions, position)
-        results = trimming.trim_partitions(admin, wanted, parse_duration_ms(timeout)).items()
+        results = trimming.trim_partitions(admin, wanted, timeout_ms).items()
     rows = [
         {
             "partition": tp.partition,

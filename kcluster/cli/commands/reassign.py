@@ -103,6 +103,8 @@ def reassign(
         why = "none of --to, --from-broker, --replicas, --balance and -f is given"
         raise InvalidInput(what, why, "kcluster reassign --balance --dry-run")
     rate = parse_throttle_rate(throttle)
+    timeout_ms = parse_duration_ms(timeout)
+    brokers = parse_broker_ids(to), parse_broker_ids(from_broker)
     from kcluster.cluster.operations.reassign import (
         check_assignment,
         choose_moves,
@@ -112,7 +114,6 @@ def reassign(
     with open_reassigner(cluster, output_format) as reassigner:
         moves = []
         if is_plan:
-            brokers = parse_broker_ids(to), parse_broker_ids(from_broker)
             assignment = None if file is None else _read_assignment(file)
             if assignment and dry_run:  # Otherwise the controller refuses wrong replicas.
                 check_assignment(assignment, reassigner.metadata_image(), cluster)
@@ -131,7 +132,7 @@ def reassign(
             was_set = reassigner.unthrottle()
             output.success("the throttle is removed" if was_set else "no throttle was set")
         if wait:
-            reassigner.wait_and_finalize(moves, parse_duration_ms(timeout))
+            reassigner.wait_and_finalize(moves, timeout_ms)
         elif status:
             ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttle_config_names())
             view = partial(_print_status, ongoing, is_throttled=is_throttled)

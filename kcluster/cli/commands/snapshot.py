@@ -53,11 +53,12 @@ def save(
     from kcluster.supervisor_client.find import connect
     from kcluster.wire.bus import control as c
 
+    timeout_ms = parse_duration_ms(timeout)
     if if_not_exists and _snapshot_exists(name, cluster):
         output.note(f"snapshot {name} already exists, and was not saved again")
         return
     with connect(cluster) as control:
-        control.run_command(c.SaveSnapshot(name, parse_duration_ms(timeout)))
+        control.run_command(c.SaveSnapshot(name, timeout_ms))
     output.success(f"snapshot {name} is saved")
 
 
@@ -93,8 +94,9 @@ def restore(
     from kcluster.wire.bus import control as c
 
     project_guard.check_may_delete(context, cluster_directory(cluster))
+    timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control, show_log_recovery(control):
-        control.run_command(c.RestoreSnapshot(name, parse_duration_ms(timeout)))
+        control.run_command(c.RestoreSnapshot(name, timeout_ms))
     output.success(f"snapshot {name} is restored")
 
 

@@ -12,23 +12,10 @@ import pytest
 from kcluster.basics.command_hints import COMMANDS, resolve_aliases
 from kcluster.cli import main
 from kcluster.cli.framework import command_loader, parameters
-from tests.support.cli.parsing import ALL, ROOT, parse
+from tests.support.cli.parsing import ALL, ROOT, examples, parse
 from tests.support.pages import PAGES, blocks
 
 WIDTH_MAX = 100
-
-
-def examples(path: tuple[str, ...]) -> list[list[str]]:
-    """The example command lines in a command's help, without the word `kcluster`."""
-    made = ROOT
-    for name in path:
-        made = made.commands[name]
-    found = []
-    for line in (made.help or "").splitlines():
-        match = re.search(r"(?:^|\$\()kcluster ([^<>|]*?)(?:\)\"|[<>|]|$)", line.strip())
-        if match:
-            found.append(shlex.split(match[1], comments=True))
-    return found
 
 
 @pytest.mark.extended

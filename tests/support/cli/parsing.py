@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from collections.abc import Iterator
 from typing import Any
 
@@ -32,3 +34,16 @@ def parse(words: list[str]) -> None:
         assert rest and rest[0] in made.commands, words
         made, rest = made.commands[rest[0]], rest[1:]
     made.make_context(made.name, list(rest))
+
+
+def examples(path: tuple[str, ...]) -> list[list[str]]:
+    """The example command lines in a command's help, without the word `kcluster`."""
+    made = ROOT
+    for name in path:
+        made = made.commands[name]
+    found = []
+    for line in (made.help or "").splitlines():
+        match = re.search(r"(?:^|\$\()kcluster ([^<>|]*?)(?:\)\"|[<>|]|$)", line.strip())
+        if match:
+            found.append(shlex.split(match[1], comments=True))
+    return found

@@ -223,9 +223,14 @@ def resolve_placeholders(
 
 
 def split_with_dummy_placeholders(command: str) -> list[str]:
-    """Split a command into words, with a dummy value for each role such as {leader}, so that its
-    syntax can be checked."""
-    return shlex.split(_ROLE.sub(lambda found: "topic" if found[1] == "topic" else "1", command))
+    """Split a command into words, with a dummy value for each role such as {leader}, so that it can
+    be checked. Each broker gets an id that the command does not have yet, because the two sides of
+    a link must differ."""
+    numbers = set(re.findall(r"\d+", command))
+    ids = (id for id in map(str, itertools.count(1)) if id not in numbers)
+    return shlex.split(
+        _ROLE.sub(lambda role: "topic" if role[1] == "topic" else next(ids), command)
+    )
 
 
 def undetected_dead_brokers(state: ClusterSnapshot) -> set[int]:

@@ -56,17 +56,18 @@ _REFUSED: Final = msgspec.json.Decoder(Refused)
 
 def load_valid_scenario(name: str) -> Scenario:
     """Return the scenario with this name or path. Raises UsageError when there is none, or when it
-    has a mistake, such as an unknown command or option."""
+    has a mistake, such as an unknown command or an invalid value of an option."""
     scenario, path = find_scenario(name), scenario_path(name)
     if path.parent != SHIPPED and (error := find_command_error(scenario)):
-        raise InvalidInput(f"{path} is not a scenario", error.what, error.hint)
+        why = f"{error.what}; {error.why}" if error.why else error.what
+        raise InvalidInput(f"{path} is not a scenario", why, error.hint)
     return scenario
 
 
 def find_command_error(scenario: Scenario) -> UsageError | None:
     """Return the error for the first command of a scenario that the command line would refuse."""
-    texts = dict.fromkeys(text for step in scenario.steps for text in step.commands)
-    commands = msgspec.json.encode([split_with_dummy_placeholders(text) for text in texts])
+    texts = [text for step in scenario.steps for text in step.commands]
+    commands = msgspec.json.encode({text: split_with_dummy_placeholders(text) for text in texts})
     checker, env = python_command("kcluster.cli.scenario_step", "--check"), child_environment()
     done = subprocess.run(checker, env=env, input=commands, capture_output=True, check=False)
     return _step_error(done.stdout, done.returncode)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import select
+import socket
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -10,6 +12,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.errors import InvalidInput, NotFound, UsageError
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.tools.chaos.scenarios.scenario import (
     builtin_scenarios,
     find_scenario,
@@ -160,9 +163,16 @@ def test_a_mistake_in_a_file_is_named(text: str, why: str, tmp_path: Path) -> No
         ("kill-brokr 1", "kill-brokr 1: "),
         ("kill-broker {leader} --restart-aftr 1s", "--restart-aftr"),
         ("topic create", "Missing argument"),
+        ("pause-broker {leader} --for banana", "pause-broker {leader} --for banana: 'banana'"),
+        ("kill-broker", "needs the id of a broker"),
+        ("kill-broker 1 --signal HUP", "KILL, TERM and INT"),
+        ("fault link 1-1", "1 is on both sides"),
+        ("fault disk {leader}", "it needs one of --full"),
+        ("fault request --api Prodce --error 6", "Prodce"),
+        ("clock advance banana", "is not a time"),
     ],
 )
-def test_a_command_that_cannot_be_parsed_is_refused_before_the_run(
+def test_a_wrong_command_is_refused_before_the_run(
     command: str, why: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "wrong.toml"
@@ -172,10 +182,30 @@ def test_a_command_that_cannot_be_parsed_is_refused_before_the_run(
     assert why in printed.err and not printed.out
 
 
-def test_the_check_of_commands_runs_none(tmp_path: Path) -> None:
-    path = tmp_path / "right.toml"
-    path.write_text(STEP.replace("heal", "kill-broker {leader} -c nowhere"))
-    assert load_valid_scenario(str(path)) == parse_scenario(path)
+def test_the_check_of_commands_changes_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
+    Workdir.lock_and_load("dev").release()
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        Path("client.properties").write_text(f"bootstrap.servers={address}")
+        commands = [
+            "kill-broker {leader} -c nowhere",
+            "fault link {leader}/{others},1,2",
+            "purge --confirm dev",
+            "run -- touch ran",
+            f"topic delete orders -b {address}",
+            "topic delete orders --client-config client.properties",
+            f"produce orders 1 --schema orders-value --registry http://{address}",
+        ]
+        path = tmp_path / "right.toml"
+        path.write_text("".join(STEP.replace("heal", command) for command in commands))
+        files = sorted(tmp_path.rglob("*"))
+        assert load_valid_scenario(str(path)) == parse_scenario(path)
+        assert sorted(tmp_path.rglob("*")) == files
+        assert select.select([server], [], [], 0)[0] == [], "a command has connected"
 
 
 @pytest.mark.extended
