@@ -165,7 +165,8 @@ def show_scenario(scenario: str = argument("SCENARIO", "Name of a scenario, or a
     """Check and print a scenario, to write another one like it.
 
     The command of each step checks its options and their values, as it would before it looks for
-    its cluster. Whether a broker or a topic exists shows only in a run.
+    its cluster. Whether a broker or a topic exists shows only in a run. Some steps are only parsed:
+    those with the address of a server, and those with a command such as up, status or user.
 
     \b
     kcluster chaos show split > my-split.toml

@@ -100,7 +100,7 @@ def test_a_command_takes_the_address_from_a_properties_file(
         f"sasl.mechanism=SCRAM-SHA-512\nssl.truststore.location={directory}/ca.pem\n"
         f'sasl.jaas.config={module} required username="alice" password="{PASSWORD}";\n'
     )
-    assert main.run(["topic", "ls", "--client-config", str(file)]) == 0
+    assert main.run(["topic", "ls", "--client-config", str(file), "-o", "json"]) == 0
     printed = capsys.readouterr()
     assert "orders" in printed.out
     assert printed.err == (
