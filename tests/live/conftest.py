@@ -18,6 +18,7 @@ __all__ = ["cluster", "group_brokers", "shared_cluster", "topic"]
 HERE = Path(__file__).parent
 LONG_FILES = {
     HERE / "commands" / "test_docs.py",
+    HERE / "commands" / "test_help_examples.py",
     HERE / "commands" / "test_produce_and_consume.py",
     HERE / "brokers" / "test_stock_clients.py",
     HERE / "trials" / "test_catalogue.py",

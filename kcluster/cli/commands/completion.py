@@ -67,6 +67,7 @@ def completion(
     \b
     echo 'eval "$(kcluster completion bash)"' >> ~/.bashrc
     echo 'eval "$(kcluster completion zsh)"' >> ~/.zshrc       # below compinit
+    mkdir -p ~/.config/fish/completions
     kcluster completion fish > ~/.config/fish/completions/kcluster.fish
     """
     output.print_document(SCRIPTS[shell])

@@ -113,8 +113,8 @@ def sim(
     \b
     kcluster sim --seeds 1000                  # many simulations
     kcluster sim --seed 7 --trace              # one simulation, with every change of state
-    kcluster sim --seed 7 --shrink             # fewer faults, same failure
     kcluster sim --mutant list                 # the bugs that the simulation has to find
+    kcluster sim --seed 7 --mutant acks-all-at-write --shrink    # fewer faults, same failure
     """
     output.be_quiet_if(output_format is Format.JSON)
     if mutant == "list":
