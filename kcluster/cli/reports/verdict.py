@@ -126,7 +126,8 @@ def print_text_report(report: LoadReport) -> None:
         )
     if report.p50_ms is not None and report.p99_ms is not None:
         what = "acknowledge" if report.transactions is None else "commit a transaction"
-        output.print_line(f"time to {what}: p50 {report.p50_ms:.1f} ms  p99 {report.p99_ms:.1f} ms")
+        latencies = f"p50 {report.p50_ms:.1f} ms  p99 {report.p99_ms:.1f} ms"
+        output.print_line(f"time to {what}: {latencies}  ({wording.latency_scope_note(report)})")
     if report.longest_gap_ms is not None and report.longest_partition_gap_ms is not None:
         output.print_line(
             f"longest time without an acknowledgement: {report.longest_gap_ms:,.0f} ms; in a single"
@@ -134,6 +135,8 @@ def print_text_report(report: LoadReport) -> None:
         )
     for who, outage in wording.writer_and_reader_outages(report):
         output.print_line(f"time without service for {who}: {wording.describe_outage(outage)}")
+    if resolution := wording.gap_resolution_note(report):
+        output.print_line(resolution)
     if load.readers:
         records = pluralize(report.polled, "record")
         output.print_line(f"read {records}, {report.repeated:,} of them repeatedly")

@@ -158,6 +158,18 @@ def test_segments_that_expire_just_before_they_are_read_are_not_lost(cluster: Li
     assert report.expired == cleaned.log_start_offset > 0
 
 
+def test_the_default_load_sends_few_batches_and_says_its_resolution(
+    cluster: LiveCluster, topic: str
+) -> None:
+    made = load(cluster, topic, partitions=1, rate=1000.0)
+    made.stop_and_drain()
+    report = made.check_and_report()
+    [path] = (cluster.directory / "broker-1" / f"{topic}-0").glob("*.log")
+    batches = list(iter_batches(path.read_bytes()))
+    assert (report.verdict, report.load.gap_resolution_ms) == ("ok", 40)
+    assert len(batches) < report.acknowledged / 20
+
+
 def test_by_address_replicas_are_read_from_their_own_brokers(
     cluster: LiveCluster, topic: str
 ) -> None:
@@ -335,11 +347,12 @@ def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) 
 def test_acks_all_loses_nothing_while_any_process_is_killed(
     cluster: LiveCluster, topic: str
 ) -> None:
-    made = load(cluster, topic, partitions=6, producers=2)
+    # At this rate the rounds are short, so that most kills hit a request in flight.
+    made = load(cluster, topic, partitions=6, producers=2, rate=8000.0)
     chance = random.Random(5)
     killed: Counter[int] = Counter()
     while killed.total() < 8 or COORDINATOR not in killed:
-        await_acknowledgements(made, chance.randint(100, 1000))
+        await_acknowledgements(made, chance.randint(400, 4000))
         with contextlib.suppress(UsageError):  # it has just been killed
             victim = kill_any(cluster.control, chance)
             if victim is not None:

@@ -419,4 +419,13 @@ class CheckedLoad:
             self.workload.partitions,
             self.writing_duration_s,
             plan.has_transactions,
+            linger_ms=self._writers[0].settings.linger_ms,
+            gap_resolution_ms=self._gap_resolution_ms,
         )
+
+    @property
+    def _gap_resolution_ms(self) -> int | None:
+        writer = self._writers[0]  # All writers have the same schedule.
+        if isinstance(writer, TransactionWriter) or writer.schedule is None:
+            return None
+        return writer.schedule.partition_interval_ms(self.workload.partitions)

@@ -4,6 +4,8 @@ The client reports the results of a partition in the order in which the records 
 event (partition, count) belongs to the oldest records in flight, and the writer keeps only
 (time of sending, count) for them. Their sequence numbers follow from the number of known outcomes.
 
+With a rate, a writer sends its records in rounds; see `send_schedule.py`.
+
 A writer continues through all faults of the cluster. If its client fails, the outcome of all
 records in flight is unknown, and a new client takes over. When too many records are in flight, the
 writer waits. It does not make up for the lost time afterwards.
@@ -23,6 +25,7 @@ from kcluster.client_core.producer import DeliveredBatch, FailedBatch, ProducerS
 from kcluster.errors import ErrorCode, KclusterError
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, SentRecords
+from kcluster.tools.chaos.load.send_schedule import SendSchedule
 
 IN_FLIGHT_MAX: Final = 50_000
 """Maximum number of records in flight, for each writer."""
@@ -102,6 +105,10 @@ class NonTransactionalWriter(WriterThread):
         """By partition: number of records with a known outcome, or given up."""
         self._in_flight = 0
         self._in_flight_max = max(1, min(IN_FLIGHT_MAX, IN_FLIGHT_BYTES // self.workload.size))
+        self.schedule: SendSchedule | None = None
+        """None without a limit to the rate."""
+        if self.rate is not None:
+            self.schedule = SendSchedule.for_writer(self.rate, self.workload.size, self.settings)
 
     def work(self) -> None:
         while not self._is_over:
@@ -124,24 +131,32 @@ class NonTransactionalWriter(WriterThread):
     # --- sending
 
     def _write_at_rate(self, producer: Producer) -> None:
-        started, sent_before = time.monotonic(), self._sent
+        schedule = self.schedule
+        started_ms = _now_ms()
+        sent_before = self._sent
         while not self.stops.is_set():
             due = BURST
-            if self.rate is not None:
-                due = int((time.monotonic() - started) * self.rate) - (self._sent - sent_before)
+            if schedule is not None:
+                due = schedule.records_due(_now_ms() - started_ms) - (self._sent - sent_before)
             room = min(BURST, self._in_flight_max - self._in_flight, self.sends_max - self._sent)
             if due > room:
-                if self.rate is not None and room < BURST:
+                if schedule is not None and room < BURST:
                     # Too many records are in flight. The rate is measured from here on, so that the
                     # lost time is not made up for.
-                    started, sent_before = time.monotonic(), self._sent + max(room, 0)
+                    started_ms = _now_ms()
+                    sent_before = self._sent + max(room, 0)
                 due = room
             if self._sent >= self.sends_max:
                 self.is_full = True
                 return
             if due > 0:
                 self._send(producer, due)
-            self._store_results(producer.poll(0 if due >= BURST else TICK_MS))
+            wait_ms = TICK_MS
+            if due >= BURST:
+                wait_ms = 0
+            elif schedule is not None:
+                wait_ms = schedule.until_next_round_ms(_now_ms() - started_ms)
+            self._store_results(producer.poll(wait_ms))
 
     def _send(self, producer: Producer, count: int) -> None:
         workload, topic, partitions = self.workload, self.workload.topic, len(self._streams)
@@ -221,3 +236,7 @@ class NonTransactionalWriter(WriterThread):
                 self._settled[partition] += count
             waiting.clear()
         self._in_flight = 0
+
+
+def _now_ms() -> float:
+    return time.monotonic() * 1000

@@ -22,6 +22,8 @@ from kcluster.tools.chaos.reports.wording import (
     counts_scope_note,
     fault_count_sentence,
     few_faults_warning,
+    gap_resolution_note,
+    latency_scope_note,
     share_outcome_rows,
     sorted_anomalies,
     verdict_sentence,
@@ -153,10 +155,10 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
         yield _render_stat("expired", f"{report.expired:,}", "deleted by retention")
     for name, count, note in share_outcome_rows(report.share) if report.share is not None else ():
         yield _render_stat(name, f"{count:,}", note)
+    latency_name = f"time to {'acknowledge' if report.transactions is None else 'commit'}"
     if report.p50_ms is not None and report.p99_ms is not None:
-        name = f"time to {'acknowledge' if report.transactions is None else 'commit'}"
         note = f"99 % within {format_duration_ms(report.p99_ms)}"
-        yield _render_stat(name, format_duration_ms(report.p50_ms), note)
+        yield _render_stat(latency_name, format_duration_ms(report.p50_ms), note)
     for who, outage in writer_and_reader_outages(report):
         total = format_duration_ms(outage.total_ms) if outage.times else "0 ms"
         note = f"{outage.times:,} times, at most {format_duration_ms(outage.longest_ms)}"
@@ -164,6 +166,10 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
     if (code := report.program_exit_code) is not None:
         yield _render_stat("exit code of the program", str(code), is_bad=code != 0)
     yield "</dl>"
+    if report.p50_ms is not None:
+        yield f'<p class="soft">The {latency_name} counts {latency_scope_note(report)}.</p>'
+    if resolution := gap_resolution_note(report):
+        yield f'<p class="soft">{resolution.capitalize()}.</p>'
 
 
 def _render_stat(name: str, value: str, note: str = "", *, is_bad: bool = False) -> str:

@@ -48,6 +48,11 @@ class LoadSettings(msgspec.Struct, frozen=True):
     seconds: float
     """Duration of the writing."""
     has_transactions: bool = False
+    linger_ms: int = 5
+    """How long a batch waits in the producer for more records. Latencies and gaps include that."""
+    gap_resolution_ms: int | None = None
+    """The time between two sends to a partition. A gap counts from a send, so the partition may
+    have been unavailable for this much longer. Null with transactions, or without a rate."""
 
 
 class LoadFigures(msgspec.Struct, frozen=True):
@@ -146,7 +151,8 @@ class LoadReport(msgspec.Struct, frozen=True):
     records_per_s: float
     """Acknowledged records per second; with acks=0, sent records."""
     p50_ms: float | None
-    """Time from send to acknowledgement, precise to 2 %; null with acks=0."""
+    """Time from send to acknowledgement, precise to 2 %; null with acks=0. It includes the
+    producer's `linger_ms` and its retries."""
     p99_ms: float | None
     longest_gap_ms: float | None
     """Longest time without an acknowledgement while records were in flight."""

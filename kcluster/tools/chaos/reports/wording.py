@@ -158,6 +158,25 @@ def writer_and_reader_outages(report: LoadReport) -> list[tuple[str, OutageSumma
     return [(who, outage) for who, outage in both if outage is not None]
 
 
+def latency_scope_note(report: LoadReport) -> str:
+    """Return the words that say what the latencies of the report include."""
+    if report.transactions is not None:
+        return "from the beginning of the transaction"
+    return f"from the send, including {report.load.linger_ms} ms of linger.ms and any retries"
+
+
+def gap_resolution_note(report: LoadReport) -> str:
+    """Return the sentence that says how precise the gaps and the time without service are, or "" if
+    the report has no gaps or no resolution."""
+    resolution_ms = report.load.gap_resolution_ms
+    if resolution_ms is None or report.longest_gap_ms is None:
+        return ""
+    return (
+        f"each partition got records every {resolution_ms:,} ms, so an outage can be that much"
+        " longer than measured"
+    )
+
+
 def describe_outage(outage: OutageSummary) -> str:
     """Describe the time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
     if not outage.times:

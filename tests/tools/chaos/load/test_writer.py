@@ -1,11 +1,15 @@
 from __future__ import annotations
 
 import threading
+from collections import Counter
+
+import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core.producer import DeliveredBatch, FailedBatch, ProducerSettings
 from kcluster.errors import ErrorCode
+from kcluster.tools.chaos.load import writer
 from kcluster.tools.chaos.load.record_generator import RecordGenerator
 from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.writer import NonTransactionalWriter
@@ -65,6 +69,32 @@ def test_a_producer_writes_to_its_own_streams_in_turns() -> None:
     assert [len(stream) for stream in case.streams] == [0, 0, 3, 2]
     assert case.client.sent[2][1] == case.workload.value(2, 1)
     assert case.meter.sent == 5
+
+
+class TimedSends(Sends):
+    """A producer client with a clock that only `poll` advances. It has no results, and its `poll`
+    returns after 3 ms at the latest, as it does when other responses arrive."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.now_ms = 0
+        self.sends_by_ms: Counter[int] = Counter()
+
+    def send(self, topic: str, value: bytes | None, key: bytes, **rest: int) -> None:
+        self.sends_by_ms[self.now_ms] += 1
+
+    def poll(self, timeout_ms: int) -> list[DeliveredBatch | FailedBatch]:
+        self.now_ms += min(timeout_ms, 3)
+        return []
+
+
+def test_a_writer_sends_only_at_the_end_of_each_round(monkeypatch: pytest.MonkeyPatch) -> None:
+    case = Case()
+    client = TimedSends()
+    monkeypatch.setattr(writer, "_now_ms", lambda: client.now_ms)
+    case.writer.sends_max = 120
+    case.writer._write_at_rate(client)  # type: ignore[arg-type]
+    assert client.sends_by_ms == {40: 40, 80: 40, 120: 40}
 
 
 def test_a_result_belongs_to_the_oldest_records_of_its_partition() -> None:
