@@ -101,7 +101,7 @@ def main() -> None:
     parser.add_argument("--kills", type=int, default=50)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--acks", type=int, choices=[-1, 1, 0], default=-1)
-    parser.add_argument("--rate", type=float, default=2000)
+    parser.add_argument("--rate", type=float, default=16_000, help="the default has rounds of 5 ms")
     parser.add_argument("--size", type=int, default=100)
     parser.add_argument("--partitions", type=int, default=6)
     parser.add_argument("--producers", type=int, default=2)
