@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from kcluster.client.admin import Admin
@@ -10,6 +11,7 @@ from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.cluster import security
+from kcluster.cluster.connections import PerThreadConnections
 from kcluster.cluster.running import RunningCluster
 from kcluster.supervisor_client.client_settings import ClientSettings, client_settings
 from kcluster.wire.acl import Permission
@@ -96,3 +98,14 @@ class ClientMethods(RunningCluster):
         if self.security == Security() and "user" not in settings:
             return {"where": self.bootstrap}
         return {"cluster": self.name}
+
+    def _connect(self) -> PerThreadConnections:
+        self._forget_ended_threads()
+        return super()._connect()
+
+    def _forget_ended_threads(self) -> None:
+        """Drop the closed connections of threads that have ended, so that they take no memory."""
+        for connections in list(self._connected):
+            if connections.has_thread_ended:
+                with suppress(ValueError):  # Another new thread has dropped them first.
+                    self._connected.remove(connections)

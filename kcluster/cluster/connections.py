@@ -1,11 +1,16 @@
 """The connections of a `Cluster`: to its supervisor and its servers, and two Kafka clients.
 
 A connection belongs to one thread. So each thread that uses a `Cluster` has `PerThreadConnections`
-of its own, and one thread can kill a broker while another one waits for a record.
+of its own, and one thread can kill a broker while another one waits for a record. They are closed
+when their thread ends, so a program may start a thread for each request.
 """
 
 from __future__ import annotations
 
+import os
+import sys
+import threading
+import weakref
 from collections.abc import Callable
 from functools import cached_property
 from typing import Final
@@ -25,6 +30,28 @@ they wait for."""
 
 PATIENCE: Final = Timeouts(request_ms=REQUEST_MS, quota_ms=QUOTA_MS)
 
+_this_thread: Final = threading.local()
+"""Its attribute `closer` is the only reference to the `_ThreadEndCloser` of a thread."""
+
+
+class _ThreadEndCloser:
+    """Closes the connections of a thread when that thread ends. Python has no hook for this, but
+    it deletes the values of a `threading.local` then, before `Thread.join` returns."""
+
+    def __init__(self) -> None:
+        self.pids = weakref.WeakKeyDictionary["PerThreadConnections", int]()
+        """The id of the process that has created the connections."""
+
+    def __del__(self) -> None:
+        # Python also deletes these values at its exit, when the threads of the clients no longer
+        # run, and in a forked child, where the connections belong to the parent.
+        if sys.is_finalizing():
+            return
+        for connections, pid in list(self.pids.items()):
+            if pid == os.getpid():
+                connections.close()
+                connections.has_thread_ended = True
+
 
 class PerThreadConnections(ProcessConnections):
     """Adds a producer and an admin client to the connections of one thread."""
@@ -43,6 +70,10 @@ class PerThreadConnections(ProcessConnections):
         super().__init__(connect)
         self._bootstrap: Final = bootstrap
         self._security: Final = security
+        self.has_thread_ended = False
+        if not hasattr(_this_thread, "closer"):
+            _this_thread.closer = _ThreadEndCloser()
+        _this_thread.closer.pids[self] = os.getpid()
 
     @cached_property
     def admin(self) -> Admin:

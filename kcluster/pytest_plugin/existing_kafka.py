@@ -101,6 +101,7 @@ class ExistingKafka(Cluster):
         return self._registry_url or skip_test("the test needs --kcluster-schema-registry URL")
 
     def _connect(self) -> PerThreadConnections:
+        self._forget_ended_threads()
         return PerThreadConnections(
             lambda: skip_test(BREAKS), self.bootstrap, self._client_security
         )

@@ -153,7 +153,8 @@ def _is_in_shielded_call(frame: FrameType | None) -> bool:
 
 
 def _is_main_thread() -> bool:
-    return threading.current_thread() is threading.main_thread()
+    # `current_thread` would register a dummy thread if this thread is just ending.
+    return threading.get_ident() == threading.main_thread().ident
 
 
 # --- signal handlers
