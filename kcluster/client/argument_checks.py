@@ -301,7 +301,11 @@ class ArgumentChecker:
         for parameter in parameters[self._has_self :]:
             hint = hints.get(parameter.name, Any)
             if parameter.kind is parameter.VAR_KEYWORD:
-                continue  # It declares the old names of other parameters.
+                if parameter.name != "old_names":  # Those get their new names before the check.
+                    [options] = get_args(hint)  # `**options: Unpack[SomeTypedDict]`
+                    for name, option in get_type_hints(options).items():
+                        kinds[name] = _converter_for(option)
+                continue
             if parameter.kind is parameter.VAR_POSITIONAL:
                 self._rest = parameter.name
                 hint = types.GenericAlias(Iterable, (hint,))

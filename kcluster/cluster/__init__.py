@@ -28,6 +28,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     connections     the Kafka clients of each thread; `process_connections` has the other
                     connections
     process_lookup  finds the broker with a role, such as the leader of a partition
+    number_checks   checks the times and counts among the arguments of its methods
     faults          breaks parts of a cluster whose processes keep running
     chaos           breaks it by a scenario
     program_env     the environment with which a program of the user finds it

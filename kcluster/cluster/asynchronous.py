@@ -206,7 +206,9 @@ class AsyncCluster:
 
     async def heal(self, *faults: AsyncInjectedFault) -> None:
         """End these faults, or all faults if none is given. See `Cluster.heal`."""
-        await self._calls.run(self._cluster.heal, *(fault.begun for fault in faults))
+        # `Cluster.heal` refuses what is no fault.
+        begun = [each.begun if isinstance(each, AsyncInjectedFault) else each for each in faults]
+        await self._calls.run(self._cluster.heal, *begun)
 
     def client_settings(self, user: str | None = None) -> ClientSettings:
         """Return the connection settings for clients of other libraries. See

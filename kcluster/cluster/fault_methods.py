@@ -6,20 +6,23 @@ import random
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, Unpack
 
 import msgspec
 
 from kcluster.basics.model import COORDINATOR, process_id_for_json
+from kcluster.client.argument_checks import checks_arguments
 from kcluster.cluster import process_lookup
 from kcluster.cluster.chaos import Chaos
-from kcluster.cluster.faults import Faults, InjectedFault, seconds_to_ms
+from kcluster.cluster.faults import Faults, InjectedFault
+from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations import kill
 from kcluster.cluster.operations.repair import ENDED
 from kcluster.cluster.process_lookup import RoleSelector
 from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.timeout_error import ClusterTimeout
-from kcluster.errors import ArgumentError, TimedOut
+from kcluster.errors import TimedOut
 from kcluster.observe.failover_timeline import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
@@ -34,9 +37,9 @@ class KillOptions(RoleSelector, total=False):
     silent: bool
     power_loss: bool
     pause_followers: bool
-    restart_after: float
+    restart_after: float | None
     wait: str
-    timeout: float
+    timeout: float | None
 
 
 _NO_ROLES: Final = KillOptions.__optional_keys__ - RoleSelector.__optional_keys__
@@ -61,6 +64,7 @@ class FaultInjectionMethods(RunningCluster):
     _scenarios: tuple[Chaos, ...] = ()
     """The scenarios that `chaos` has started since the last repair or reset."""
 
+    @checks_arguments
     def kill(self, broker: int | None = None, *more: int, **options: Unpack[KillOptions]) -> int:
         """End processes with SIGKILL, and return the id of the first. They stay down until `start`.
 
@@ -71,14 +75,12 @@ class FaultInjectionMethods(RunningCluster):
         the rest of the session to their default timeouts."""
         return self.failover(broker, *more, **options).ids[0]
 
+    @checks_arguments
     def failover(
         self, broker: int | None = None, *more: int, **options: Unpack[KillOptions]
     ) -> FailoverResult:
         """Kill processes as `kill` does, and return the steps of the failover, as in
         `failover(leader_of="orders-0", wait="elected").steps`."""
-        for name, kind in (("random", bool), ("signal", str), ("wait", str)):
-            if not isinstance(value := options.get(name, kind()), kind):
-                raise ArgumentError(f"{name} must be a {kind.__name__}, not {value!r}")
         role: Any = {name: value for name, value in options.items() if name not in _NO_ROLES}
         is_random, is_ahead = options.get("random"), options.get("pause_followers", False)
         if is_ahead:
@@ -92,9 +94,9 @@ class FaultInjectionMethods(RunningCluster):
             signal=options.get("signal", "KILL"),
             loses_power=options.get("power_loss", False),
             is_silent=options.get("silent", False),
-            restart_after_ms=seconds_to_ms(options.get("restart_after")),
+            restart_after_ms=seconds_to_ms("restart_after", options.get("restart_after")),
             until=options.get("wait", "none"),
-            timeout_ms=seconds_to_ms(options.get("timeout")),
+            timeout_ms=seconds_to_ms("timeout", options.get("timeout")),
         )
         result = kill.execute_plan(self._connections, self._read_cluster_file(), plan)
         if isinstance(error := result.error, TimedOut):
@@ -107,6 +109,7 @@ class FaultInjectionMethods(RunningCluster):
         ids = [process_id_for_json(id, self._first_id) for id in timeline.victims]
         return FailoverResult(ids, kill.failover_steps(timeline, self._first_id))
 
+    @checks_arguments
     def pause(
         self, broker: int | None = None, *more: int, duration: float | None = None,
         **role: Unpack[RoleSelector],
@@ -114,8 +117,9 @@ class FaultInjectionMethods(RunningCluster):
         """Suspend processes with SIGSTOP, until `resume` or for `duration`. They keep their
         connections, and do nothing."""
         ids = [self._resolve_process(broker, role), *more]
-        return self._send_process_command(c.Pause(ids, seconds_to_ms(duration)))
+        return self._send_process_command(c.Pause(ids, seconds_to_ms("duration", duration)))
 
+    @checks_arguments
     def stop(
         self,
         broker: int | None = None,
@@ -125,8 +129,9 @@ class FaultInjectionMethods(RunningCluster):
     ) -> int:
         """End processes with a controlled shutdown. One that runs after `timeout` is killed."""
         ids = [self._resolve_process(broker, role), *more]
-        return self._send_process_command(c.Stop(ids, round(timeout * 1000)))
+        return self._send_process_command(c.Stop(ids, seconds_to_ms("timeout", timeout)))
 
+    @checks_arguments
     def restart(
         self,
         broker: int | None = None,
@@ -136,17 +141,19 @@ class FaultInjectionMethods(RunningCluster):
     ) -> int:
         """End processes with a controlled shutdown, all at once, and start them again."""
         ids = [self._resolve_process(broker, role), *more]
-        return self._send_process_command(c.Restart(ids, round(timeout * 1000)))
+        return self._send_process_command(c.Restart(ids, seconds_to_ms("timeout", timeout)))
 
+    @checks_arguments
     def start(
         self, broker: int | None = None, *, timeout: float = 30, **role: Unpack[RoleSelector]
     ) -> list[int]:
         """Start a process that has exited, or all of them. Returns when they serve requests.
 
         A leader or coordinator loses its role when it ends, so name it by its id."""
-        command = partial(c.Start, timeout_ms=round(timeout * 1000))
+        command = partial(c.Start, timeout_ms=seconds_to_ms("timeout", timeout))
         return self._start_or_resume(broker, role, ENDED, command)
 
+    @checks_arguments
     def resume(self, broker: int | None = None, **role: Unpack[RoleSelector]) -> list[int]:
         """Continue a paused process, or all of them."""
         return self._start_or_resume(broker, role, ("paused",), c.Resume)
@@ -156,19 +163,22 @@ class FaultInjectionMethods(RunningCluster):
         """The methods that inject network, request and disk faults."""
         return Faults(lambda: nullcontext(self._control_client))
 
+    @checks_arguments
     def heal(self, *faults: InjectedFault) -> None:
         """End these faults. Without arguments, end all faults, continue paused processes, and
         restart brokers whose logs have failed."""
         self._control_client.run_command(c.Heal([fault.number for fault in faults]))
 
+    @checks_arguments
     def evict(self, group: str, *members: str) -> list[str]:
         """Remove these members from a group, or all, and return their member ids. A member is named
         by its member id or its instance id. See `Admin.remove_members`."""
         return self.own_admin.remove_members(group, members or None)
 
+    @checks_arguments
     def chaos(
         self,
-        scenario: str,
+        scenario: str | Path,
         *,
         duration: float | None = None,
         seed: int | None = None,
@@ -179,7 +189,7 @@ class FaultInjectionMethods(RunningCluster):
         `min_faults` faults are triggered, its end raises UsageError; `report` has the verdict
         anyway. `repair` and `reset` end the scenario. If the program exits first, the process of
         the scenario repairs the cluster and exits."""
-        scenario_run = Chaos(self.name, scenario, duration, seed, min_faults)
+        scenario_run = Chaos(self.name, str(scenario), duration, seed, min_faults)
         self._scenarios += (scenario_run,)
         return scenario_run
 
@@ -208,19 +218,17 @@ class FaultInjectionMethods(RunningCluster):
     ) -> int:
         """Return the id of the named process. A follower has to be in one of these states."""
         process_lookup.require_one_process_selector(broker=broker, **role)
-        if isinstance(broker, bool | str):
-            raise ArgumentError(f"a broker id is a number, not {broker!r}")
         if broker is not None:
             controller_id = process_id_for_json(COORDINATOR, self._first_id)
             return COORDINATOR if broker == controller_id else broker
         if role.get("controller"):
             return COORDINATOR
-        if role.get("coordinator_of") is not None:
-            return self.own_admin.coordinator(role["coordinator_of"])
+        if (group := role.get("coordinator_of")) is not None:
+            return self.own_admin.coordinator(group)
         image = self.image()
-        if role.get("leader_of") is not None:
-            return process_lookup.leader_of(role["leader_of"], image)
+        if (partition := role.get("leader_of")) is not None:
+            return process_lookup.leader_of(partition, image)
+        partition = role["follower_of"]
+        assert partition is not None
         among = self._connections.ids_in_state(*states)
-        return process_lookup.followers_of(role["follower_of"], image, among, " or ".join(states))[
-            0
-        ]
+        return process_lookup.followers_of(partition, image, among, " or ".join(states))[0]

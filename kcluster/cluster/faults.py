@@ -21,8 +21,9 @@ from kcluster.basics import clock
 from kcluster.basics.model import pluralize
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client_core.old_names import OldFaultAliases
+from kcluster.cluster.number_checks import require_count, seconds_to_ms
 from kcluster.cluster.timeout_error import ClusterTimeout
-from kcluster.errors import ArgumentError, InvalidInput
+from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link
@@ -61,10 +62,12 @@ class InjectedFault(OldFaultAliases):
         from the start of its delay. Raises InvalidInput unless it is a request fault."""
         return self._read_hit_status()[0]
 
+    @checks_arguments
     def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
         """Wait until `count` requests have triggered the fault, and return the first 20 client ids
         of all that have. Raises ClusterTimeout after `timeout`, and at once when the fault has
         ended before."""
+        require_count("count", count)
         for _ in clock.attempts_within(timeout, POLL_S):
             hit_count, client_ids, is_active = self._read_hit_status()
             if hit_count >= count:
@@ -119,9 +122,10 @@ class Faults:
 
     def _inject(self, fault: Fault, duration: float | None) -> InjectedFault:
         fault.validate()  # The check of a scenario has no supervisor that would refuse the fault.
-        [shown] = self._send_command(c.SetFault(fault, seconds_to_ms(duration))).faults
+        [shown] = self._send_command(c.SetFault(fault, seconds_to_ms("duration", duration))).faults
         return InjectedFault(shown, self._send_command)
 
+    @checks_arguments
     def link(
         self,
         left: Side,
@@ -145,7 +149,7 @@ class Faults:
             fault,
             is_one_way=one_way or fault.is_one_way,
             drop=drop or not (delay or reorder or rate or repeat),
-            delay_ms=round(delay * 1000),
+            delay_ms=seconds_to_ms("delay", delay),
             reorder=reorder,
             bytes_per_s=rate,
             repeat=repeat,
@@ -153,6 +157,7 @@ class Faults:
         )
         return self._inject(fault, duration)
 
+    @checks_arguments
     def clients(
         self,
         *brokers: int,
@@ -168,21 +173,22 @@ class Faults:
         With `close`, connections end in the middle of a response. `only` is "requests" or
         "answers"."""
         fault = ClientFault(
-            _check_broker_ids(brokers),
+            list(brokers),
             only.lower(),
             close=close,
             drop=drop or not (delay or rate or close),
-            delay_ms=round(delay * 1000),
+            delay_ms=seconds_to_ms("delay", delay),
             bytes_per_s=rate,
             share=share,
         )
         return self._inject(fault, duration)
 
+    @checks_arguments
     def request(
         self,
         api: str | None = None,
         *,
-        error: str | int = 0,
+        error: str | int | None = 0,
         delay: float = 0,
         no_answer: bool = False,
         close: bool = False,
@@ -203,13 +209,13 @@ class Faults:
         from kcluster.wire.code_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
 
         fault = RequestFault(
-            brokers=_check_broker_ids(brokers),
+            brokers=list(brokers),
             api=None if api is None else api_key(api),
             topic=topic,
             partition=partition,
             client_id=client_id,
-            error=error_code(str(int(error) if isinstance(error, int) else error)) if error else 0,
-            delay_ms=round(delay * 1000),
+            error=error_code(str(error)) if error else 0,
+            delay_ms=seconds_to_ms("delay", delay),
             no_answer=no_answer,
             close=close,
             after=after,
@@ -232,23 +238,8 @@ class Faults:
         """Fill, slow down or break the disks of these brokers; without ids, of all. `slow` is how
         much longer each write takes, and `error` a name such as EIO. When the fault ends, brokers
         whose logs have failed are restarted."""
-        fault = DiskFault([*brokers], full, error.upper(), round(slow * 1000), topic)
+        fault = DiskFault([*brokers], full, error.upper(), seconds_to_ms("slow", slow), topic)
         return self._inject(fault, duration)
-
-
-def seconds_to_ms(seconds: float | None) -> int | None:
-    if seconds is not None and seconds < 0:
-        raise ArgumentError(f"a time must not be negative, but is {seconds}")
-    return None if seconds is None else round(seconds * 1000)
-
-
-def _check_broker_ids(brokers: Iterable[int]) -> list[int]:
-    """Return the ids as a list. Raises ArgumentError for one that is not a number, because the
-    supervisor does not respond to a command that it cannot decode."""
-    ids = list(brokers)
-    if any(isinstance(id, bool) or not isinstance(id, int) for id in ids):
-        raise ArgumentError(f"brokers must be broker ids, not {brokers!r}")
-    return ids
 
 
 def _format_link_side(side: Side) -> str:

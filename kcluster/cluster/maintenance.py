@@ -7,6 +7,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.argument_checks import checks_arguments
+from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations.reassign import (
     check_assignment,
     choose_moves,
@@ -42,7 +43,9 @@ class MaintenanceMethods(RunningCluster):
         Raises NotFound for an unknown id, Unhealthy when a broker or the controller is not running
         at the beginning or another rolling restart is in progress, and TimedOut when a step takes
         longer than `timeout`."""
-        return rolling_restart(self._connections, brokers, int(timeout * 1000), lambda step: None)
+        return rolling_restart(
+            self._connections, brokers, seconds_to_ms("timeout", timeout), lambda step: None
+        )
 
     @checks_arguments
     def add_broker(self, *, rack: str | None = None, timeout: float = WAIT_S) -> int:
@@ -52,7 +55,9 @@ class MaintenanceMethods(RunningCluster):
         Raises UsageError when the broker does not start in time. It is then still a part of the
         cluster and of `bootstrap`, and may join later."""
         try:
-            return self._control_client.run_command(c.AddBroker(int(timeout * 1000), rack)).ids[0]
+            return self._control_client.run_command(
+                c.AddBroker(seconds_to_ms("timeout", timeout), rack)
+            ).ids[0]
         finally:
             self._reload_addresses()
 
@@ -70,7 +75,7 @@ class MaintenanceMethods(RunningCluster):
 
         Raises NotFound for an unknown id, UsageError when too few other brokers run, and
         ClusterTimeout when the moves take longer than `timeout`. A second call continues."""
-        timeout_ms = int(timeout * 1000)
+        timeout_ms = seconds_to_ms("timeout", timeout)
         moves = remove_broker(self._reassigner, broker, throttle, timeout_ms, is_dry_run=dry_run)
         if not dry_run:
             self._forget_moves(move.tp for move in moves)
@@ -120,7 +125,7 @@ class MaintenanceMethods(RunningCluster):
             return moves
         self._forget_moves(move.tp for move in moves)
         if wait:
-            reassigner.wait_and_finalize(moves, int(timeout * 1000))
+            reassigner.wait_and_finalize(moves, seconds_to_ms("timeout", timeout))
         else:
             self._unawaited_moves = [*self._unawaited_moves, *moves]
         return moves
@@ -135,7 +140,9 @@ class MaintenanceMethods(RunningCluster):
         after `timeout`, and UsageError when another program has cancelled a reassignment that was
         in progress, or that this object has started."""
         moves, self._unawaited_moves = self._unawaited_moves, ()
-        self._reassigner.wait_and_finalize([], int(timeout * 1000), started_earlier=moves)
+        self._reassigner.wait_and_finalize(
+            [], seconds_to_ms("timeout", timeout), started_earlier=moves
+        )
 
     @checks_arguments
     def cancel_reassignments(self, *partitions: PartitionName) -> list[TopicPartition]:

@@ -26,10 +26,10 @@ PartitionName = str | TopicPartition | tuple[str, int]
 class RoleSelector(TypedDict, total=False):
     """Names a process by its role, in the arguments of a method."""
 
-    leader_of: PartitionName
-    follower_of: PartitionName
-    coordinator_of: str
-    controller: bool
+    leader_of: PartitionName | None
+    follower_of: PartitionName | None
+    coordinator_of: str | None
+    controller: bool | None
 
 
 def find_partition(

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final, Protocol
+import json
+import warnings
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound
-from kcluster.basics.model import TopicPartition, pluralize
+from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition, pluralize
+from kcluster.client.argument_checks import checks_arguments
 from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
 from kcluster.cluster.connections import PATIENCE
+from kcluster.cluster.number_checks import require_count
 from kcluster.cluster.process_lookup import find_partition
+from kcluster.errors import ArgumentError
 from kcluster.wire.records.batches import Header
 
 if TYPE_CHECKING:
@@ -24,6 +29,12 @@ POLL_MS: Final = 100
 RECORDS_S: Final = 10.0
 SHOWN_MAX: Final = 5
 """How many records the error of `records` shows."""
+
+MARKERS_S: Final = 0.5
+"""How long `records` waits for the end of a transaction before it warns of its records. Brokers
+write the markers of a transaction only after the producer's commit has returned."""
+
+KeyOrValue: TypeAlias = bytes | str | Mapping[str, Any] | list[Any] | None
 
 
 class ClusterOfTopic(Protocol):
@@ -55,8 +66,8 @@ class Topic(ProcessBound):
 
     def send(
         self,
-        value: bytes | str | None,
-        key: bytes | str | None = None,
+        value: KeyOrValue,
+        key: KeyOrValue = None,
         headers: Sequence[Header] = (),
         *,
         partition: int | None = None,
@@ -64,33 +75,83 @@ class Topic(ProcessBound):
         timeout: float = 30.0,
     ) -> Delivery:
         """Write one record, and return when all in-sync replicas have it. `timeout` is in seconds.
+        A value or a key that is text is written as UTF-8, and a dict or a list as compact JSON.
 
         Raises ApiError when it is not acknowledged."""
         producer = self._cluster.own_producer
         delivery = producer.send(
-            self.name, value, key, headers, partition=partition, timestamp_ms=timestamp_ms
+            self.name,
+            _encode_if_json("value", value),
+            _encode_if_json("key", key),
+            headers,
+            partition=partition,
+            timestamp_ms=timestamp_ms,
         )
         return producer.wait(delivery, timeout)
 
+    @checks_arguments
     def records(
-        self, count: int | None = None, timeout: float | None = None
+        self,
+        count: int | None = None,
+        timeout: float | None = None,
+        *,
+        isolation_level: str | None = None,
     ) -> list[ConsumerRecord]:
         """Return all records of the topic, in the order of their timestamps.
 
         With `count`, this waits until there are at least `count` records, and raises ClusterTimeout
         after `timeout` seconds. Without it, the result has what consumers can read now. The default
-        is 10 s, plus the rest of the session of a broker that was killed silently."""
+        is 10 s, plus the rest of the session of a broker that was killed silently.
+
+        With `isolation_level="read_committed"`, the result has no records of aborted transactions,
+        and each partition ends before its first open transaction, as for `wait_for_records`.
+        "read_uncommitted" returns all records. So does the default, but it emits a UserWarning if
+        "read_committed" would leave out some of them."""
+        require_count("count", count or 0)
         if timeout is None:
             timeout = RECORDS_S + max(self._cluster.broker_sessions_left_s().values(), default=0)
         deadline = clock.monotonic() + timeout
         records: list[ConsumerRecord] = []
-        with self._cluster.consumer(timeouts=PATIENCE) as consumer:
+        level = "read_uncommitted" if isolation_level is None else isolation_level
+        with self._cluster.consumer(timeouts=PATIENCE, isolation_level=level) as consumer:
             consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
             while not consumer.is_at_end or len(records) < (count or 0):
                 records += consumer.poll(POLL_MS, stops_at_end=len(records) >= (count or 0))
                 if clock.monotonic() > deadline:
                     raise self._too_few_records_error(records, count, timeout)
+        if isolation_level is None and (uncommitted := self._count_uncommitted(records, timeout)):
+            warnings.warn(
+                f"records() of topic {self.name} returns {pluralize(uncommitted, 'record')} that "
+                "read_committed consumers do not get, because a transaction is aborted or open. "
+                'Pass isolation_level="read_committed" to leave such records out, or '
+                '"read_uncommitted" to get them without this warning.',
+                stacklevel=3,  # `checks_arguments` adds a frame.
+            )
         return sorted(records, key=lambda record: (record.timestamp, record.tp, record.offset))
+
+    def _count_uncommitted(self, records: list[ConsumerRecord], timeout: float) -> int:
+        """Read the topic again with read_committed, and return how many of these records are left
+        out. Only such a Fetch learns which transactions were aborted. Returns 0 if the topic
+        cannot be read again within `timeout`."""
+        if not records or TRANSACTIONS_TOPIC not in self._cluster.image().topics:
+            return 0
+        left_out = {(record.tp, record.offset) for record in records}
+        last_offsets = {record.tp: record.offset for record in records}
+        deadline = clock.monotonic() + timeout
+        markers_deadline = clock.monotonic() + MARKERS_S
+        with self._cluster.consumer(
+            timeouts=PATIENCE, isolation_level="read_committed"
+        ) as consumer:
+            consumer.assign(self.name, None, OffsetSpec(OffsetSpecType.START))
+            while clock.monotonic() < deadline or consumer.is_at_end:
+                committed = consumer.poll(POLL_MS, stops_at_end=not consumer.is_at_end)
+                left_out -= {(record.tp, record.offset) for record in committed}
+                positions = consumer.positions()
+                has_passed_all = all(positions.get(tp, 0) > at for tp, at in last_offsets.items())
+                is_held_back = consumer.is_at_end and clock.monotonic() > markers_deadline
+                if has_passed_all or is_held_back:
+                    return len(left_out)
+        return 0
 
     def _too_few_records_error(
         self, records: list[ConsumerRecord], count: int | None, timeout: float
@@ -102,6 +163,7 @@ class Topic(ProcessBound):
             what += f"; the last are {[record.value for record in records[-SHOWN_MAX:]]}"
         return self._cluster.timeout_error(what, timeout)
 
+    @checks_arguments
     def partition(self, number: int) -> Partition:
         """Return the partition with this number."""
         return Partition(self._cluster, TopicPartition(self.name, number))
@@ -146,3 +208,16 @@ class Partition:
     def _state(self) -> PartitionChanged:
         _, state = find_partition(self.tp, self._cluster.image())
         return state
+
+
+def _encode_if_json(name: str, given: KeyOrValue) -> bytes | str | None:
+    """Return a dict or a list as JSON, and anything else as it is. `name` is the argument of
+    `Topic.send`, for the ArgumentError about something that JSON cannot express."""
+    if not isinstance(given, Mapping | list):
+        return given
+    document = given if isinstance(given, list) else dict(given)
+    try:
+        text = json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        return text.encode()
+    except (TypeError, ValueError) as error:
+        raise ArgumentError(f"send: {name} cannot be written as JSON", str(error)) from None

@@ -14,11 +14,13 @@ from kcluster.basics.model import (
     join_truncated,
     pluralize,
 )
+from kcluster.client.argument_checks import checks_arguments
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import process_lookup
 from kcluster.cluster.client_methods import ClientMethods
 from kcluster.cluster.connections import PATIENCE
+from kcluster.cluster.number_checks import require_count
 from kcluster.cluster.process_lookup import PartitionName
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
@@ -37,6 +39,7 @@ class WaitingMethods(ClientMethods):
     """The `wait_for_*` methods of `Cluster`. Each takes a timeout in seconds. The default is 30 s,
     plus the rest of the session of a broker that was killed silently."""
 
+    @checks_arguments
     def wait_for_leader(self, partition: PartitionName, timeout: float | None = None) -> int:
         """Wait until a running broker leads the partition, and return its id."""
 
@@ -50,6 +53,7 @@ class WaitingMethods(ClientMethods):
 
         return self._poll_until(check_leader, timeout)
 
+    @checks_arguments
     def wait_for_isr(
         self, partition: PartitionName | None = None, timeout: float | None = None
     ) -> None:
@@ -76,8 +80,10 @@ class WaitingMethods(ClientMethods):
 
         self._poll_until(check_in_sync, timeout, out_of_sync_flags)
 
+    @checks_arguments
     def wait_for_group(self, group: str, members: int = 1, timeout: float | None = None) -> Group:
         """Wait until the consumer group is stable and has this number of members, or none."""
+        require_count("members", members)
         admin = self.own_admin
 
         def check_group_stable(_: ClusterImage) -> Group | str:
@@ -90,13 +96,15 @@ class WaitingMethods(ClientMethods):
 
         return self._poll_until(check_group_stable, timeout)
 
+    @checks_arguments
     def wait_for_no_lag(
         self, group: str, timeout: float | None = None, *, topics: Iterable[str] = ()
     ) -> Group:
         """Wait until the group has committed all records of its topics: those in which it has
         offsets or is seen to have partitions, and `topics`. The marker of a transaction and aborted
         records are no lag. A group that reads nothing yet has lag."""
-        admin, known = self.own_admin, {topics} if isinstance(topics, str) else {*topics}
+        admin = self.own_admin
+        known = set(topics)
         named = frozenset(known)
 
         def check_no_lag(image: ClusterImage) -> Group | str:
@@ -134,9 +142,11 @@ class WaitingMethods(ClientMethods):
             consumer.assign(tp.topic, [tp.partition], OffsetSpec(OffsetSpecType.NEAREST, begin))
             return begin > end or any(consumer.read_to_end()) or consumer.positions()[tp] < end
 
+    @checks_arguments
     def wait_for_records(self, topic: str, count: int, timeout: float | None = None) -> int:
         """Wait until the topic exists and has at least `count` records, and return how many it has.
         Records of a transaction count when it is committed."""
+        require_count("count", count)
         seen = 0
 
         def check_record_count(image: ClusterImage) -> int | str:

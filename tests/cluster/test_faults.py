@@ -11,6 +11,8 @@ import pytest
 from kcluster import AsyncCluster, Cluster
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import ArgumentError, InvalidInput, UsageError
+from kcluster.wire.bus import control as c
+from kcluster.wire.bus.request_fault import RequestFault
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -80,7 +82,7 @@ def test_faults_take_only_numbers_for_brokers(cluster: Cluster) -> None:
 
 def test_a_command_with_a_wrong_type_is_refused_without_a_timeout(cluster: Cluster) -> None:
     with pytest.raises(UsageError, match="invalid command"):
-        cluster.fault.request("Produce", close=True, client_id=7)
+        cluster._control_client.run_command(c.SetFault(RequestFault(brokers=[], client_id=7), None))
 
 
 @pytest.mark.extended

@@ -154,7 +154,7 @@ def test_start_and_resume_take_roles_and_unknown_roles_are_refused(cluster: Clus
     cluster.pause(controller=True)
     assert cluster.resume(controller=True) == cluster.start(controller=True) == [0]
     for method in (cluster.kill, cluster.start):
-        with pytest.raises(ArgumentError, match="or controller; unknown: coordinator"):
+        with pytest.raises(ArgumentError, match=r"no argument coordinator; .* coordinator_of"):
             method(coordinator=True)  # type: ignore[call-arg]
 
 

@@ -209,3 +209,12 @@ def test_a_restored_cluster_has_the_brokers_of_the_snapshot(cluster: Cluster) ->
     assert kcluster(cluster, "snapshot", "rm", "two").returncode == 0
     with pytest.raises(UsageError, match="there is no snapshot two"):
         cluster.restore("two")
+
+
+def test_after_a_restore_bootstrap_has_the_brokers_of_the_snapshot(cluster: Cluster) -> None:
+    before = cluster.bootstrap
+    snapshot = cluster.snapshot()
+    cluster.add_broker()
+    assert cluster.bootstrap != before
+    cluster.restore(snapshot)
+    assert cluster.bootstrap == before

@@ -1,0 +1,80 @@
+"""The fault and wait methods refuse a wrong argument with an error that names it."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Iterator
+from operator import attrgetter
+from typing import Any
+
+import pytest
+
+from kcluster import AsyncCluster, Cluster
+from kcluster.cluster.fault_methods import FaultInjectionMethods, KillOptions
+from kcluster.cluster.faults import Faults
+from kcluster.cluster.process_lookup import RoleSelector
+from kcluster.errors import ArgumentError
+
+pytestmark = pytest.mark.live
+
+METHODS = [
+    *(name for name in vars(FaultInjectionMethods) if name[0] != "_" and name != "fault"),
+    *(name for name in dir(Cluster) if name.startswith("wait_for_")),
+    *(f"fault.{name}" for name in vars(Faults) if name[0] != "_"),
+    "repair",
+    "restore",
+    "rolling_restart",
+]
+
+OPTIONS = {"options": KillOptions, "role": RoleSelector}
+
+
+def wrong_calls(method: Callable[..., Any]) -> Iterator[tuple[str, list[Any], dict[str, Any]]]:
+    """Yield the name of each argument, and the arguments of a call in which that one is wrong."""
+    for position, (name, parameter) in enumerate(inspect.signature(method).parameters.items()):
+        if parameter.kind is parameter.VAR_POSITIONAL:
+            first = "billing" if method.__name__ == "evict" else 1
+            yield name, [*[first] * position, object()], {}
+        elif parameter.kind is parameter.VAR_KEYWORD:
+            for option in OPTIONS[name].__annotations__:
+                yield option, [], {option: object()}
+        else:
+            yield name, [], {name: object()}
+
+
+def test_each_argument_of_each_method_is_checked(cluster: Cluster) -> None:
+    with AsyncCluster.of(cluster) as same:
+        for path in METHODS:
+            method = attrgetter(path)(cluster)
+            for name, positional, keywords in wrong_calls(method):
+                message = f"{method.__name__}: {name} must be"
+                with pytest.raises(ArgumentError, match=message):
+                    method(*positional, **keywords)
+                with pytest.raises(ArgumentError, match=message):
+                    asyncio.run(attrgetter(path)(same)(*positional, **keywords))
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda cluster: cluster.kill(1, silnt=True), "no argument silnt; .* silent"),
+        (lambda cluster: cluster.stop(1, timeout=-1), "timeout must not be negative"),
+        (lambda cluster: cluster.pause(1, duration=float("inf")), "duration must be at most"),
+        (lambda cluster: cluster.fault.link(1, 2, delay=float("nan")), "delay must be at most"),
+        (lambda cluster: cluster.wait_for_records("orders", -1), "count must not be negative"),
+        (lambda cluster: cluster.wait_for_group("billing", -1), "members must not be negative"),
+        (lambda cluster: cluster.topic("orders").records("1"), "count must be int or None"),
+        (lambda cluster: cluster.fault.request(close=True).wait("1"), "count must be int"),
+    ],
+)
+def test_a_wrong_value_is_refused_before_a_broker_is_touched(
+    cluster: Cluster, call: Callable[[Cluster], object], message: str
+) -> None:
+    with pytest.raises(ArgumentError, match=message):
+        call(cluster)
+    assert {broker.state for broker in cluster.status().brokers} == {"running"}
+
+
+def test_an_option_that_is_none_counts_as_not_given(cluster: Cluster) -> None:
+    assert cluster.kill(2, leader_of=None, controller=None, restart_after=None, timeout=None) == 2
