@@ -7,6 +7,7 @@ record.
 from __future__ import annotations
 
 import importlib
+import sys
 
 TYPE_CHECKING = False  # not imported from `typing`, which would delay the start of each process
 if TYPE_CHECKING:
@@ -27,3 +28,17 @@ def __getattr__(name: str) -> Any:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module = "kcluster.tools.trials.engine" if name == "run_trials" else "kcluster.cluster"
     return getattr(importlib.import_module(module), name)
+
+
+class _MovedModuleFinder:
+    """Python asks this finder last, for modules that do not exist. So only a program that uses the
+    old path of a module loads the table of those paths."""
+
+    @staticmethod
+    def find_spec(name: str, *_: object, **__: object) -> Any:
+        if not name.startswith("kcluster."):
+            return None
+        return importlib.import_module("kcluster.client_core.old_paths").find_moved_module(name)
+
+
+sys.meta_path.append(_MovedModuleFinder)

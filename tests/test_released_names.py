@@ -5,14 +5,20 @@ from __future__ import annotations
 import inspect
 import pkgutil
 import re
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from kcluster import client
+import pytest
+
+from kcluster import Cluster, client
 from kcluster.client_core.old_names import NEW_CLASS_NAMES, NEW_NAMES
 from kcluster.cluster.faults import InjectedFault
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.errors import NotFound
+from kcluster.pytest_plugin.existing_kafka import ExistingKafka
 from tests.support.reference import source
 
 RELEASED = Path(__file__).with_name("released_names.txt")
@@ -65,3 +71,57 @@ def test_an_old_name_is_the_same_object_as_the_new_one() -> None:
     for admin in (client.Admin, client.AsyncAdmin):
         assert (admin.ids, admin.led) == (admin.broker_ids, admin.partitions_with_leader)
     assert InjectedFault.struck is InjectedFault.hit_count
+
+
+def test_an_old_path_has_the_same_class_as_the_new_one() -> None:
+    for path, new in {
+        "client_core.exchange:Patience": client.Timeouts,
+        "core.client.exchange:Patience": client.Timeouts,
+        "client.driver:Lost": client.ConnectionLost,
+        "wire.records:Record": client.Record,
+    }.items():
+        assert pkgutil.resolve_name(f"kcluster.{path}") is new
+    for missing in ("kcluster.gone", "kcluster.core.client.gone", "kcluster.wire.plan.gone"):
+        with pytest.raises(ModuleNotFoundError):
+            __import__(missing)
+
+
+def test_an_old_member_is_the_member_of_the_subclass() -> None:
+    for cluster in (Cluster, ExistingKafka):
+        assert cluster.timed_out is cluster.timeout_error
+        assert cluster.destination is cluster.connection_arguments
+        assert cluster.sessions_left_s is cluster.broker_sessions_left_s
+    for owner in (Cluster, client.Producer, client.AsyncConsumer):
+        assert owner.forked is owner.after_fork_in_child
+    image = ClusterImage()
+    assert image.answers is image.responses
+
+
+def test_kcluster_calls_a_method_that_a_subclass_overrides_under_its_old_name() -> None:
+    class Tagged(Cluster):
+        def __init__(self) -> None:
+            self.bootstrap = "localhost:1"
+
+        def destination(self, settings: dict[str, Any]) -> dict[str, Any]:
+            return {**super().destination(settings), "tag": 1}
+
+    assert Tagged().connection_arguments({}) == {"where": "localhost:1", "tag": 1}
+
+
+def test_the_wording_of_a_cluster_rewrites_options_as_arguments() -> None:
+    assert Cluster.wording.text("--dir or --listen") == "directory or kcluster up --listen"
+    with pytest.raises(NotFound) as caught, Cluster.wording.applied():
+        raise NotFound("no --port", "try kcluster up --port 1 -X a=b.", "kcluster up --any-port")
+    assert caught.value.what == "no port"
+    assert caught.value.why == 'try Cluster(port=1, config={"a": "b"}).'
+    assert caught.value.hint == "Cluster() without the argument port"
+
+
+def test_only_a_program_that_uses_old_names_loads_their_modules() -> None:
+    program = "import sys; from kcluster import Cluster; print(*sys.modules)"
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True
+    )
+    loaded = set(done.stdout.split())
+    assert "kcluster.cluster.cluster" in loaded
+    assert not loaded & {"kcluster.client_core.old_paths", "kcluster.cluster.wording"}

@@ -56,7 +56,7 @@ _seeing: Final = threading.Lock()
 
 
 def watch_for_fork(object: ForkListener) -> None:
-    """Call `object.forked` in each child process that is forked from now on."""
+    """Call `object.after_fork_in_child` in each child process that is forked from now on."""
     _watched.add(object)
 
 

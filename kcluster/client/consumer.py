@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from kcluster.client.consumer_base import LOOP_RECORDS
+from kcluster.client.consumer_base import Callback as Callback  # noqa: PLC0414 - its old path
 from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts

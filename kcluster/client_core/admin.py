@@ -317,3 +317,7 @@ class AdminCore:
         running.operation.close()
         self._deadlines.pop(running, None)
         running.end(result, error)
+
+
+# Old names; see client_core/old_names.py.
+Ask = SendRequest

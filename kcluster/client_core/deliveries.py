@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.old_names import OldDeliveryAliases
+from kcluster.client_core.old_names import OldBatchAliases, OldDeliveryAliases
 from kcluster.client_core.producer_id import NO_PRODUCER
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import BatchBuilder, read_records
@@ -44,7 +44,7 @@ class FailedBatch:
     """Whether the program has read this error."""
 
 
-class ProducerBatch:
+class ProducerBatch(OldBatchAliases):
     """Records of one partition that are sent together."""
 
     __slots__ = (
@@ -157,3 +157,7 @@ class Delivery(OldDeliveryAliases):
             first, second = batch.parts
             batch, index = (first, index) if index < first.count else (second, index - first.count)
         return (None if batch is None else batch.outcome), index
+
+
+# Old names; see client_core/old_names.py.
+Batch = ProducerBatch

@@ -427,3 +427,7 @@ class BrokerExchange(PendingRequests):
                 del self._pending[correlation]
                 self._silent.add(pending.broker_id)
                 pending.done(None, now_ms)
+
+
+# Old names; see client_core/old_names.py.
+Patience = Timeouts

@@ -437,3 +437,8 @@ class GroupConsumerCore:
         self._descriptions = self.exchange.descriptions
         missing = self.exchange.missing_topic_errors(self.membership.topics, self._missing, now_ms)
         self.consumer.problems += [(None, error) for error in missing]
+
+
+# Old names; see client_core/old_names.py.
+Assigned = PartitionsAssigned
+Revoked = PartitionsRevoked

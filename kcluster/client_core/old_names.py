@@ -5,11 +5,13 @@ A function with a new name among its parameters also accepts the old one.
 for a dataclass.
 
 A few old names are declared beside the new ones. Type checkers need that for the fields of
-`ProducerSettings` and for `BegunFault` and `AsyncBegunFault`, which no package exports.
-`ClusterImage` is in a layer that cannot import this module.
+`ProducerSettings`, and for classes that are imported from their own module, such as `BegunFault`.
+`ClusterImage` and its parts are in a layer that cannot import this module. `old_paths.py` has the
+modules that were moved.
 """
 
 import functools
+import importlib
 from collections.abc import Container
 from typing import Any, Final, TypedDict, TypeVar
 
@@ -62,21 +64,40 @@ class OldProducerArgumentNames(OldArgumentNames, total=False):
 
 class _OldNameAliases:
     """The base of mixins that declare methods and properties as `old_name: Any = "new_name"`. A
-    class that inherits from such a mixin gets each of these members under its old name, too."""
+    class that inherits from such a mixin gets each of these members under its old name, too.
+    Its subclasses may override a member under either name."""
 
     __slots__ = ()
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
-        for mixin in cls.__bases__:
-            if _OldNameAliases in mixin.__bases__:
-                for old_name in mixin.__annotations__:
-                    setattr(cls, old_name, getattr(cls, getattr(mixin, old_name)))
+        for mixin in cls.__mro__[1:]:
+            if _OldNameAliases not in mixin.__bases__:
+                continue
+            for old_name in mixin.__annotations__:
+                new_name = getattr(mixin, old_name)
+                if old_name in vars(cls):
+                    if new_name not in vars(cls):
+                        setattr(cls, new_name, getattr(cls, old_name))
+                elif new_name in vars(cls) or mixin in cls.__bases__:
+                    setattr(cls, old_name, getattr(cls, new_name))
 
 
 class OldAdminAliases(_OldNameAliases):
     ids: Any = "broker_ids"
     led: Any = "partitions_with_leader"
+
+
+class OldBatchAliases(_OldNameAliases):
+    __slots__ = ()
+    end: Any = "complete"
+    reopen: Any = "reopen_for_new_sequence"
+
+
+class OldClusterAliases(_OldNameAliases):
+    destination: Any = "connection_arguments"
+    sessions_left_s: Any = "broker_sessions_left_s"
+    timed_out: Any = "timeout_error"
 
 
 class OldConsumerAliases(_OldNameAliases):
@@ -91,6 +112,22 @@ class OldDeliveryAliases(_OldNameAliases):
 
 class OldFaultAliases(_OldNameAliases):
     struck: Any = "hit_count"
+
+
+class OldForkAliases(_OldNameAliases):
+    forked: Any = "after_fork_in_child"
+
+
+class OldClassAttribute:
+    """A class attribute whose value is imported when it is first read, so that only programs that
+    use the old name load its module."""
+
+    def __init__(self, module: str, name: str) -> None:
+        self._module = module
+        self._name = name
+
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
+        return getattr(importlib.import_module(self._module), self._name)
 
 
 def rename_old_arguments(

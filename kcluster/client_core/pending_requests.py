@@ -259,3 +259,7 @@ class PendingRequests:
         correlation = self._next_correlation
         self._next_correlation = correlation % 0x7FFFFFFF + 1
         return correlation
+
+
+# Old names; see client_core/old_names.py.
+Patience = Timeouts

@@ -33,6 +33,7 @@ AsyncCluster has the same methods, as coroutines. The files:
     chaos           breaks it by a scenario
     program_env     the environment with which a program of the user finds it
     unclosed        warns of a cluster that was not closed
+    wording         the old attribute `Cluster.wording`
     asynchronous    AsyncCluster and AsyncTopic
 """
 

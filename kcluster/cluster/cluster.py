@@ -16,12 +16,14 @@ from kcluster.basics.forks import watch_for_fork
 from kcluster.basics.model import pluralize
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client.replication_factors import replication_factors
+from kcluster.client_core.old_names import OldClassAttribute, OldClusterAliases, OldForkAliases
 from kcluster.cluster import security, starting, unclosed
 from kcluster.cluster.copying import CopyMethods
 from kcluster.cluster.fault_methods import FaultInjectionMethods
 from kcluster.cluster.maintenance import MaintenanceMethods
 from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations.repair import repair
+from kcluster.cluster.process_lookup import RoleSelector
 from kcluster.cluster.project.initial_content import InitialContent
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.reset import reset, topic_exists_error
@@ -52,7 +54,14 @@ _numbers = itertools.count(1)
 _warn = logging.getLogger("kcluster.cluster").warning
 
 
-class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
+class Cluster(
+    FaultInjectionMethods,
+    MaintenanceMethods,
+    WaitingMethods,
+    CopyMethods,
+    OldClusterAliases,
+    OldForkAliases,
+):
     """A local cluster that belongs to this program. It runs when the constructor returns. It ends
     with `close`, at the end of a `with` block, or when this process exits in any way. Its data is
     then deleted, unless `directory` was given.
@@ -122,6 +131,8 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
     """Whether the cluster was started by this object, and ends with it."""
 
     _allows_reset = True
+
+    wording = OldClassAttribute("kcluster.cluster.wording", "WORDING")
 
     @classmethod
     def _from_spec(cls, description: ClusterSpec) -> Self:
@@ -390,3 +401,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
     def delete_snapshot(self, snapshot: str) -> None:
         """Delete a snapshot. The cluster keeps its data. Raises NotFound for an unknown name."""
         delete_snapshot(self.directory, snapshot)
+
+
+# Old names; see client_core/old_names.py.
+Role = RoleSelector

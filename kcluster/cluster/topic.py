@@ -12,6 +12,7 @@ from kcluster.basics.forks import ProcessBound
 from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition, pluralize
 from kcluster.client.argument_checks import checks_arguments
 from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
+from kcluster.client_core.old_names import OldForkAliases
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.number_checks import require_count
 from kcluster.cluster.process_lookup import find_partition
@@ -52,7 +53,7 @@ class ClusterOfTopic(Protocol):
     def timeout_error(self, what: str, timeout: float) -> Exception: ...
 
 
-class Topic(ProcessBound):
+class Topic(ProcessBound, OldForkAliases):
     """A topic to which a test writes records, and from which it reads them. `Cluster.topic` creates
     it."""
 

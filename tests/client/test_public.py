@@ -23,7 +23,7 @@ WITHOUT_CONSTRUCTOR = (client.Delivery, client.Transaction, client.AsyncTransact
 """Programs get these from a producer."""
 
 
-OLD_NAMES = {"beginnings", "ends", "ids", "led", "placed"}
+OLD_NAMES = {"beginnings", "ends", "forked", "ids", "led", "placed"}
 """These are other names of methods."""
 
 

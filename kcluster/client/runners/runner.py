@@ -20,6 +20,7 @@ from kcluster.basics.forks import ProcessBound, watch_for_fork
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import ClientStateMachine, Driver, Transport
 from kcluster.client.transport.connect import ConnectionTarget
+from kcluster.client_core.old_names import OldForkAliases
 
 if TYPE_CHECKING:
     from kcluster.client_core.admin import AdminCore, Operation
@@ -36,7 +37,7 @@ CALLBACKS: Final = -1.0
 Other threads may use the client meanwhile, and so may the callbacks."""
 
 
-class ClientRunner(ProcessBound):
+class ClientRunner(ProcessBound, OldForkAliases):
     """The base class of all clients: it has a state machine, and the driver that runs it.
 
     A client has two subclasses of this one as its bases. The first has its arguments and its

@@ -183,3 +183,7 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
             )
         addresses.append((host.strip("[]"), int(port)))
     return addresses
+
+
+# An old name; see client_core/old_names.py.
+Where = BootstrapServers

@@ -121,8 +121,13 @@ class Acls:
             if not sizes[len(acl.name)]:
                 del sizes[len(acl.name)]
 
-    def matching(self, acl_filter: AclFilter) -> list[Acl]:
-        """Return the ACLs that match a filter, sorted by resource."""
+    def matching(
+        self, acl_filter: AclFilter | None = None, *, asked: AclFilter | None = None
+    ) -> list[Acl]:
+        """Return the ACLs that match a filter, sorted by resource. `asked` is the old name of
+        `acl_filter`."""
+        acl_filter = asked if acl_filter is None else acl_filter
+        assert acl_filter is not None, "matching needs a filter"
         candidates: Iterable[Acl] = self._all
         if (
             acl_filter.name is not None
@@ -145,6 +150,8 @@ class Acls:
         if name != EVERYTHING:
             acls += by_name.get((resource, Pattern.LITERAL, EVERYTHING), ())
         return acls
+
+    about = for_resource  # its old name
 
 
 class Authorizer:

@@ -100,9 +100,6 @@ class ClusterImage:
     def config_overrides(self, resource: int, name: str) -> dict[str, str]:
         return self.configs.get((resource, name), {})
 
-    # `Cluster.image` returns this class, so programs may use the released names.
-    alive, overrides = alive_brokers, config_overrides
-
     def replay(self, record: r.Record) -> None:
         """Apply one record. A record about something that does not exist, or that exists already,
         changes nothing, so every log can be replayed."""
@@ -204,6 +201,16 @@ class ClusterImage:
             out.append(r.ProducersFenced(self.fenced_producer_ids_end))
         out += [r.ClockAdvanced(*jump) for jump in self.clock.jumps]
         return out
+
+    # `Cluster.image` returns this class, so programs may use the old names.
+    alive = alive_brokers
+    overrides = config_overrides
+    answer_records = response_records
+
+    @property
+    def answers(self) -> dict[int, ResponseCache]:
+        """The old name of `responses`."""
+        return self.responses
 
 
 def _set_or_delete(tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None) -> None:

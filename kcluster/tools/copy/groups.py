@@ -178,3 +178,7 @@ def _commit_with_metadata(
             if _commit_with_metadata(target, group, {tp: offset}, metadata)
         ]
     return []
+
+
+# Old names; see client_core/old_names.py.
+GroupResult = GroupCopyResult

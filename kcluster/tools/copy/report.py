@@ -23,6 +23,8 @@ class CopyProblem(msgspec.Struct, frozen=True):
         """Return an error that has this problem as its reason."""
         return kind(what, f"{self.subject}: {self.text}", self.hint)
 
+    error = to_error  # its old name
+
 
 class CopyPlan(msgspec.Struct):
     topics: list[TopicPlan] = []
@@ -96,3 +98,10 @@ class CopyWatcher:
         """Return whether the user wants the copy to end. A copy that follows the source and has
         caught up then completes. Any other copy saves its position and returns."""
         return self._ends is not None and self._ends()
+
+
+# Old names; see client_core/old_names.py.
+Plan = CopyPlan
+Problem = CopyProblem
+Report = CopyReport
+Result = CopyResult

@@ -104,3 +104,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     omitted_trials: list[str] = []
     """The trials that `--trial` leaves out."""
     seconds: float = 0
+
+
+# Old names; see client_core/old_names.py.
+Finding = TrialFinding

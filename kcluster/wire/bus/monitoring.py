@@ -271,3 +271,10 @@ CLIENT_REQUESTS: Final = frozenset(
     {DescribeReplicas, Watch, DescribeConnections, DescribeShares, DescribeImage}
 )
 """The messages that clients may send."""
+
+
+# Old names; see client_core/old_names.py.
+Counters = BrokerCounters
+Shortage = ResourceShortage
+Throttled = ThrottleCounters
+Traffic = TrafficCounters

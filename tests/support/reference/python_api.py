@@ -36,8 +36,10 @@ INTERNAL = {
     "broker_sessions_left_s",
     "timeout_error",
     "begun",
+    "wording",
 }
-"""Members that have no underscore only because other modules of kcluster use them."""
+"""Members that have no underscore only because other modules of kcluster use them, or
+once did."""
 
 
 def text() -> str:
