@@ -134,18 +134,17 @@ def test_blocks_that_are_run_name_no_other_host(page: Path) -> None:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_an_example_that_ends_a_leader_has_written_to_its_partition(page: Path) -> None:
     """A record without a partition or a key goes to any partition of its topic."""
-    has_many_partitions = set()
-    unplaced_writes = {}
+    has_many_partitions = {}
+    has_unplaced_record = {}
     for line in "\n".join(block.text for block in blocks(page)).splitlines():
         if created := re.search(r'topic(?:\("| create )(\w+)(.*partitions[= ](?!1\b))?', line):
-            has_many_partitions.discard(created[1])
-            if created[2]:
-                has_many_partitions.add(created[1])
-        written = re.search(r"(\w+)\.send\(|kcluster produce (\w+)", line)
-        if written and not re.search(r"partition[= ]\d", line):
-            unplaced_writes[written[1] or written[2]] = line
+            has_many_partitions[created[1]] = bool(created[2])
+            has_unplaced_record[created[1]] = False
+        if written := re.search(r"(\w+)\.send\(|kcluster produce (\w+)", line):
+            has_unplaced_record[written[1] or written[2]] = not re.search(r"partition[= ]\d", line)
         if ended := re.search(r'leader[_-]of[= ]"?(\w+)-\d', line):
-            assert ended[1] not in has_many_partitions or not unplaced_writes.get(ended[1])
+            topic = ended[1]
+            assert not (has_many_partitions.get(topic) and has_unplaced_record.get(topic)), line
 
 
 RULE = re.compile(r"\b(?:C[1-5]|(?:INV|REP|TXN|SHR|STR)-\d+)\b")

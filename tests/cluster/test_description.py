@@ -247,11 +247,12 @@ def test_python_has_each_option_of_a_command(command: str, method, left_out: str
 @pytest.mark.parametrize(
     ("blocking", "asynchronous", "left_out"),
     [
-        # These members are for kcluster's own code.
+        # These members are for kcluster's own code, or are old names.
         (
             Cluster,
             AsyncCluster,
-            "own_admin own_producer connection_arguments after_fork_in_child timeout_error",
+            "own_admin own_producer connection_arguments after_fork_in_child timeout_error"
+            " destination forked sessions_left_s timed_out wording",
         ),
         (Faults, AsyncFaults, ""),
     ],
