@@ -24,12 +24,20 @@ from kcluster.client_core.consumer import (
 from kcluster.client_core.group_consumer import PartitionsAssigned
 from kcluster.tools.chaos.load.client_thread import ClientThread
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.service_gaps import SERVICE_MS
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN
 
 POLL_MS: Final = 200
 
-SETTINGS: Final = ConsumerSettings(buffer_records=2_000, partition_max_bytes=256 << 10)
-"""Small buffers, so that a slow reader takes little memory."""
+FETCH_WAIT_MS: Final = SERVICE_MS // 3
+"""How long a broker may hold a Fetch that finds no records. After a failover, a reader can wait for
+two such requests although the new leader serves: its Metadata request is behind the first, and the
+second still lacks the moved partition. Together they must not count as time without service."""
+
+SETTINGS: Final = ConsumerSettings(
+    max_wait_ms=FETCH_WAIT_MS, buffer_records=2_000, partition_max_bytes=256 << 10
+)
+"""The buffers are small, so that a slow reader takes little memory."""
 
 
 @dataclass(eq=False, repr=False)
