@@ -173,7 +173,7 @@ def _make_load_plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
     return LoadPlan(
         TOPIC,
         acks=options.acks,
-        rate=load.rate,
+        rate=load.rate or None,
         duration_s=None,
         producers=load.producers,
         readers=load.readers,

@@ -15,13 +15,14 @@ of a cluster. Names in braces stand for brokers, and are found out when the comm
 from __future__ import annotations
 
 import itertools
+import math
 import re
 import shlex
 import tomllib
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
@@ -64,9 +65,10 @@ _ALL_IN_SYNC: Final = "all replicas are in sync"
 class LoadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):
     """How the checked load writes and reads, like the options of `kcluster load`."""
 
-    rate: float = 1000.0
-    producers: int = 1
-    readers: int = 1
+    rate: Annotated[float, msgspec.Meta(ge=0)] = 1000.0
+    """Records per second; 0 for no limit."""
+    producers: Annotated[int, msgspec.Meta(ge=1)] = 1
+    readers: Annotated[int, msgspec.Meta(ge=0)] = 1
     group: str | None = None
     transactions: bool = False
     share: bool = False
@@ -154,6 +156,8 @@ def _validate_scenario(scenario: Scenario) -> None:
     if not 0 < len(scenario.steps) <= STEPS_MAX:
         raise ValueError(f"it needs between 1 and {STEPS_MAX:,} steps")
     parse_duration_ms(scenario.duration)
+    if math.isinf(scenario.load.rate):
+        raise ValueError("the rate of the load must be finite; 0 means no limit")
     if scenario.load.share and (scenario.load.group is not None or scenario.load.readers < 1):
         raise ValueError("a load with share needs readers, and makes a group of its own")
     for number, step in enumerate(scenario.steps, 1):

@@ -13,6 +13,7 @@ import pytest
 from kcluster.cli import main
 from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.processes.datadir.workdir import Workdir
+from kcluster.tools.chaos.scenarios.run import _make_load_plan
 from kcluster.tools.chaos.scenarios.scenario import (
     builtin_scenarios,
     find_scenario,
@@ -126,6 +127,15 @@ def test_the_shipped_scenarios_are_valid_and_say_what_happens(name: str) -> None
     assert scenario.steps
 
 
+@pytest.mark.parametrize(("rate", "planned"), [(0, None), (0.5, 0.5)])
+def test_a_rate_of_0_means_no_limit_as_in_the_load_command(
+    rate: float, planned: float | None, tmp_path: Path
+) -> None:
+    path = tmp_path / "mine.toml"
+    path.write_text(f"{STEP}[load]\nrate = {rate}")
+    assert _make_load_plan(Some(acks=-1, min_faults=0), parse_scenario(path)).rate == planned
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> None:
     path = tmp_path / "My scenario.toml"
@@ -146,6 +156,11 @@ def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> N
         (STEP.replace("heal", "kill-broker {boss}"), "{boss}"),
         (STEP.replace("heal", "kill-broker '1"), "quotation"),
         ('[[steps]]\nwhen = "it rains"\nrun = "heal"', "not a cluster state"),
+        (STEP + "[load]\nrate = -1", ">= 0.0 - at `$.load.rate`"),
+        (STEP + "[load]\nrate = nan", "$.load.rate"),
+        (STEP + "[load]\nrate = inf", "0 means no limit"),
+        (STEP + "[load]\nproducers = 0", ">= 1 - at `$.load.producers`"),
+        (STEP + "[load]\nreaders = -1", ">= 0 - at `$.load.readers`"),
     ],
 )
 def test_a_mistake_in_a_file_is_named(text: str, why: str, tmp_path: Path) -> None:
