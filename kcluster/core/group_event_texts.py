@@ -93,7 +93,7 @@ def describe_member_change(trace: t.MemberChanged) -> str:
         what += f', saying "{trace.detail}"'
     elif trace.change == t.MemberChangeKind.LEFT:
         # librdkafka and kafka-python give none, and the consumer protocol has no field for it.
-        what += " without a reason (closed, or exceeded max.poll.interval.ms)"
+        what += " without a reason (closed, unsubscribed, or exceeded max.poll.interval.ms)"
     return f"{trace.member} {what}"
 
 

@@ -36,7 +36,7 @@ class ControllerCause:
     CANDIDATE_RETURNED: Final = "somebody can lead again"
     """The partition had no leader, and now a replica can lead it."""
     NOT_BACK_IN_TIME: Final = "did not come back"
-    """After a restart of the coordinator, the broker did not register in time."""
+    """After a restart of the coordinator, the broker was not back in time."""
 
 
 class WarningKind:
@@ -185,8 +185,21 @@ class BrokerRegistered(Trace, frozen=True):
 
 
 class Truncated(PartitionTrace, frozen=True):
+    """A follower has removed its last records, because its leader does not have them."""
+
     from_offset: int
     to_offset: int
+
+
+class LogReset(PartitionTrace, frozen=True):
+    """A follower has emptied its log, and copies that of its leader from the start. Either the
+    leader has deleted the records up to the follower's log end, or it has earlier records than the
+    follower. This does not show that the logs differed."""
+
+    from_offset: int
+    """The follower's log end offset before."""
+    to_offset: int
+    """The leader's log start offset."""
 
 
 class SegmentRolled(PartitionTrace, frozen=True):
@@ -558,7 +571,7 @@ AnyTrace = (
     | TransactionTimedOut | ProducerFenced | ClockAdvanced | PartitionsAdded | ReadingBegun
     | TransactionCommitted | TransactionAborted | TransactionsEnded | SignInFailed | Denied
     | MemberChanged | PartitionsMoved | GroupSettled | ShareGroupChanged | RecordsReturned
-    | DeadLettersWritten
+    | DeadLettersWritten | LogReset
 )  # fmt: skip
 """All trace classes, for decoding."""
 

@@ -24,6 +24,7 @@ rebalances         why a group has rebalanced, from the same journal
 redeliveries       which records of share groups came back or were archived, from the same journal
 in_flight_records  the records that share groups have in flight, and who holds them
 leaderships        when brokers began to lead a partition, and with which log
+lost_records       which records are gone when a follower removes them
 process_history    the last events of each process
 fault_history      the faults in a journal, as causes of what followed
 """

@@ -60,6 +60,9 @@ class PowerLost(SupervisorTrace, frozen=True):
 class Paused(SupervisorTrace, frozen=True):
     """A process has received SIGSTOP."""
 
+    is_for_kill: bool = False
+    """Whether `kill-broker --pause-followers` has paused it."""
+
 
 class Resumed(SupervisorTrace, frozen=True):
     """A paused process has received SIGCONT."""

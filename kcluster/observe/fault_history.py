@@ -76,11 +76,14 @@ class FaultHistory:
         )
 
     def describe_disk_fault(self, id: int, at: ClusterEvent) -> list[str]:
-        """Describes the last fault that the disk of a process had at the event `at`. Empty when
-        there was none."""
+        """Describes the last fault that the disk of a process had at the event `at`, and that can
+        make a log fail. Empty when there was none."""
         for span in reversed(self.spans):
             is_over = span.ended is not None and span.ended.seq < at.seq
-            if isinstance(span.fault, DiskFault) and span.fault.is_applied_by(id) and not is_over:
+            # `DiskFault.effect_text` names a delay after all other effects.
+            if is_over or span.begun_ms > at.at_ms or span.trace.effect.startswith("delays "):
+                continue
+            if isinstance(span.fault, DiskFault) and span.fault.is_applied_by(id):
                 return [self._describe(span)]
         return []
 

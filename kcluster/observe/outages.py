@@ -426,6 +426,8 @@ class OutageTracker:
             case t.Truncated() if outage := self._of.get(event.process):
                 outage.cut_records += trace.from_offset - trace.to_offset
                 outage.add(event)
+            case t.LogReset() if outage := self._of.get(event.process):
+                outage.add(event)
             case t.TopicDeleted():
                 self._on_topic_deleted(event)
             case t.ReassignmentCompleted() | t.ReassignmentCancelled():

@@ -20,6 +20,7 @@ from kcluster.core import traces as t
 from kcluster.core.traces import ControllerCause
 from kcluster.observe.event_traces import convert_event, trace_of
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, LeadershipTracker
+from kcluster.observe.lost_records import LostRecords, describe_lost_records
 from kcluster.observe.process_history import (
     UNKNOWN,
     FormatTime,
@@ -34,6 +35,7 @@ from kcluster.wire.bus.events import (
     format_isr,
     format_leader,
     format_replicas,
+    log_reset_cause,
 )
 
 FENCINGS = (
@@ -46,7 +48,7 @@ FENCINGS = (
 SOURCES = {
     "elr": "elected from the ELR",
     "unclean": "elected uncleanly, so records may be missing",
-    "lossy": "elected for the longest log that was left, so records may be missing",
+    "lossy": "elected by unclean recovery, so records may be missing",
     "preferred": "the preferred leader",
 }
 """By the `source` of an election: how the new leader was chosen."""
@@ -61,8 +63,8 @@ class PartitionChange(msgspec.Struct, frozen=True):
     at_ms: int
     """The wall-clock time of the change."""
     kind: str
-    """created, deleted, leader, isr, leads, committed, truncated, lost, offline or reassign; gap
-    where events are missing."""
+    """created, deleted, leader, isr, leads, committed, truncated, reset, lost, offline or reassign;
+    gap where events are missing."""
     text: str
     causes: list[str] = []
     """A chain with the nearest cause first. Empty for a change that needs no explanation."""
@@ -217,14 +219,15 @@ class _HistoryBuilder:
         self._moved = UNKNOWN
         """The explanation that is shown for replicas that the last reassignment event has
         removed."""
+        self._replicas: list[int] = []
+        """The replicas after the last reassignment event."""
         self._added: dict[int, ClusterEvent] = {}
         self._behind: dict[int, t.FellBehind] = {}
         self._offline: dict[int, ClusterEvent] = {}
         self._left: dict[int, ClusterEvent] = {}
         self._joined: dict[int, ClusterEvent] = {}
         self._follows: dict[int, int] = {}
-        self._lost: dict[int, int] = {}
-        """{first offset: end} of records that are known to be lost."""
+        self._lost = LostRecords()
 
     def preload_election(self, event: ClusterEvent) -> None:
         """Remember an election before the events are applied in order, because it explains an ISR
@@ -254,23 +257,24 @@ class _HistoryBuilder:
             case t.FellBehind():
                 self._behind[event.broker] = trace
             case t.BecameLeader():
+                self._lost.on_new_role(event.process, trace.leader_epoch)
                 self._on_became_leader(event, trace)
             case t.BecameFollower():
+                self._lost.on_new_role(event.process, trace.leader_epoch)
                 self._follows[event.process] = trace.leader
             case t.FirstCommitted():
                 self._high_watermark = trace.high_watermark
                 text = f"first records of epoch {trace.leader_epoch} committed"
-                if self._elected:
-                    text += f" {format_elapsed(self._elected, event)} after the election"
+                if elected := self._election_of(trace.leader_epoch):
+                    text += f" {format_elapsed(elected, event)} after the election"
                 text += f", high watermark {trace.high_watermark}"
                 self._add_change(event, "committed", text)
             case t.Truncated():
                 self._on_truncated(event, trace.to_offset, trace.from_offset)
+            case t.LogReset():
+                self._on_log_reset(event, trace)
             case t.ReassignmentStarted():
-                self._added |= dict.fromkeys(trace.adding, event)
-                self._moved = f"reassigned to replicas {format_replicas(trace.target)}"
-                text = f"replicas {format_replicas(trace.before)} → {format_replicas(trace.target)}"
-                self._add_change(event, "reassign", f"reassignment started: {text}")
+                self._on_reassignment_start(event, trace)
             case t.ReassignmentCompleted():
                 self._moved = f"reassigned to replicas {format_replicas(trace.replicas)}"
                 self._on_reassignment_end(event, trace, "complete")
@@ -287,39 +291,59 @@ class _HistoryBuilder:
         change = PartitionChange(event.seq, event.at_ms, kind, text, list(causes), *state)
         self.changes.append(change)
 
-    def _on_truncated(self, event: ClusterEvent, begin: int, end: int) -> None:
-        leader = self._follows.get(event.process, NO_LEADER)
-        name = f"leader {leader}" if leader != NO_LEADER else "its leader"
-        text = f"broker {event.process} truncated its log from {end} to {begin}"
-        why = f"from there on it differed from the log of {name}"
-        self._add_change(event, "truncated", text, why)
-        # Other replicas may have had the same records.
-        first = self._lost.get(begin, begin)
-        if end > first:
-            self._lost[begin] = end
-            self._add_lost_records(event, first, end)
+    # --- logs -----------------------------------------------------------------------------
 
-    def _add_lost_records(self, event: ClusterEvent, first: int, end: int) -> None:
-        """Report that the records from `first` up to `end` (exclusive) are no longer in any log."""
-        is_single = end == first + 1
-        records = f"{pluralize(end - first, 'record')} {'is' if is_single else 'are'} gone"
-        offsets = f"offset {first}" if is_single else f"offsets {first} to {end - 1}"
-        told = f"told that {'it was' if is_single else 'they were'} written"
+    def _name_leader_of(self, id: int) -> str:
+        leader = self._follows.get(id, NO_LEADER)
+        return f"leader {leader}" if leader != NO_LEADER else "its leader"
+
+    def _on_truncated(self, event: ClusterEvent, begin: int, end: int) -> None:
+        text = f"broker {event.process} truncated its log from {end} to {begin}"
+        # Logs differ only from where a new leader began. Earlier releases also wrote this event for
+        # a follower that emptied its log to copy earlier records, so it proves nothing by itself.
+        successors = (led for led in self.leaderships.found if led.leader_epoch > 0)
+        if not any(led.log_end_offset <= begin for led in successors):
+            self._add_change(event, "truncated", text, UNKNOWN)
+            return
+        why = f"from there on it differed from the log of {self._name_leader_of(event.process)}"
+        self._add_change(event, "truncated", text, why)
+        self._add_lost_records(event, range(begin, end))
+
+    def _on_log_reset(self, event: ClusterEvent, trace: t.LogReset) -> None:
+        id, end, start = event.process, trace.from_offset, trace.to_offset
+        text = f"broker {id} emptied its log, which ended at offset {end}, and starts at {start}"
+        self._add_change(
+            event, "reset", text, log_reset_cause(end, start, self._name_leader_of(id))
+        )
+        if start < end:
+            # The log may also have had records that a new leader never got.
+            offsets = self._lost.unreplicated_offsets(id, end, self.leaderships.found)
+            self._add_lost_records(event, offsets)
+
+    def _add_lost_records(self, event: ClusterEvent, offsets: range) -> None:
         left = self._left.get(event.process)
-        since = (led for led in self.leaderships.found if left is None or led.at_ms >= left.at_ms)
-        if any(leadership.source in UNSAFE_SOURCES for leadership in since):
-            why = f"even a producer with acks=all may have been {told}"
-        else:
-            they_are = "it is" if is_single else "they are"
-            why = (
-                f"a producer with acks=1 was {told}, so {they_are} lost;"
-                f" one with acks=all was not, and sends {'it' if is_single else 'them'} again"
-            )
-        self._add_change(event, "lost", f"{records}, {offsets}", why)
+        since = [led for led in self.leaderships.found if left is None or led.at_ms >= left.at_ms]
+        for gone in self._lost.add(event.process, offsets, self._epoch):
+            self._add_change(event, "lost", *describe_lost_records(gone, since))
+
+    # --- reassignments --------------------------------------------------------------------
+
+    def _on_reassignment_start(self, event: ClusterEvent, trace: t.ReassignmentStarted) -> None:
+        self._added |= dict.fromkeys(trace.adding, event)
+        self._moved = f"reassigned to replicas {format_replicas(trace.target)}"
+        self._replicas = [*trace.target, *trace.removing]
+        has_dropped_replica = not set(trace.before) <= set(self._replicas)
+        has_election = loop_iteration_key(event) in self._elections
+        if has_dropped_replica and not has_election and self._epoch >= 0:
+            # It replaces a reassignment that had added the replica. The leader gets a new epoch.
+            self._epoch += 1
+        text = f"replicas {format_replicas(trace.before)} → {format_replicas(trace.target)}"
+        self._add_change(event, "reassign", f"reassignment started: {text}")
 
     def _on_reassignment_end(
         self, event: ClusterEvent, end: t.ReassignmentCompleted | t.ReassignmentCancelled, how: str
     ) -> None:
+        self._replicas = end.replicas
         if end.leader == self._leader and self._epoch >= 0:
             # When replicas are removed, the leader stays but gets a new epoch.
             self._epoch = end.leader_epoch
@@ -327,6 +351,12 @@ class _HistoryBuilder:
         self._add_change(event, "reassign", text)
 
     # --- leaders --------------------------------------------------------------------------
+
+    def _election_of(self, leader_epoch: int) -> ClusterEvent | None:
+        """Return the last election if it has begun this leader epoch."""
+        if self._elected and convert_event(self._elected, t.Elected).leader_epoch == leader_epoch:
+            return self._elected
+        return None
 
     def _on_became_leader(self, event: ClusterEvent, trace: t.BecameLeader) -> None:
         epoch = trace.leader_epoch
@@ -337,8 +367,8 @@ class _HistoryBuilder:
             self._add_missing_election(event, event.process, epoch)
         self._high_watermark = trace.high_watermark
         text = f"broker {event.process} became leader in epoch {epoch}"
-        if self._elected and convert_event(self._elected, t.Elected).leader_epoch == epoch:
-            text += f", {format_elapsed(self._elected, event)} after its election"
+        if elected := self._election_of(epoch):
+            text += f", {format_elapsed(elected, event)} after its election"
         text += f"; log end offset {trace.log_end_offset}"
         if self._high_watermark >= 0:
             text += f", high watermark {self._high_watermark}"
@@ -372,18 +402,21 @@ class _HistoryBuilder:
             case ControllerCause.REBALANCED:
                 joined = self._joined.get(leader)
                 after = f" after {format_elapsed(joined, event)} in the ISR" if joined else ""
-                return [f"moved back automatically{after}"]
+                has_led = any(led.leader == leader for led in self.leaderships.found)
+                return [f"{'moved back' if has_led else 'moved'} automatically{after}"]
             case ControllerCause.REQUESTED:
-                return ["requested by elect-leaders"]
+                return ["requested by elect-leaders or another admin client"]
             case ControllerCause.CONFIG_CHANGED:
                 return ["a config of the topic or the cluster was changed"]
             case ControllerCause.CANDIDATE_RETURNED:
                 return processes.unfencing_causes(leader, event)
-        if before != NO_LEADER or cause == ControllerCause.REASSIGNED:
+            case ControllerCause.REASSIGNED if before == NO_LEADER:
+                return processes.unfencing_causes(leader, event)
+        if before != NO_LEADER:
             return self._removal_causes(event, before, cause)
         if cause == ControllerCause.NOT_BACK_IN_TIME:
             return processes.controller_restart_causes(
-                "waited for its brokers before it elected leaders"
+                event, "waited for its brokers before it elected leaders"
             )
         gone = processes.first_fenced.get(loop_iteration_key(event))
         if cause in FENCINGS and gone is not None:
@@ -424,10 +457,11 @@ class _HistoryBuilder:
                 return self._lag_causes(event, id)
             case ControllerCause.RECORDS_LOST:
                 return processes.record_loss_causes(id)
-            case ControllerCause.REASSIGNED:
+            case ControllerCause.REASSIGNED if id not in self._replicas:
+                # Whatever completes a reassignment gets this cause, also for replicas that stay.
                 return [f"broker {id} no longer has a replica", self._moved]
             case ControllerCause.NOT_BACK_IN_TIME:
-                return processes.late_registration_causes(id)
+                return processes.late_return_causes(id, event)
             case ControllerCause.LOG_FAILED:
                 first, offline = f"the log of broker {id} failed", self._offline.get(id)
                 if offline is None:

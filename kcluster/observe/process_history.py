@@ -24,6 +24,7 @@ from kcluster.observe.event_traces import (
     Ready,
     Resumed,
     Signalled,
+    Started,
     SupervisorTrace,
     convert_event,
     trace_of,
@@ -40,6 +41,9 @@ CLOCKS_AGREE_MS = 5_000
 """The time between two events is measured with the monotonic clock, unless the wall clock gives a
 result that differs by more than this. The monotonic clock is wrong then: it begins again when the
 machine boots, and stops while it sleeps."""
+
+SHUTDOWN_SIGNALS = ("SIGTERM", "SIGINT")
+"""The signals on which a process shuts down, and then exits with a code of its own."""
 
 TurnKey = tuple[int, int, int]
 """A key that is equal for all events that a process traced in one iteration of its event loop."""
@@ -62,11 +66,24 @@ class ProcessHistories:
         if event.broker == NO_BROKER and event.type != "chaos":
             return  # there are many of groups and transactions
         trace = trace_of(event)
+        if isinstance(trace, Started):
+            self._forget_unfinished_incarnation(event.broker)
         self._last[event.broker, type(trace)] = event
         if isinstance(trace, SupervisorTrace):
             self.faults.apply(event, trace)
         elif isinstance(trace, BrokerFenced):
             self.first_fenced.setdefault(loop_iteration_key(event), event.broker)
+
+    def _forget_unfinished_incarnation(self, id: int) -> None:
+        """Before a process starts, forget its pauses and exits if its last exit has no event, as
+        when the supervisor was killed. They would be taken for the cause of that exit."""
+        if self.last_event(id, Died, after=self.last_event(id, Started)) is None:
+            for kind in (Died, Signalled, Asked, Paused):
+                self._last.pop((id, kind), None)
+
+    def _last_exit(self, id: int) -> ClusterEvent | None:
+        """Return the last exit of the process, unless the process has been ready since."""
+        return self.last_event(id, Died, after=self.last_event(id, Ready))
 
     def last_event(
         self, id: int, kind: type[Trace | SupervisorTrace], after: ClusterEvent | None = None
@@ -79,19 +96,29 @@ class ProcessHistories:
     # --- causes ---------------------------------------------------------------------------
 
     def exit_cause(self, id: int) -> str:
-        """Why the process last ended. UNKNOWN when no event says so."""
-        died, signalled, asked = (self.last_event(id, kind) for kind in (Died, Signalled, Asked))
+        """Why the process ended. UNKNOWN when no event says so, or it has been ready since."""
+        died = self._last_exit(id)
         if died is None:
             return UNKNOWN
         end = convert_event(died, Died)
         silently = ", silently" if end.is_silent else ""
-        if signalled is not None and signalled.incarnation == died.incarnation:
-            kill = convert_event(signalled, Signalled)
+        if kill := self._deadly_signal(died):
             option = " --power-loss" if kill.power_loss else ""
             return f"{kill.signal} by kill-broker{option}{silently}"
+        asked = self.last_event(id, Asked)
         if asked is not None and asked.incarnation == died.incarnation:
-            return "stopped by stop-broker or restart"
+            return f"stopped {_describe_stop_request(asked)}"
         return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
+
+    def _deadly_signal(self, died: ClusterEvent) -> Signalled | None:
+        """Return the signal of `kill-broker` that has caused the exit `died`, if one has. A process
+        survives some signals."""
+        signalled = self.last_event(died.broker, Signalled)
+        if signalled is None or signalled.incarnation != died.incarnation:
+            return None
+        kill = convert_event(signalled, Signalled)
+        has_died_of_it = convert_event(died, Died).how.startswith(kill.signal)
+        return kill if has_died_of_it or kill.signal in SHUTDOWN_SIGNALS else None
 
     def fencing_causes(self, id: int, at: ClusterEvent) -> list[str]:
         """Return the chain of causes for which broker `id` was fenced. The fencing must be part of
@@ -102,7 +129,7 @@ class ProcessHistories:
         trace = convert_event(fenced, BrokerFenced)
         match trace.cause:
             case ControllerCause.PROCESS_ENDED:
-                died, ready = self.last_event(id, Died), self.last_event(COORDINATOR, Ready)
+                died, ready = self._last_exit(id), self.last_event(COORDINATOR, Ready)
                 if died is None:
                     return [f"broker {id} was fenced: its process had exited", UNKNOWN]
                 elapsed = format_elapsed(died, fenced)
@@ -136,16 +163,17 @@ class ProcessHistories:
         asked = self.last_event(id, Asked, after=died)
         if signalled := self.last_event(id, Signalled, after=asked or died):
             signal = convert_event(signalled, Signalled).signal
-            return [first, f"{signal} by kill-broker, {format_elapsed(signalled, at)} earlier"]
+            if signal in SHUTDOWN_SIGNALS:
+                return [first, f"{signal} by kill-broker, {format_elapsed(signalled, at)} earlier"]
         if asked is not None:
             elapsed = format_elapsed(asked, at)
-            return [first, f"requested by stop-broker or restart, {elapsed} earlier"]
+            return [first, f"requested {_describe_stop_request(asked)}, {elapsed} earlier"]
         return [first, UNKNOWN]
 
     def silence_causes(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
         """Why the `other` process heard nothing from this one in the `within_ms` before `until`.
         Empty when no event says so."""
-        died = self.last_event(id, Died, after=self.last_event(id, Ready))
+        died = self._last_exit(id)
         if died is not None and convert_event(died, Died).is_silent:
             elapsed = format_elapsed(died, until)
             return [f"its process had exited {elapsed} earlier", self.exit_cause(id)]
@@ -160,38 +188,41 @@ class ProcessHistories:
         if paused is None:
             return ""
         begin, resumed = self._clock(paused.at_ms), self.last_event(id, Resumed, after=paused)
+        is_for_kill = convert_event(paused, Paused).is_for_kill
+        command = "kill-broker --pause-followers" if is_for_kill else "pause-broker"
         if resumed is None:
             has_ended = self.last_event(id, Died, after=paused) is not None
-            return "" if has_ended else f"paused by pause-broker since {begin}"
+            return "" if has_ended else f"paused by {command} since {begin}"
         if elapsed_ms(resumed, until) > within_ms:
             return ""
-        return f"paused by pause-broker from {begin} to {self._clock(resumed.at_ms)}"
+        return f"paused by {command} from {begin} to {self._clock(resumed.at_ms)}"
 
     def record_loss_causes(self, id: int) -> list[str]:
         """Why the controller assumes that the broker has lost records."""
         registered = self.last_event(id, BrokerRegistered)
-        if registered and convert_event(registered, BrokerRegistered).restart == "lossy":
-            signalled = self.last_event(id, Signalled)
-            first = f"broker {id} registered after a restart that may have lost records"
-            has_cause = signalled is not None and convert_event(signalled, Signalled).power_loss
-            return [first, self.exit_cause(id)] if has_cause else [first]
-        return [f"broker {id} registered without records that it had acknowledged"]
+        if registered is None:
+            return [f"broker {id} may have lost records", UNKNOWN]
+        if convert_event(registered, BrokerRegistered).restart != "lossy":
+            return [f"broker {id} registered with a damaged or missing log"]
+        first = f"broker {id} registered after a restart that may have lost records"
+        died = self._last_exit(id)
+        kill = self._deadly_signal(died) if died else None
+        return [first, self.exit_cause(id)] if kill and kill.power_loss else [first]
 
-    def late_registration_causes(self, id: int) -> list[str]:
-        """Explain that the broker had not registered when the restarted controller stopped waiting
-        for it."""
-        return [
-            *self.controller_restart_causes(f"broker {id} did not register in time"),
-            self.exit_cause(id),
-        ]
+    def late_return_causes(self, id: int, at: ClusterEvent) -> list[str]:
+        """Explain that the broker was fenced at the event `at`, when the restarted controller
+        stopped waiting for it. It may have exited, hung, or registered only a moment ago."""
+        why = self.describe_pause(id, at, 0) or self.exit_cause(id)
+        return [*self.controller_restart_causes(at, f"broker {id} was not back in time"), why]
 
-    def controller_restart_causes(self, consequence: str) -> list[str]:
-        """Return a chain of causes that names the last restart of the controller as the reason for
-        `consequence`, or only `consequence` if the journal has no restart."""
+    def controller_restart_causes(self, at: ClusterEvent, consequence: str) -> list[str]:
+        """Return a chain of causes that names the restart of the controller as the reason for
+        `consequence`. The controller has reported the event `at` after that restart."""
         ready = self.last_event(COORDINATOR, Ready)
-        if ready is None:
-            return [consequence]
-        return [f"the coordinator had restarted at {self._clock(ready.at_ms)}, and {consequence}"]
+        when = ""
+        if ready is not None and ready.incarnation == at.incarnation:
+            when = f" at {self._clock(ready.at_ms)}"
+        return [f"the coordinator had restarted{when}, and {consequence}"]
 
     def describe_catch_up(self, id: int, left: ClusterEvent | None, at: ClusterEvent) -> list[str]:
         """Describes how the broker returned to an ISR at the event `at`. `left` is the event that
@@ -208,6 +239,13 @@ class ProcessHistories:
         else:
             after = ""
         return [f"broker {id} caught up{after}"]
+
+
+def _describe_stop_request(asked: ClusterEvent) -> str:
+    """Say who has asked a process to stop, or why. The event does not name the command."""
+    if convert_event(asked, Asked).is_repair:
+        return "to bring its failed logs back after a fault"
+    return "by a command such as stop-broker or restart"
 
 
 def loop_iteration_key(event: ClusterEvent) -> TurnKey:

@@ -200,9 +200,9 @@ class _GroupHistoryBuilder:
 
     def on_coordinator_change(self, change: PartitionChange) -> None:
         """Record that the group's partition of `__consumer_offsets` has a new leader."""
-        what = f"broker {change.leader} became the group coordinator"
+        what = f"broker {change.leader} was elected as the group coordinator"
         if change.leader == NO_LEADER:
-            what = "the group had no coordinator"
+            what = "there was no group coordinator"
         step = RebalanceStep(change.at_ms, "coordinator", ": ".join([what, *change.causes]))
         if self._open is not None and self._open.ended_ms is None:
             self._open.steps.append(step)

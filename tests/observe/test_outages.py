@@ -303,6 +303,14 @@ def test_records_that_a_returning_leader_cuts_off_are_counted() -> None:
     ]
 
 
+def test_a_follower_behind_the_log_start_cuts_nothing_off() -> None:
+    cluster = Cluster(partitions=1)
+    cluster.journal.killed(0, 1)
+    cluster.removes(5, 1, "died")
+    cluster.journal.by(3_000, 1, t.Truncated("orders", 0, 1240, 2015))  # as earlier releases did
+    assert cluster.lines == ["broker 1 killed: 1 leader moved in 5 ms, still down"]
+
+
 def test_idle_partitions_do_not_say_that_writes_stopped() -> None:
     cluster = Cluster(partitions=3)
     cluster.sees(0, log_end=10)

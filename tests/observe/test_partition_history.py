@@ -59,7 +59,7 @@ def test_a_killed_broker_loses_its_leadership_and_returns() -> None:
         12:00:31.228  broker 2 became leader in epoch 1, 8.0 ms after its election; log end offset 812, high watermark 810
         12:00:31.240  first records of epoch 1 committed 20 ms after the election, high watermark 815
         12:00:32.303  broker 1 truncated its log from 820 to 812: from there on it differed from the log of leader 2
-        12:00:32.303  8 records are gone, offsets 812 to 819: a producer with acks=1 was told that they were written, so they are lost; one with acks=all was not, and sends them again
+        12:00:32.303  8 records are gone, offsets 812 to 819: a producer with acks=1 may have been told that they were written; one with acks=all was not
         12:00:32.712  ISR {2,3} → {1,2,3}: broker 1 caught up, 412 ms after it registered, 1,495 ms after its process exited
         12:00:35.000  leader 2 → 1, epoch 1 → 2, the preferred leader: moved back automatically after 2,288 ms in the ISR
         """,  # noqa: E501
@@ -241,8 +241,8 @@ def test_a_broker_that_is_stopped_gives_up_its_leadership_first() -> None:
     tells(
         journal,
         """
-        12:00:01.002  ISR {1,2,3} → {2,3}: broker 1 was shutting down: requested by stop-broker or restart, 2.0 ms earlier
-        12:00:01.002  leader 1 → 2, epoch 0 → 1: broker 1 was shutting down: requested by stop-broker or restart, 2.0 ms earlier
+        12:00:01.002  ISR {1,2,3} → {2,3}: broker 1 was shutting down: requested by a command such as stop-broker or restart, 2.0 ms earlier
+        12:00:01.002  leader 1 → 2, epoch 0 → 1: broker 1 was shutting down: requested by a command such as stop-broker or restart, 2.0 ms earlier
         12:00:02.104  ISR {2,3} → {1,2,3}: broker 1 caught up, 4.0 ms after it registered, 1,054 ms after its process exited
         12:00:05.001  leader 2 → 3, epoch 1 → 2: broker 2 was shutting down: SIGTERM by kill-broker, 1.0 ms earlier
         """,  # noqa: E501
@@ -270,7 +270,7 @@ def test_a_broker_that_ended_while_the_coordinator_was_down() -> None:
         journal,
         """
         12:00:02.043  leader 1 → none, epoch 0 → 1: broker 1 was fenced 1,040 ms after its process exited, because the coordinator was down until 12:00:02.040: SIGKILL by kill-broker
-        12:00:05.040  ISR {1,2,3} → {2,3}: the coordinator had restarted at 12:00:02.040, and broker 1 did not register in time: SIGKILL by kill-broker
+        12:00:05.040  ISR {1,2,3} → {2,3}: the coordinator had restarted at 12:00:02.040, and broker 1 was not back in time: SIGKILL by kill-broker
         12:00:05.040  leader none → 2, epoch 1 → 2: the coordinator had restarted at 12:00:02.040, and waited for its brokers before it elected leaders
         """,  # noqa: E501
     )
@@ -440,7 +440,7 @@ def test_a_topic_that_is_created_again_starts_with_epoch_0() -> None:
     tells(
         journal,
         """
-        12:00:00.500  leader 1 → 2, epoch 0 → 1: requested by elect-leaders
+        12:00:00.500  leader 1 → 2, epoch 0 → 1: requested by elect-leaders or another admin client
         12:00:01.000  deleted
         12:00:02.000  created: 2 partitions, replication factor 3
         12:00:02.005  broker 1 became leader in epoch 0; log end offset 0, high watermark 0

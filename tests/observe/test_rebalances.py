@@ -141,8 +141,10 @@ def test_a_new_group_coordinator_is_named_with_its_cause() -> None:
     elected = t.Elected(OFFSETS_TOPIC, place, 1, 2, 1, "isr", t.ControllerCause.PROCESS_ENDED)
     journal.coordinator(5004, t.BrokerFenced(1, t.ControllerCause.PROCESS_ENDED), elected)
     [line] = group.last()
-    assert line.startswith("broker 2 became the group coordinator: broker 1 was fenced")
+    assert line.startswith("broker 2 was elected as the group coordinator: broker 1 was fenced")
     assert line.endswith("SIGKILL by kill-broker")
+    journal.coordinator(6000, t.Elected(OFFSETS_TOPIC, place, 2, -1, 2, "none"))
+    assert group.last()[0].startswith("there was no group coordinator")
 
 
 def test_the_events_of_a_large_rebalance_are_bounded_and_count_the_rest() -> None:

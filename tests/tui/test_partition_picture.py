@@ -119,3 +119,11 @@ def test_events_tell_what_replicas_have_removed_and_compacted() -> None:
         {1: LogTruncation(984, 1_116)}, {1: CompactedRange(500, 10)}
     )
     assert log_history(events, "orders", 1) == NOTHING
+
+
+def test_an_emptied_log_has_no_truncated_or_compacted_part() -> None:
+    journal = FakeJournal()
+    journal.by(0, 1, t.Truncated("orders", 0, 1_116, 984))
+    journal.by(0, 1, t.LogCompacted("orders", 0, 500, 9_000, 180, 500, 10))
+    journal.by(1, 1, t.Truncated("orders", 0, 1_240, 2_015))  # as earlier releases did
+    assert log_history(journal.events, "orders", 0) == NOTHING

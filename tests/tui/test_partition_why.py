@@ -54,6 +54,29 @@ def test_a_cause_of_another_leader_is_not_shown() -> None:
     assert leader_text(PARTITION, None) == "broker 1 leads"
 
 
+def test_a_leader_is_not_dated_from_events_that_are_incomplete() -> None:
+    gap = PartitionChange(3, NOON_MS, "gap", "9 events are missing in the journal", leader=1)
+    assert leader_text(PARTITION, history(CREATED, ELECTED, gap)) == "broker 1 leads"
+    for leader, text in ((2, "broker 2 leads"), (-1, "no broker leads")):
+        newer = msgspec.structs.replace(PARTITION, leader=leader)
+        assert leader_text(newer, history(CREATED)) == text
+
+
+@pytest.mark.parametrize(
+    ("source", "later", "is_named"),
+    [("isr", "leads", True), ("", "leads", False), ("isr", "reassign", False)],
+)
+def test_the_order_of_replicas_is_named_only_if_it_has_decided_the_election(
+    source: str, later: str, is_named: bool
+) -> None:
+    elected = PartitionChange(2, NOON_MS, "leader", "leader 1 → 2, epoch 0 → 1", [], 2, 1)
+    changes = [CREATED, elected, msgspec.structs.replace(elected, kind=later)]
+    began = Leadership(NOON_MS + 2, 2, 1, 1, 0, 984, source, ())
+    known = msgspec.structs.replace(history(*changes), leaderships=[began])
+    text = leader_text(msgspec.structs.replace(PARTITION, leader=2), known)
+    assert ("the first available in-sync replica in the order 1, 2, 3" in text) is is_named
+
+
 def test_changes_are_listed_with_the_newest_first_and_fit_the_width() -> None:
     rows = [plain_text(row) for row in history_lines(history(CREATED, ELECTED, is_whole=False), 60)]
     assert rows == [

@@ -37,7 +37,7 @@ app = typer.Typer()
 
 
 REQUEST_MS = 2_000
-"""How long to wait for the leader of the partition, and for transaction or group coordinators."""
+"""How long to wait for a leader, a transaction coordinator or a group coordinator."""
 
 GROUP_PREFIX = "group:"
 
@@ -59,7 +59,7 @@ def why(
 ) -> None:
     """Explain the changes of a topic, a partition or a group.
 
-    For a partition, it prints each change of leader, ISR, epoch and high watermark, with its cause.
+    For a partition, it prints each change of leader, ISR and epoch, with its cause.
     If the cluster runs, a transaction that holds back consumers with read_committed is shown, too.
     For a topic, it does so for each partition; JSON has them in the list `partitions`.
 
@@ -137,7 +137,7 @@ def _partitions_named(
     topic, _, index = name.rpartition("-")
     kind, topic = ("partition", topic) if index.isdecimal() else ("topic", name)
     similar = similar_names(topic, {tp.topic for tp in known})
-    why = f"similar topics: {', '.join(similar)}" if similar else "it never had any events"
+    why = f"similar topics: {', '.join(similar)}" if similar else "no stored event is about it"
     raise NotFound(f"there is no {kind} {name}", why, f"kcluster topic ls -c {cluster}")
 
 

@@ -227,6 +227,8 @@ class Replica(msgspec.Struct, eq=False):
         Returns whether anything was removed. If not, the leader's response contradicts this log."""
         log = self.log
         before = log.log_end_offset
+        # If the leader's log starts within this one and shares no epoch with it, they differ.
+        has_diverged = epoch >= 0 or log.log_start_offset <= end_offset < before
         if epoch < 0:
             log.truncate_fully(turn, end_offset, producers)
         else:
@@ -237,11 +239,12 @@ class Replica(msgspec.Struct, eq=False):
             if target >= before:
                 return False
             log.truncate_to(turn, target)
-        if log.log_end_offset < log.high_watermark:
+        if has_diverged and log.log_end_offset < log.high_watermark:
             # Only an unclean election can cause this. The leader's log is the valid one.
             text = f"{self.tp}: truncated below the high watermark {log.high_watermark}"
             turn.trace(traces.Warned(text, traces.WarningKind.COMMITTED_TRUNCATED))
-        turn.trace(traces.Truncated(*self.tp, before, log.log_end_offset))
+        kind = traces.Truncated if has_diverged else traces.LogReset
+        turn.trace(kind(*self.tp, before, log.log_end_offset))
         # INV-5 is about leaders: a follower's high watermark may fall, but not below the log start
         # (KAFKA-9491).
         bounded = min(max(log.high_watermark, log.log_start_offset), log.log_end_offset)

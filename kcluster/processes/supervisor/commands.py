@@ -193,7 +193,7 @@ class CommandHandler:
             await supervisor.faults.await_confirmation()
             for process in paused:
                 if process.state == "running":
-                    supervisor.pause(process, None)
+                    supervisor.pause(process, None, is_for_kill=True)
             await asyncio.sleep(command.paused_ms / 1000)
             return await self._signal_processes(command)
         finally:

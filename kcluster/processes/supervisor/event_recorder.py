@@ -29,7 +29,13 @@ from kcluster.core.group_event_texts import (
     describe_unread_time,
     format_offset_range,
 )
-from kcluster.wire.bus.events import ClusterEvent, format_isr, format_leader, format_replicas
+from kcluster.wire.bus.events import (
+    ClusterEvent,
+    describe_log_reset,
+    format_isr,
+    format_leader,
+    format_replicas,
+)
 
 Fields = dict[str, str | int | bool | list[int]]
 
@@ -40,7 +46,7 @@ decision, and those repetitions are left out."""
 SOURCES = {
     "isr": "", "none": "", "elr": "elected from the ELR", "preferred": "the preferred leader",
     "unclean": "unclean election: records may be missing",
-    "lossy": "elected for the longest log that is left: records may be missing",
+    "lossy": "elected by unclean recovery: records may be missing",
 }  # fmt: skip
 """By the `source` of an election: how the new leader was chosen."""
 
@@ -49,8 +55,8 @@ CAUSES = {
     t.ControllerCause.BROKER_RESTARTED: "broker restarted",
     t.ControllerCause.SHUTTING_DOWN: "broker shuts down",
     t.ControllerCause.FELL_BEHIND: "replica fell behind",
-    t.ControllerCause.RECORDS_LOST: "replica lost records",
-    t.ControllerCause.NOT_BACK_IN_TIME: "broker did not register in time",
+    t.ControllerCause.RECORDS_LOST: "replica may have lost records",
+    t.ControllerCause.NOT_BACK_IN_TIME: "broker was not back in time",
     t.ControllerCause.LOG_FAILED: "log failed",
 }
 """Why the controller fenced a broker or removed a replica, by the `cause` of the trace. Other
@@ -140,7 +146,7 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
         case t.IsrExpanded(_, _, before, isr):
             return "isr", f"{format_isr(before)} → {format_isr(isr)}"
         case t.IsrRefused(_, _, error):
-            return "isr", f"the controller refused a change: {error}"
+            return "isr", f"the coordinator refused a change: {error}"
         case t.FellBehind(_, _, broker, _, end, leader_end, behind):
             position = f"at offset {end} of {leader_end}" if end >= 0 else "no position reported"
             time = f"not caught up for {behind} ms" if behind >= 0 else "not caught up yet"
@@ -167,8 +173,8 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             removed = f", removed {format_replicas(gone)}" if gone else ""
             return "reassign", f"complete: replicas {format_replicas(replicas)}{removed}"
         case t.ReassignmentCancelled(_, _, replicas, gone, _, _):
-            not_added = f"{format_replicas(gone)} not added"
-            return "reassign", f"cancelled: replicas {format_replicas(replicas)}, {not_added}"
+            not_added = f", {format_replicas(gone)} not added" if gone else ""
+            return "reassign", f"cancelled: replicas {format_replicas(replicas)}{not_added}"
         case t.ReplicaMovedAway(_, _, end):
             return "reassign", f"deletes its replica, which was moved; log end offset {end}"
         case t.BrokerFenced(_, cause, silent):
@@ -185,8 +191,10 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             return "broker", f"registered, broker epoch {epoch}{after}"
         case t.Truncated(_, _, start, end):
             return "log", f"truncated from {start} to {end}"
+        case t.LogReset(_, _, end_before, leader_start):
+            return "log", describe_log_reset(end_before, leader_start)
         case t.LogRecovered(_, _, end, cut):
-            removed = f", {pluralize(cut, 'invalid byte')} removed" if cut else ""
+            removed = f", {pluralize(cut, 'byte')} removed" if cut else ""
             return "log", f"recovered, log end offset {end}{removed}"
         case t.LogOffline(_, _, cause):
             return "log", f"offline: {cause}"

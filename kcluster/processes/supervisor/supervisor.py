@@ -415,12 +415,17 @@ class Supervisor:
         self.record_event("process", "Removed", "removed from the cluster", process)
         self.announce_processes()
 
-    def pause(self, process: ServerProcess, for_ms: int | None) -> None:
+    def pause(
+        self, process: ServerProcess, for_ms: int | None, *, is_for_kill: bool = False
+    ) -> None:
         self._cancel_resume(process.id)
         self.signal(process, signal.SIGSTOP)
         process.set_state("paused", wall_ms())
         text = "SIGSTOP sent" if for_ms is None else f"SIGSTOP sent for {for_ms} ms"
-        self.record_event("chaos", "Paused", text, process, fields={"for_ms": for_ms or 0})
+        fields: Fields = {"for_ms": for_ms or 0}
+        if is_for_kill:
+            fields["is_for_kill"] = True
+        self.record_event("chaos", "Paused", text, process, fields=fields)
         self.announce_processes()
         if for_ms is not None:
             self._resumes[process.id] = self._loop.call_later(for_ms / 1000, self.resume, process)

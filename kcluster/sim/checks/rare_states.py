@@ -93,6 +93,7 @@ RARE_STATES: Final = {
 
 _TRACES: Final[dict[type, str]] = {
     t.Truncated: "truncation",
+    t.LogReset: "truncation",
     t.IsrRefused: "refused ISR change",
     t.BrokerFenced: "fenced broker",
     t.LogOffline: "log offline",

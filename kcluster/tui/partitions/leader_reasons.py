@@ -14,7 +14,7 @@ CHANGES_MAX = 200
 
 STYLES = {
     "leader": "leader", "isr": "warn", "truncated": "bad", "lost": "bad", "offline": "bad",
-    "deleted": "bad", "gap": "dim", "created": "label", "reassign": "label",
+    "deleted": "bad", "reset": "warn", "gap": "dim", "created": "label", "reassign": "label",
 }  # fmt: skip
 """The style of each kind of change. Other kinds are consequences of the change before."""
 
@@ -24,34 +24,43 @@ def leader_text(partition: PartitionStatus, history: PartitionHistory | None) ->
     leader = partition.leader
     text = "no broker leads" if leader == NO_LEADER else f"broker {leader} leads"
     changes = history.changes if history is not None else []
-    elections = [change for change in changes if change.kind in ("leader", "created")]
-    if not elections:
+    starts = [at for at, change in enumerate(changes) if change.kind in ("leader", "created")]
+    if not starts:
         return text
-    last = elections[-1]
-    if last.kind == "leader":
-        if last.leader != leader:
+    last, *later = changes[starts[-1] :]
+    if any(change.kind in ("gap", "deleted") for change in later):
+        return text
+    order = [replica.broker for replica in partition.replicas]
+    has_same_order = not any(change.kind == "reassign" for change in later)
+    if last.kind == "created":
+        # The first replica leads a new partition. The events may be older than `partition`.
+        first_leader = later[-1].leader if later else NO_LEADER
+        if first_leader == NO_LEADER and order and has_same_order:
+            first_leader = order[0]
+        if leader == NO_LEADER or leader != first_leader:
             return text
-        text += f" since {format_local_time(last.at_ms)}"
-        if how := _how_elected(history, last):
-            text += f", {how}"
-        text = ": ".join([text, *last.causes])
-        order = [replica.broker for replica in partition.replicas]
-        if not how and order and leader in order[1:]:
-            replicas = ", ".join(map(str, order))
-            text += f". Broker {leader} was the first in-sync replica in the order {replicas}"
+        text += f" since the topic was created at {format_local_time(last.at_ms)}"
+        if order[:1] == [leader]:
+            text += ": it is the preferred leader, the first of the replicas"
         return text
-    text += f" since the topic was created at {format_local_time(last.at_ms)}"
-    if partition.replicas and partition.replicas[0].broker == leader:
-        text += ": it is the preferred leader, the first of the replicas"
+    if last.leader != leader:
+        return text
+    text += f" since {format_local_time(last.at_ms)}"
+    source = _election_source(history, last)
+    if source in SOURCES:
+        text += f", {SOURCES[source]}"
+    text = ": ".join([text, *last.causes])
+    if source == "isr" and has_same_order and leader in order[1:]:
+        replicas = ", ".join(map(str, order))
+        text += f". Broker {leader} was the first available in-sync replica in the order {replicas}"
     return text
 
 
-def _how_elected(history: PartitionHistory | None, change: PartitionChange) -> str:
-    """Say how a leader was elected, for example "elected from the ELR". Return "" for an ordinary
-    election."""
+def _election_source(history: PartitionHistory | None, change: PartitionChange) -> str:
+    """Return how a leader was elected, as in `Elected.source`, or "" if that is not known."""
     for term in history.leaderships if history is not None else []:
         if term.leader_epoch == change.leader_epoch and term.at_ms >= change.at_ms:
-            return SOURCES.get(term.source, "")
+            return term.source
     return ""
 
 

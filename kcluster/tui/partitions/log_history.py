@@ -66,6 +66,9 @@ def log_history(events: Iterable[ClusterEvent], topic: str, partition: int) -> L
                     collected.clear()
             case t.Truncated():
                 cuts[broker] = LogTruncation(trace.to_offset, trace.from_offset)
+            case t.LogReset() | t.ReplicaMovedAway():
+                cuts.pop(broker, None)
+                compacted.pop(broker, None)
             case t.LogCompacted():
                 compacted[broker] = CompactedRange(trace.cleaned_end, trace.records_after)
             case t.BecameFollower() | t.BecameLeader():

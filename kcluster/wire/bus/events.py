@@ -35,7 +35,7 @@ TYPES = {
     "isr": "replicas that left or joined an ISR",
     "reassign": "partitions that were moved to other brokers",
     "role": "replicas that became leader or follower",
-    "log": "logs that were recovered or truncated, or went offline",
+    "log": "logs that were recovered, truncated or emptied, or went offline",
     "segment": "new segments",
     "retention": "segments that retention deleted",
     "compaction": "logs that were compacted",
@@ -77,6 +77,16 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     fields: dict[str, str | int | bool | list[int]] = {}
     """Further values. Tools read them, so their names do not change."""
 
+    def __post_init__(self) -> None:
+        """Correct a `Truncated` event of an earlier release whose log end has not fallen: it is a
+        `LogReset`. Journals and supervisors that still run both supply such events."""
+        if self.event != "Truncated":
+            return
+        match self.fields:
+            case {"from_offset": int(before), "to_offset": int(start)} if start >= before:
+                msgspec.structs.force_setattr(self, "event", "LogReset")
+                msgspec.structs.force_setattr(self, "text", describe_log_reset(before, start))
+
     @property
     def subject(self) -> str:
         """The partition, topic or process that the event is about, for users."""
@@ -102,6 +112,19 @@ def first_event_after_gap(events: Iterable[ClusterEvent]) -> ClusterEvent | None
             break
         expected = event.seq + 1
     return first
+
+
+def describe_log_reset(end_before: int, leader_start: int) -> str:
+    """Return the text of a `LogReset` event."""
+    what = f"emptied its log, which ended at offset {end_before}, and starts at {leader_start}"
+    return f"{what}: {log_reset_cause(end_before, leader_start, 'its leader')}"
+
+
+def log_reset_cause(end_before: int, leader_start: int, leader: str) -> str:
+    """Say why a follower has emptied its log. `leader` is the name of its leader in the text."""
+    if leader_start >= end_before:
+        return f"{leader} had deleted the records before offset {leader_start}"
+    return f"the log of {leader} began earlier than its own"
 
 
 def format_leader(broker: int) -> str:

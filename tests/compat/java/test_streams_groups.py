@@ -106,7 +106,7 @@ def test_counts_are_exact_while_instances_leaders_and_the_group_coordinator_are_
     assert (app.read(), app.offsets()) == (0, [9_000, 9_000])
 
     history = ok("why", f"group:{app.group}", "-c", ours.name)
-    for words in "joined", "became the group coordinator", f"{app.lines}-", "went from":
+    for words in "joined", "as the group coordinator", f"{app.lines}-", "went from":
         assert words in history
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
 from kcluster.core.broker.periodic_tasks import RetentionDue, TaskDue
@@ -343,6 +345,26 @@ def test_a_follower_below_the_log_start_begins_there() -> None:
     stage.wait(1000)
     assert stage[2].log.log_start_offset == 2
     assert stage[2].records() == [b"c"]
+    assert stage[2].traced(traces.LogReset) == [traces.LogReset(*stage[2].replica.tp, 0, 2)]
+    assert not stage[2].traced(traces.Truncated)
+
+
+@pytest.mark.parametrize(
+    ("leader_start", "kind"),
+    [(0, traces.LogReset), (1, traces.Truncated), (2, traces.Truncated), (3, traces.LogReset)],
+)
+def test_an_emptied_log_has_diverged_only_if_the_leaders_log_starts_within_it(
+    leader_start: int, kind: type[traces.Trace]
+) -> None:
+    stage = trio()
+    for value in (b"a", b"b", b"c"):
+        write(stage, 1, value)
+    stage.wait(1000)
+    follower = stage[2]
+    follower.log.advance_log_start(follower.turn, 1)
+    follower.replica.truncate_to_leader(follower.turn, -1, leader_start)
+    expected = [traces.Warned, kind] if kind is traces.Truncated else [kind]
+    assert [type(trace) for trace in follower.turn.traces] == expected
 
 
 def test_a_log_that_begins_afresh_has_its_high_watermark_there() -> None:

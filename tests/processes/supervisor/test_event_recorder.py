@@ -55,8 +55,7 @@ def test_the_text_of_an_event_has_no_control_characters_of_a_client() -> None:
         ("preferred", "leader 3 → 1, epoch 5, the preferred leader"),
         (
             "lossy",
-            "leader 3 → 1, epoch 5, elected for the longest log that is left: "
-            "records may be missing",
+            "leader 3 → 1, epoch 5, elected by unclean recovery: records may be missing",
         ),
     ],
 )
@@ -71,6 +70,26 @@ def test_an_election_without_a_result_shows_no_leader() -> None:
         "election",
         "leader 3 → none, epoch 5",
     )
+
+
+@pytest.mark.parametrize(
+    ("trace", "text"),
+    [
+        (t.IsrRefused("t", 0, "X"), "the coordinator refused a change: X"),
+        (t.IsrShrunk("t", 0, [1, 2], [1], "lossy"), "{1,2} → {1}, replica may have lost records"),
+        (
+            t.IsrShrunk("t", 0, [1, 2], [1], "did not come back"),
+            "{1,2} → {1}, broker was not back in time",
+        ),
+        (t.ReassignmentCancelled("t", 0, [1, 2], [], 1, 0), "cancelled: replicas 1,2"),
+        # Recovery also removes the valid segments that follow a damaged one.
+        (t.LogRecovered("t", 0, 7, 90), "recovered, log end offset 7, 90 bytes removed"),
+    ],
+)
+def test_a_text_says_only_what_its_trace_proves(trace: t.Trace, text: str) -> None:
+    recorder, kept = make_chronicle()
+    recorder.add_traces(COORDINATOR, 1, 0, 0, [trace])
+    assert kept[0].text == text
 
 
 def test_each_trace_has_an_event_type_and_a_text() -> None:

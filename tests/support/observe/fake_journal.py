@@ -44,11 +44,11 @@ class FakeJournal:
     def signalled(self, at: float, id: int, signal: str = "SIGKILL") -> None:
         self._did(at, "chaos", "Signalled", f"{signal} sent", id, {"signal": signal})
 
-    def asked(self, at: float, id: int) -> None:
-        self._did(at, "chaos", "Asked", "stop requested", id)
+    def asked(self, at: float, id: int, **fields: bool) -> None:
+        self._did(at, "chaos", "Asked", "stop requested", id, {**fields})
 
-    def paused(self, at: float, id: int) -> None:
-        self._did(at, "chaos", "Paused", "SIGSTOP sent", id, {"for_ms": 0})
+    def paused(self, at: float, id: int, **fields: bool) -> None:
+        self._did(at, "chaos", "Paused", "SIGSTOP sent", id, {"for_ms": 0, **fields})
 
     def resumed(self, at: float, id: int) -> None:
         self._did(at, "chaos", "Resumed", "SIGCONT sent", id)

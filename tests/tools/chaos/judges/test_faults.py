@@ -27,7 +27,7 @@ def test_a_process_is_broken_from_its_end_until_it_is_ready_again() -> None:
         FaultPeriod("broker 2", "down: SIGKILL by kill-broker", 1_003, 2_200, 1, "down", "2"),
         FaultPeriod(
             "coordinator",
-            "down: stopped by stop-broker or restart",
+            "down: stopped by a command such as stop-broker or restart",
             3_010,
             None,
             1,

@@ -118,7 +118,7 @@ def test_a_leader_that_did_not_know_of_its_successor_is_named() -> None:
         "broker 3 was elected (epoch 0 to 1) with a log that ended at offset 800 (link"
         " 1/2,3,coordinator drops all messages); broker 1 still took records; the producer used"
         " acks=1",
-        "moved back automatically",
+        "moved automatically",
     ]
 
 
