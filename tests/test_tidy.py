@@ -209,7 +209,7 @@ def test_each_target_and_script_that_the_docs_name_is_run_by_a_test_or_type_chec
     assert paths and all(each.startswith(checked) for each in paths)
     assert all((ROOT / each).exists() or (ROOT / f"{each}.py").exists() for each in paths)
 
-    tests = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+    tests = "".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
     for script in ROOT.glob("examples/*/*.py"):
         assert name(script).startswith(checked) or f'"{script.parent.name}"' in tests, script
 

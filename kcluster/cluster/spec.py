@@ -7,7 +7,7 @@ to `starting.start`. This module imports little, because `up` needs it while the
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -74,6 +74,9 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     """The function that is called with a warning about each option or table that has no effect."""
     brokers: int | None = None
     config: Mapping[str, Any] | None = None
+    typed_configs: Collection[str] | None = None
+    """The names of the configs that the user has given for this start, if `config` also has some
+    from a config file or a variable. Only these may make the cluster delete more records."""
     port: int | None = None
     any_port: bool | None = None
     """By default, any ports are taken unless `port` is given."""
@@ -111,13 +114,15 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     """The topics, users, schemas and so on to create in the cluster; None if there are none. The
     constructor sets it."""
     kept_config_warnings: list[str] = []
-    """A warning for each config of the last start that stays, although this start omits it. The
-    constructor sets them."""
+    """A warning for each config that keeps its value of the last start, in order to keep records.
+    The constructor sets them."""
 
     def __post_init__(self) -> None:
         with use_option_spelling(self.reader):
             self._check_options()
             self.config = stringify_configs(self.config) if self.config else None
+            if self.typed_configs is None:
+                self.typed_configs = list(self.config or ())
             self._apply_project_file()
             if self.config:
                 start = check_start_configs(self.config)
@@ -202,22 +207,25 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             self.first_id = int(value)
 
     def _keep_configs_that_keep_records(self) -> None:
-        """Keep each config of the last start that this start omits, if its default could delete
-        records."""
-        if self.config is None or not (stored := self.previous_cluster_file.options):
+        """Keep the value that a config had at the last start if its new value could delete records,
+        and the user has not typed that value. It may be a default, or come from a config file."""
+        if self.config is None or self.is_new:
             return
         from kcluster.config.deletion import deleting_changes  # noqa: PLC0415 - most starts have no configs
         from kcluster.config.startup_settings import canonical_name  # noqa: PLC0415
 
-        given = set(map(canonical_name, self.config))
-        for name, old, default in deleting_changes(stored, self.config):
-            if name in given:
+        stored = self.previous_cluster_file.options
+        option = "-X" if self.reader == "up" else "the config"
+        typed = set(map(canonical_name, self.typed_configs or ()))
+        for name, old, new in deleting_changes(stored, self.config):
+            if name in typed:
                 continue
-            kept = {key: value for key, value in stored.items() if canonical_name(key) == name}
-            self.config = {**self.config, **kept}
+            others = {key: text for key, text in self.config.items() if canonical_name(key) != name}
+            kept = {key: text for key, text in stored.items() if canonical_name(key) == name}
+            self.config = others | kept
             self.kept_config_warnings.append(
-                f"{name}={old} of the last start stays, because its default could delete records;"
-                f" to change it, set {name}={default}"
+                f"{name}={old} of the last start stays, because {new} could delete records;"
+                f" to change it, start with {option} {name}={new}"
             )
 
     def with_min_isr_and_defaults(self, **config: object) -> ClusterSpec:

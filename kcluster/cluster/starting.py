@@ -38,11 +38,7 @@ def start(
     launch.write(json.dumps(description.up_request()).encode())
     for line in read_supervisor_lines(launch):
         on_line(line)
-        if line["type"] == "Running":
-            break
-        if line["event"] == "up":
-            for warning in description.kept_config_warnings:
-                warn(warning)
+        if line["type"] == "Running" or line["event"] == "up":
             break
     else:
         raise SupervisorExitedEarly(
@@ -50,6 +46,8 @@ def start(
             f"its exit code was {launch.wait()}",
             f"kcluster logs supervisor -c {description.name}",
         )
+    for warning in description.kept_config_warnings:
+        warn(warning)
     if content:
         from kcluster.cluster.client_methods import ClientMethods  # noqa: PLC0415 - slow to import
 

@@ -27,7 +27,7 @@ def test_no_command_deletes_the_cluster_of_another_project_unless_its_name_is_ty
     for line in (UP, "snapshot save empty", "produce orders precious"):
         assert run(line, "shop", SHOP).returncode == 0
     for folder, file in (("billing", BILLING), ("unnamed", UNNAMED), (".", None)):
-        for line in ("snapshot restore empty", "reset", "purge"):
+        for line in ("snapshot restore empty", "snapshot rm empty", "reset", "purge"):
             done = run(line, folder, file)
             assert (done.returncode, REFUSAL in done.stderr) == (1, True), done.stderr
     # This makes the cluster one of both projects, which does not let the second one delete it.
@@ -58,6 +58,8 @@ def test_a_project_deletes_its_own_cluster_wherever_its_file_is():
     assert restart(f"{UP} --fresh --file shop/config/kafka.toml").returncode == 0
     assert restart(f"{UP} --fresh -c {NAME}", "blog", UNNAMED).returncode == 0
     assert "would delete" in restart(f"{UP} --fresh --dry-run", "blog/tests").stdout
+    Path("blog/tests/.git").mkdir()
+    assert REFUSAL in run(f"{UP} --fresh", "blog/tests").stderr
 
 
 @pytest.mark.extended
@@ -91,15 +93,28 @@ def test_an_omitted_config_stays_if_its_default_could_delete_records():
     other = f"{UP} -X message.max.bytes=5000"
     assert "log.retention.ms=-1 of the last start stays" in restart(f"{other} --dry-run").stderr
     [warning] = run(f"{other} --quiet").stderr.splitlines()
-    assert "to change it, set log.retention.ms=604800000" in warning
+    assert "to change it, start with -X log.retention.ms=604800000" in warning
     assert configs() == {"log.retention.hours": "-1", "message.max.bytes": "5000"}
-    assert run(f"{other} --quiet").stderr == ""  # The cluster is running, so nothing changes.
     with Cluster.attach(NAME) as cluster:
         cluster.advance(days=30)
     assert values() == [b"old"]
     assert restart(f"{UP} -X log.retention.minutes=5").returncode == 0
     assert configs() == {"log.retention.minutes": "5"}
     assert "dropped -X log.retention.minutes=5" in restart(other).stderr
+
+
+@pytest.mark.parametrize("place", ["file", "variable"])
+def test_only_a_typed_option_lowers_the_retention(place, monkeypatch):
+    assert run(UP).returncode == 0
+    if place == "file":
+        Path("kcluster.toml").write_text("[up.options]\nlog.retention.minutes = 1")
+    else:
+        monkeypatch.setenv("KCLUSTER_UP_OPTIONS", "log.retention.minutes=1")
+    assert ("could delete records" in restart(UP).stderr, configs()) == (True, {})
+    assert restart(f"{UP} -X num.partitions=2").returncode == 0
+    assert configs() == {"num.partitions": "2"}
+    assert restart(f"{UP} -X log.retention.minutes=1").returncode == 0
+    assert configs() == {"log.retention.minutes": "1"}
 
 
 def test_a_file_does_not_lower_the_retention_to_the_default_beside_another_option():
@@ -154,6 +169,8 @@ def test_a_replica_that_is_being_moved_counts_once():
 def test_a_reset_creates_the_topics_of_all_earlier_options_unless_the_file_has_them_now():
     assert run(f"{UP} --topic early:2 --topic later:2", file="[topics.filed]").returncode == 0
     assert run(f"{UP} --topic added").returncode == 0
+    assert run(f"{UP} --topic refused:1:3").returncode == 1
+    assert "topic early exists with 2 partitions" in run(f"{UP} --topic early:3").stderr
     assert restart(UP, file="[topics.filed]\n[topics.later]\npartitions = 4").returncode == 0
     assert run(RESET).returncode == 0
-    assert partitions() == {"added": 1, "early": 2, "filed": 1, "later": 4}
+    assert partitions() == {"added": 1, "early": 3, "filed": 1, "later": 4}

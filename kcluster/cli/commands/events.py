@@ -125,6 +125,8 @@ def events(
         raise NotRunning(f"cluster {cluster} is not running", why, f"kcluster events -c {cluster}")
     processes = parse_process_ids(broker, [node.id for node in cluster_file.brokers])
     wanted = _parse_filter(directory, what or "", types, processes, since)
+    if wanted.name and wanted.is_topic is None:
+        output.note(f"no topic or partition {wanted.name} is known yet; see kcluster topic ls")
     last = -1
     newest: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
     for event in _read_journal(directory):

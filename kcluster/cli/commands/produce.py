@@ -202,8 +202,8 @@ def produce(
     checks_subject = schema is None
     brokers = connection_options.broker_target(cluster, bootstrap)
     with (
-        produce_input.open_input(file) as stream,
         transport_and_errors.open_transport(brokers) as transport,
+        produce_input.open_input(file) as stream,
         # Its background thread must not use the transport while that is closed.
         closing(Producer(transport, settings)) as producer,
     ):

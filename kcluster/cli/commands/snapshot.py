@@ -84,7 +84,8 @@ def restore(
     to be restarted, and transactions that were open in the snapshot are aborted.
 
     All processes restart with the data, the brokers, the settings and the clock of the snapshot;
-    only what kcluster up sets stays as it is. Brokers that did not run when it was saved stay down.
+    only what kcluster up sets stays as it is, so its retention applies to the restored records.
+    Brokers that did not run when it was saved stay down.
 
     \b
     kcluster snapshot restore before-the-test
@@ -128,7 +129,12 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 
 @app.command()
 @traits(deletes=True)
-def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
+def rm(
+    context: typer.Context,
+    name: Name,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    if_exists: IfExists = False,
+) -> None:
     """Delete a snapshot. The cluster keeps its data.
 
     \b
@@ -141,5 +147,6 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
         output.note(f"there is no snapshot {name}")
         return
     directory, _ = recorded_cluster(cluster)
+    project_guard.check_may_delete(context, directory)
     delete_snapshot(directory, name)
     output.success(f"snapshot {name} is deleted")

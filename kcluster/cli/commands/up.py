@@ -28,6 +28,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     format_cluster_option,
     parse_duration_ms,
+    parse_settings,
 )
 from kcluster.cli.framework.parameters import TYPED, flag, option, value_source
 from kcluster.cli.framework.signal_handlers import handle_signals
@@ -203,6 +204,7 @@ def up(
         file=file or True, is_file_named="file" in typed, directory=dir, ephemeral=ephemeral,
         in_memory=attached, fresh=fresh, detached=detach or has_tui,
         timeout=parse_duration_ms(timeout) / 1000,
+        typed_configs=parse_settings(option_defaults.typed_broker_configs(context)).keys(),
         **cluster_arguments(context) | {"port": port, "auth": "none" if no_auth else auth},
     )  # fmt: skip
     if fresh and not attached:

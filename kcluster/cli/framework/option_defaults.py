@@ -51,6 +51,9 @@ ONLY_ON_COMMAND_LINE = ("confirm", "fresh", "permanent", "yes")
 """Options that delete data. Files and variables cannot set them, so that no data is ever deleted
 because of a forgotten setting."""
 
+_OWN_CONFIGS = "kcluster.configs"
+"""Key in Click's `Context.meta` for the values of -X before those of a config file are added."""
+
 Keys = tuple[str, ...]
 """The path of a value in a config file, such as ("up", "brokers")."""
 Values = dict[Keys, tuple[Any, Path]]
@@ -261,10 +264,17 @@ def has_up_file_argument(command: str, arguments: list[str]) -> bool:
     )
 
 
+def typed_broker_configs(context: Any) -> list[str]:
+    """Return the options -X of the command line, without those of config files and variables."""
+    is_typed = parameters.value_source(context, "config") == parameters.TYPED
+    return context.meta[_OWN_CONFIGS] if is_typed else []
+
+
 def merge_broker_configs(context: Any, param: Any, given: list[str] | None) -> list[str] | None:
     """Return the broker configs of a config file, followed by those of the command line, which
     override them. This is the callback of -X."""
     from_file = (context.default_map or {}).get(param.name) or []
+    context.meta[_OWN_CONFIGS] = given or []
     if not given or given == from_file:
         return given
     return [*from_file, *given]

@@ -126,7 +126,8 @@ def note_ignored_settings(context: Any) -> None:
     # Only commands that start a cluster have --like-kafka.
     reads_file = "like_kafka" in context.params or value_source(context, "cluster") == "DEFAULT"
     # A reset names the files that it applies, and the parent's may be one of them.
-    has_other = target or context.params.get("file") or context.info_name == "reset"
+    has_own_file = context.info_name == "up" and context.params["file"]
+    has_other = target or has_own_file or context.info_name == "reset"
     if reads_file and not has_other and (note := command_hints.unused_project_file_note()):
         output.note(note)
     project_guard.note_overridden_cluster(context)

@@ -88,5 +88,8 @@ def _is_of_this_project(context: Any, file: Path, applied_in: str) -> bool:
         return own_file.resolve() == file.resolve()
     nearest = nearest_project_file()
     if nearest is not None and nearest.resolve() == file.resolve():
-        return True
+        # A repository below the file's directory is a project of its own.
+        upwards = (Path.cwd(), *Path.cwd().parents)
+        between = upwards[: upwards.index(nearest.parent)]
+        return not any((directory / ".git").exists() for directory in between)
     return bool(applied_in) and is_same_directory(Path(applied_in), Path())

@@ -81,9 +81,11 @@ def warn_of_format(source: str, lines: Sequence[bytes]) -> None:
 
 def warn_of_value(value: str) -> None:
     """Print a warning if the value of a single record names a file, also in curl's form @FILE, or
-    is a whole record."""
+    the standard input, or if it is a whole record."""
     name = value.removeprefix("@")
-    if os.path.isfile(name):  # noqa: PTH113 - Path.is_file raises an error for a long value
+    if value == "-":
+        output.warning("the value of the record is -; without a value, the standard input is read")
+    elif os.path.isfile(name):  # noqa: PTH113 - Path.is_file raises an error for a long value
         what = f"{name} is a file, but the value of the record is its name"
         output.warning(f"{what}; --file {shell_quote(name)} writes its lines")
     elif record_checks.are_envelopes([os.fsencode(value)]):

@@ -292,6 +292,10 @@ class ProduceSession:
         if self._acknowledged == 1 and self._last is not None and self._last.base_offset >= 0:
             output.success(f"written to {self._last.tp} at offset {self._last.base_offset}")
             return
+        if self.settings.acks == 0:
+            sent = f"{pluralize(self._acknowledged, 'record')} sent to {self.topic}"
+            output.note(f"{sent}; with --acks 0, no broker says whether it has written them")
+            return
         written = f"{pluralize(self._acknowledged, 'record')} written to {self.topic}"
         if missing := self._sent - self._acknowledged:
             output.note(f"{written}; {missing:,} not acknowledged")

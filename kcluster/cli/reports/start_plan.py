@@ -50,12 +50,12 @@ def print_plan(description: ClusterSpec) -> None:
             output.print_line(f"would set {config}={value} for the brokers")
         for config, value in description.configs_dropped_on_restart().items():
             output.print_line(f"would drop -X {config}={value} of the last start")
-        for warning in description.kept_config_warnings:
-            output.warning(warning)
         if content and not description.is_new:
             output.warning("the cluster is stopped, so this list also has what it may have already")
         if content:
             _print_changes(content.plan_for_empty_cluster(expected, output.warning))
+    for warning in description.kept_config_warnings:
+        output.warning(warning)
     if content and content.conflict:
         raise content.conflict
 

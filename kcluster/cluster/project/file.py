@@ -38,7 +38,6 @@ TOPIC_COMMANDS: Final = frozenset(
 """The subcommands of `kcluster topic`. A table [topic.NAME] with any other name is a misspelled
 [topics.NAME]."""
 
-POLICY: Final = "cleanup.policy"
 SCHEMA_TYPES: Final = ("", "avro", "json", "protobuf")
 
 BROKERS: Final = ("brokers",)

@@ -21,7 +21,7 @@ from kcluster.cluster.project.plan import OnNote, ProjectPlan
 from kcluster.cluster.project.seed_records import fingerprint
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.config.startup_settings import parse_settings
-from kcluster.errors import Unhealthy, UsageError
+from kcluster.errors import InvalidInput, Unhealthy, UsageError
 from kcluster.observe.files.encodings import read_toml
 from kcluster.supervisor_client.find import ClusterFile
 
@@ -39,6 +39,9 @@ class InitialContent(msgspec.Struct):
     conflict: Unhealthy | None = None
     """The error to raise at the end if settings were not applied, because they conflict with an
     earlier project's file or an earlier start."""
+    earlier_topics: list[tuple[str, int, int]] | None = None
+    """The options --topic of earlier starts. If this start is refused, the cluster stores only
+    these, because a refused option would make every later reset fail. None for a reset."""
 
     @classmethod
     def for_start(
@@ -71,7 +74,7 @@ class InitialContent(msgspec.Struct):
             schemas=str(schemas or kept_schemas),
             applied_files=applied_files,
         )
-        content = cls(projects, origin)
+        content = cls(projects, origin, earlier_topics=kept_topics)
         if file is None:
             return content
         if previous_origin.seeds is None and previous_origin.file:
@@ -79,6 +82,8 @@ class InitialContent(msgspec.Struct):
             seeds = {name: fingerprint(records) for name, records in project.records.items()}
             content.origin = replace(origin, seeds=seeds)
         conflicts, fix = [], f'cluster = "{file.parent.name}" in the first line of {file}'
+        if cluster_named_in(file) not in (None, cluster):
+            fix = "neither -c nor KCLUSTER_CLUSTER"
         for other in [] if is_file_named else others:
             shared = f"cluster {cluster} also has the project of {other}"
             project.warnings.append(f"{shared}; to separate them, set {fix}")
@@ -129,6 +134,9 @@ class InitialContent(msgspec.Struct):
         for earlier, later in itertools.combinations(projects, 2):
             _drop_conflicts_and_warn(later, earlier)
         schemas = Path(origin.schemas) if origin.schemas else None
+        if schemas is not None and not schemas.is_dir():
+            why = "the cluster was started with the schemas in this directory"
+            raise InvalidInput(f"{schemas} no longer exists", why, "kcluster up --schemas DIR")
         options = Project.from_options(origin.topics, schemas)
         options.warnings += [
             f"{file} no longer exists, so the cluster does not get its topics again"
@@ -190,6 +198,10 @@ class InitialContent(msgspec.Struct):
                     plan.apply_changes(on_change)
             else:
                 self.plan_for_empty_cluster(cluster._read_cluster_file(), warn)
+        except UsageError as error:
+            if self.earlier_topics is not None and not isinstance(error, Unhealthy):
+                self.origin = replace(self.origin, topics=self.earlier_topics)
+            raise
         finally:
             self.origin.save(cluster.directory)
         if self.conflict:

@@ -194,9 +194,11 @@ class ProjectPlan:
         if empty:
             what = _count_and_names(empty, "topic")
             self._add_change("create", what, self._create_topics, project, [*empty])
-        # An option --topic does not change a topic that exists.
-        if project.path and (old := [name for name in names if name in self._image.topics]):
-            empty += self._plan_existing_topics(project, old)
+        existing = [name for name in names if name in self._image.topics]
+        if project.path is None:
+            self._warn_of_unchanged_topics(project, existing)
+        elif existing:
+            empty += self._plan_existing_topics(project, existing)
         if seeded := [name for name in empty if project.records[name]]:
             for name in seeded:
                 if name not in project.checked_topics:
@@ -210,6 +212,16 @@ class ProjectPlan:
             count = pluralize(sum(len(project.records[name]) for name in seeded), "record")
             what = f"{count} to {join_truncated(seeded, NAMED_MAX)}"
             self._add_change("write", what, self._write_records, project, seeded)
+
+    def _warn_of_unchanged_topics(self, options: Project, names: list[str]) -> None:
+        """An option --topic does not change a topic that exists, so report where they differ."""
+        for name in names:
+            table = options.topics[name]
+            states = self._image.topics[name].partitions
+            factor = len(states[0].target)
+            if table.partitions not in (None, len(states)) or table.replicas not in (None, factor):
+                has = f"{pluralize(len(states), 'partition')} and {pluralize(factor, 'replica')}"
+                self._warn(f"topic {name} exists with {has}; --topic changes that only at a reset")
 
     def _check_new_topic(self, project: Project, name: str) -> None:
         with project.errors_with_location("topics", name, "replicas"):

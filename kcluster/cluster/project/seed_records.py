@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster.cluster.project.file import POLICY, Project
+from kcluster.cluster.project.file import Project
+from kcluster.config.deletion import POLICY
 from kcluster.errors import ApiError, UsageError
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.observe.files.record_checks import KEY_IS_REQUIRED, age_limit_ms

@@ -113,6 +113,12 @@ def test_a_file_is_read_only_with_its_option(topic: str, tmp_path: Path) -> None
     assert consume(topic, "--from", "start").stdout == f"{file}\nKöln\nBonn\n"
 
 
+def test_a_record_without_an_acknowledgement_is_not_called_written(topic: str) -> None:
+    done = produce(topic, "-", "--acks", "0")
+    assert "the standard input" in warnings(done)[0]
+    assert ("1 record sent" in done.stderr, "✓" in done.stderr) == (True, False)
+
+
 def test_envelopes_are_values_without_their_option(topic: str) -> None:
     envelope = '{"key": "k", "value": "tea"}\n'
     [warning] = warnings(produce(topic, lines=envelope * 2))
