@@ -103,7 +103,7 @@ def client_listeners(variables: Variables) -> list[Listener]:
         source = variables.get("advertised.listeners") or variables["listeners"]
         raise InvalidInput(
             f"{source.name} has no listener for clients, only one for the controller",
-            "The image has its own controller, so remove this service.",
+            "The image needs no separate controller, so remove this service.",
         )
     first = listeners[0]
     old_style = _with_variables(first.advertised, variables, prefix="advertised.")

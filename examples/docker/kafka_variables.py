@@ -178,7 +178,7 @@ def _why_without_effect(name: str, value: str) -> str:
     if name in (*READ_BY_THE_IMAGE, *RENAMED):
         return ""
     if SET_BY_THE_IMAGE.fullmatch(name) or name == CONTROLLER_NAMES:
-        return "The image chooses the ids, roles and directories of its brokers and controller."
+        return "The image chooses the ids, roles and directories of its processes."
     if name.endswith(".replication.factor") and value.strip() == "1":
         return "A single replica would be unavailable while its broker is down."
     start = parse_settings({name: value})

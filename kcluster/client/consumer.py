@@ -44,7 +44,7 @@ class Consumer(ConsumerMethods, OldConsumerAliases):
       still a member, because other members may have read the fetched records already.
     - `on_assigned` is not called when a rebalance leaves the member without a partition.
     - The commit for revoked partitions holds up a rebalance for at most 5 s, so that the group
-      continues while its coordinator is unreachable. Some records may then come twice.
+      continues while its group coordinator is unreachable. Some records may then come twice.
     - `close` has no options (KIP-1092). A static member stays until its session ends, and any other
       member leaves."""
 

@@ -538,7 +538,7 @@ class ConsumerBase(ClientRunner):
     def _impl_leave(self) -> Waiting[None]:
         """Commit the offsets of processed records and leave the group.
 
-        Returns when the coordinator has confirmed it, or after `leave_ms` without a response.
+        Returns when the group coordinator has confirmed it, or after `leave_ms` without a response.
         If a rebalance keeps the member from committing, it first waits up to 5 s for its end."""
         group = self._core.group
         if group is None:

@@ -55,6 +55,7 @@ class CoordinatorConnection:
         self.key = key
         self.name = f"group {key}" if kind == GROUP else f"transactional id {key}"
         """The group or the transactional id, as messages name it."""
+        self.role = "group coordinator" if kind == GROUP else "transaction coordinator"
         self.broker: int | None = None
         """Broker id of the coordinator; None while it is not known."""
         self.problem: ApiError | None = None
@@ -157,7 +158,7 @@ class CoordinatorConnection:
         reason = ""
         if code is ErrorCode.COORDINATOR_NOT_AVAILABLE:
             topic = TOPICS[self._kind]
-            reason = f"{self.name} has no coordinator: its partition of {topic} has no leader"
+            reason = f"{self.name} has no {self.role}: its partition of {topic} has no leader"
         waited_ms = self.exchange.waits.record_failure(self.name, now_ms, code, reason)
         self.exchange.try_another_broker()
         self.exchange.call_at(

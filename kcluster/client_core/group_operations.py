@@ -87,8 +87,8 @@ def coordinator(group: str) -> Operation[int]:
 def groups() -> Operation[list[r.GroupListing]]:
     """List all groups with their types, sorted by name.
 
-    Raises ApiError when the list would be incomplete, because some groups have no coordinator or a
-    broker does not respond until the operation times out."""
+    Raises ApiError when the list would be incomplete, because some groups have no group coordinator
+    or a broker does not respond until the operation times out."""
     responses = yield from send_to_all_coordinators(GROUPS, ls.ListGroupsRequest())
     listings = (group for id, response in responses for group in parse_listings(id, response))
     by_name = {group.group: group for group in listings}
@@ -149,7 +149,7 @@ def describe_groups(
 
 
 def _describe_retry_pause(group: str) -> Pause:
-    return Pause(why=f"the coordinator of group {group} has not described it yet")
+    return Pause(why=f"the group coordinator has not described group {group} yet")
 
 
 def _describe_listed_group(listed: r.GroupListing) -> Operation[r.Group | None]:
@@ -304,7 +304,7 @@ def committed(
     Each is the next offset to read; for a share group, its start offset. Partitions without one are
     left out. With `require_stable`, which only consumer groups have, wait for the end of open
     transactions that commit offsets of the partitions (KIP-447). Raises ApiError when the
-    coordinator refuses the group or one of the partitions."""
+    group coordinator refuses the group or one of the partitions."""
     wanted = None if partitions is None else list(partitions)
     code, parts = yield from _send_offset_fetch(group, wanted, require_stable=require_stable)
     if not parts and not require_stable and (yield from _is_share_group(group)):

@@ -41,7 +41,7 @@ class MembershipSettings:
     """The settings of a group member. The names of Kafka's settings are in parentheses."""
 
     session_ms: int = 10_000
-    """The coordinator removes a member that has sent no heartbeat for this time
+    """The group coordinator removes a member that has sent no heartbeat for this time
     (`session.timeout.ms`)."""
     rebalance_ms: int = 300_000
     """The longest time between two polls of the program. A member that exceeds it leaves the group.
@@ -50,7 +50,7 @@ class MembershipSettings:
     heartbeat_ms: int = 1_000
     """Time between two heartbeats (`heartbeat.interval.ms`)."""
     leave_ms: int = 5_000
-    """How long a leaving member waits for the coordinator."""
+    """How long a leaving member waits for the group coordinator."""
     assign_ms: int = 2_000
     """How long the leader of the group waits for Metadata of topics without leaders."""
     recount_ms: int = 10_000
@@ -63,7 +63,7 @@ class MembershipSettings:
     with `range` also joins a group in which all others use `cooperative-sticky`
     (`partition.assignment.strategy`)."""
     server_assignor: str | None = None
-    """With the consumer protocol: `uniform` or `range`; None lets the coordinator choose
+    """With the consumer protocol: `uniform` or `range`; None lets the group coordinator choose
     (`group.remote.assignor`)."""
     instance_id: str | None = None
     """Makes this a static member, which keeps its partitions when it restarts within `session_ms`

@@ -160,7 +160,7 @@ class LastRetryError:
 
 
 def cluster() -> Operation[r.Cluster]:
-    """The id of the cluster, its running brokers and its controller."""
+    """The id of the cluster, its running brokers and the controller id."""
     response = yield from fetch_metadata([])
     brokers = [r.Broker(node.node_id, node.host, node.port, node.rack) for node in response.brokers]
     brokers.sort(key=lambda broker: broker.id)
@@ -312,7 +312,7 @@ def elect_leaders(
     """Elect the preferred replicas as leaders of these partitions, or of all.
 
     With `unclean`, elect any running replica in partitions without a leader. Records that this
-    replica does not have are lost. `timeout_ms` is how long the controller may take."""
+    replica does not have are lost. `timeout_ms` is how long the election may take."""
     wanted = None
     if partitions is not None:
         wanted = build_request_topics(partitions, el.TopicPartitions, lambda tp: tp.partition)

@@ -39,8 +39,8 @@ class ProducerSettings:
     """Makes all records part of transactions. A new producer with the same id ends the transaction
     of the previous one, which can write no more (`transactional.id`)."""
     transaction_timeout_ms: int = 60_000
-    """The coordinator aborts a transaction that takes longer, and refuses its producer from then on
-    (`transaction.timeout.ms`)."""
+    """The transaction coordinator aborts a transaction that takes longer, and refuses its producer
+    from then on (`transaction.timeout.ms`)."""
 
     # These are the old names of two fields. Type checkers see them as further arguments.
     if TYPE_CHECKING:

@@ -32,11 +32,11 @@ class Broker(msgspec.Struct, frozen=True):
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """The description of a cluster: its id, its controller and its running brokers."""
+    """The description of a cluster: its id, the controller id and its running brokers."""
 
     id: str | None
     controller: int
-    """Id of a broker that accepts requests for the controller; -1 when there is none."""
+    """Id of a broker that accepts requests for Kafka's controller; -1 when there is none."""
     brokers: list[Broker]
 
 
@@ -316,7 +316,7 @@ class Group(msgspec.Struct, frozen=True):
 
 
 class TransactionListing(msgspec.Struct, frozen=True):
-    """A transactional id as its coordinator lists it, with its state and its producer id."""
+    """A transactional id as its transaction coordinator lists it: its state and producer id."""
 
     transactional_id: str
     state: str
@@ -335,7 +335,7 @@ class Transaction(msgspec.Struct, frozen=True):
     producer_id: int
     producer_epoch: int
     timeout_ms: int
-    """The coordinator aborts a transaction that lasts longer than this."""
+    """The transaction coordinator aborts a transaction that lasts longer than this."""
     started_ms: int | None
     """Wall time in ms when the open transaction began; None when none is open."""
     coordinator: int

@@ -45,7 +45,7 @@ StartOffsets = dict[TopicPartition, ShareStartOffset]
 
 def fetch_start_offsets(group: str) -> Operation[StartOffsets]:
     """Return the start offsets and the lag of a group, in all partitions for which it has a state.
-    Raises ApiError when the coordinator refuses the group or one of the partitions."""
+    Raises ApiError when the group coordinator refuses the group or one of the partitions."""
     request = _describe_offsets_request([group])
     response, _ = yield from send_to_coordinator(
         GROUPS, group, request, lambda reply: _group_error_code(reply.groups[0]), is_read_only=True

@@ -147,5 +147,5 @@ class TransactionOffsets:
         self._exchange.waits.end(coordination.name)
         self.member = None
         for code in codes - RETRIABLE:
-            message = f"the coordinator of {coordination.name} responds with {code.name}"
+            message = f"the {coordination.role} of {coordination.name} responds with {code.name}"
             self._refused(TxnOffsetCommitRequest, code, message, now_ms)

@@ -53,8 +53,8 @@ OPEN_STATES: Final = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "Pre
 def transactions() -> Operation[list[r.TransactionListing]]:
     """List all transactional ids, sorted.
 
-    The list is always complete. Raises ApiError when some ids have no coordinator until the
-    operation times out."""
+    The list is always complete. Raises ApiError when some ids have no transaction coordinator until
+    the operation times out."""
     responses = yield from send_to_all_coordinators(TRANSACTIONS, lt.ListTransactionsRequest())
     listings = [
         r.TransactionListing(
@@ -233,8 +233,8 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
     """End a hanging transaction: write an abort marker for it into the log of the partition.
 
     Raises ApiError with INVALID_TXN_STATE when no transaction begins at this offset, and when its
-    coordinator will still end it. `fence_producer` aborts such a transaction in all of its
-    partitions."""
+    transaction coordinator will still end it. `fence_producer` aborts such a transaction in all of
+    its partitions."""
     about = f"the transaction at offset {first_offset} of {partition}"
     in_log = yield from open_transactions([partition])
     hanging = next((entry for entry in in_log if entry.first_offset == first_offset), None)

@@ -45,7 +45,7 @@ BY_CONTROLLER: Final = frozenset(
 WORDS: Final = {
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: "{} does not exist",
     ErrorCode.LEADER_NOT_AVAILABLE: "{} has no leaders yet",
-    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: "the coordinator of {} is still loading its state",
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS: "the broker is still loading the state of {}",
 }  # fmt: skip
 """The explanation for each error code, when the client waits for something other than a
 partition."""
@@ -128,8 +128,9 @@ class WaitExplainer:
                 f"{broker} has not acknowledged the records that were sent to it: the broker or one"
                 " of the in-sync replicas does not respond"
             )
-        if name in BY_CONTROLLER:
-            return f"{broker} has not responded to {name}{state or ': it waits for the controller'}"
+        if name in BY_CONTROLLER and not state:
+            # The client does not know which kind of cluster it uses.
+            state = ": it waits for the controller (in kcluster, the coordinator)"
         return f"{broker} has not responded to {name}{state}"
 
     # --- requests for the explanation alone

@@ -69,7 +69,7 @@ class Cluster(
     Several threads can use it at the same time, and forked child processes, which cannot end
     it. Timeouts are in seconds. Methods that take a process accept the id of a broker, or a
     role: `leader_of` or `follower_of` a partition such as "orders-0", `coordinator_of` a
-    consumer group, or `controller=True`. They return the id of the process. For the controller
+    consumer group, or `controller=True`. They return the id of the process. For the coordinator
     that is 0, or -2 if a broker has the id 0. A wait that takes too long raises
     `kcluster.cluster.ClusterTimeout`, which is a `TimedOut` and a `TimeoutError`."""
 

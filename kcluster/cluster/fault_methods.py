@@ -149,7 +149,7 @@ class FaultInjectionMethods(RunningCluster):
     ) -> list[int]:
         """Start a process that has exited, or all of them. Returns when they serve requests.
 
-        A leader or coordinator loses its role when it ends, so name it by its id."""
+        A leader or group coordinator loses its role when it ends, so name it by its id."""
         command = partial(c.Start, timeout_ms=seconds_to_ms("timeout", timeout))
         return self._start_or_resume(broker, role, ENDED, command)
 

@@ -38,9 +38,9 @@ class MaintenanceMethods(RunningCluster):
     def rolling_restart(self, *brokers: int, timeout: float = 60.0) -> list[RestartedBroker]:
         """Restart these brokers, or all, one after another. Each is back in sync before the next
         one stops. Returns how long the stop, the start and getting in sync took for each broker.
-        The id 0 stands for the controller, unless a broker has it.
+        The id 0 stands for the coordinator, unless a broker has it.
 
-        Raises NotFound for an unknown id, Unhealthy when a broker or the controller is not running
+        Raises NotFound for an unknown id, Unhealthy when a broker or the coordinator is not running
         at the beginning or another rolling restart is in progress, and TimedOut when a step takes
         longer than `timeout`."""
         return rolling_restart(

@@ -1,10 +1,10 @@
 """Finds the process that a method of `Cluster` is about: by its id, or by its role.
 
-broker 2          kill(2)
-a leader          kill(leader_of="orders-0")
-a follower        kill(follower_of="orders-0")       the first one that is in sync and runs
-a coordinator     kill(coordinator_of="billing")     of this consumer group
-the controller    kill(controller=True)
+broker 2              kill(2)
+a leader              kill(leader_of="orders-0")
+a follower            kill(follower_of="orders-0")       the first one that is in sync and runs
+a group coordinator   kill(coordinator_of="billing")     of this consumer group
+the coordinator       kill(controller=True)
 """
 
 from __future__ import annotations

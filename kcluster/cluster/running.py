@@ -186,7 +186,7 @@ class RunningCluster(ProcessBound):
         return list(read_events(self.directory / "logs"))
 
     def image(self) -> ClusterImage:
-        """Return the metadata of the controller, or of a broker while the controller does not run.
+        """Return the metadata of the coordinator, or of a broker while the coordinator is down.
         Raises Unhealthy when no process responds."""
         return self._connections.metadata_image()
 

@@ -64,7 +64,7 @@ _IDENTITY: Final = (
     ConfigKey("node.id", _I, None, low=0, refused="`kcluster up --first-id` sets it.",
          doc="The id of this broker."),
     ConfigKey("process.roles", _LIST, None, choices=("broker", "controller"),
-         refused="kcluster starts the brokers and their controller itself.",
+         refused="kcluster starts the brokers and their coordinator itself.",
          doc="Whether this process is a broker, a controller or both."),
 )  # fmt: skip
 """Settings that kcluster sets itself for each broker. Clients can read them."""
@@ -93,19 +93,19 @@ BROKER_SETTINGS: Final = index_by_name(
     ConfigKey("auto.create.topics.enable", _B, "true",
          doc="Whether a topic that does not exist is created when a client requests its metadata."),
     ConfigKey("auto.leader.rebalance.enable", _B, "true",
-         doc="Whether the controller gives the leadership back to preferred leaders."),
+         doc="Whether the coordinator gives the leadership back to preferred leaders."),
     ConfigKey("leader.imbalance.check.interval.seconds", _L, "300", low=1,
-         doc="How often the controller checks whether partitions have their preferred leader."),
+         doc="How often the coordinator checks whether partitions have their preferred leader."),
     ConfigKey("default.replication.factor", _I, "-1", low=-1, high=INT_MAX,
          doc="The replication factor of a topic that is created without one; -1 for three, or the "
          "number of brokers if that is lower (Kafka: 1)."),
     ConfigKey("num.partitions", _I, "1", low=1,
          doc="The number of partitions of a topic that is created without one."),
     ConfigKey("broker.session.timeout.ms", _I, "3000", low=100,
-         doc="The controller fences a broker that has sent no heartbeat for this time "
+         doc="The coordinator fences a broker that has sent no heartbeat for this time "
          "(Kafka: 9000)."),
     ConfigKey("broker.heartbeat.interval.ms", _I, "1000", low=10,
-         doc="How often a broker sends a heartbeat to the controller; at most a third of the "
+         doc="How often a broker sends a heartbeat to the coordinator; at most a third of the "
          "session timeout (Kafka: 2000)."),
     ConfigKey("replica.lag.time.max.ms", _L, "30000", low=1,
          doc="A follower that has not caught up for this time is removed from the ISR."),

@@ -27,7 +27,7 @@ _REFUSED: Final = {
         metadata.log.dir string null
         cordoned.log.dirs list '' dynamic
     """,
-    "kcluster starts the brokers and their controller itself.": """
+    "kcluster starts the brokers and their coordinator itself.": """
         controller.quorum.voters list ''
         controller.quorum.bootstrap.servers list ''
         controller.quorum.auto.join.enable boolean false
@@ -100,7 +100,7 @@ _WITHOUT_EFFECT: Final = {
     "kcluster has no two-phase commit of transactions (KIP-939).": """
         transaction.two.phase.commit.enable boolean false
     """,
-    "A kcluster coordinator reads its log in parts of 256 KiB.": """
+    "A transaction coordinator of kcluster reads its log in parts of 256 KiB.": """
         transaction.state.log.load.buffer.size int 5242880 1..
     """,
     "Share groups of kcluster always have the assignor `simple`.": """
@@ -220,7 +220,7 @@ _WITHOUT_EFFECT: Final = {
         sasl.server.callback.handler.class class null
         security.providers string null
     """,  # noqa: E501 - one row a setting
-    "The controller of kcluster is a single process, without a quorum.": """
+    "The coordinator of kcluster is a single process, without a quorum.": """
         controlled.shutdown.enable boolean true
         controller.listener.names list null
         controller.quorum.append.linger.ms int 25 0..

@@ -13,7 +13,7 @@ import msgspec
 
 
 class ControllerCause:
-    """Why the controller fenced a broker, elected a leader or changed an ISR.
+    """Why the coordinator fenced a broker, elected a leader or changed an ISR.
 
     Journals contain these values, and tools read them, so they must not change. The texts for users
     are in
@@ -32,7 +32,7 @@ class ControllerCause:
     REQUESTED: Final = "asked for"
     """An administrator requested the election."""
     REBALANCED: Final = "rebalance"
-    """The controller moved the leadership back to the preferred leader."""
+    """The coordinator moved the leadership back to the preferred leader."""
     CANDIDATE_RETURNED: Final = "somebody can lead again"
     """The partition had no leader, and now a replica can lead it."""
     NOT_BACK_IN_TIME: Final = "did not come back"
@@ -109,7 +109,7 @@ class IsrShrunk(PartitionTrace, frozen=True):
     before: list[int]
     isr: list[int]
     cause: str
-    """One of `ControllerCause` when the controller traces the change. The leader of the partition
+    """One of `ControllerCause` when the coordinator traces the change. The leader of the partition
     traces it as well, and does not know the cause: it has "granted by the controller" here."""
 
 
@@ -134,7 +134,7 @@ class Elected(PartitionTrace, frozen=True):
 
 
 class ReassignmentStarted(PartitionTrace, frozen=True):
-    """The controller has started to move a partition to other replicas (KIP-455)."""
+    """The coordinator has started to move a partition to other replicas (KIP-455)."""
 
     before: list[int]
     target: list[int]
@@ -169,7 +169,7 @@ class BrokerFenced(Trace, frozen=True):
     cause: str
     """One of `ControllerCause`."""
     silent_ms: int = -1
-    """Time since the broker's last message; -1 when the controller has received none from it."""
+    """Time since the broker's last message; -1 when the coordinator has received none from it."""
 
 
 class BrokerUnfenced(Trace, frozen=True):
@@ -546,7 +546,7 @@ class TransactionCommitted(Trace, frozen=True):
 
 
 class TransactionAborted(Trace, frozen=True):
-    """A producer has aborted its transaction. If its coordinator does so, the trace is
+    """A producer has aborted its transaction. If the transaction coordinator does so, the trace is
     `TransactionTimedOut` or `ProducerFenced`."""
 
     transactional_id: str

@@ -38,7 +38,7 @@ def describe_problems(
         if info.state.state != "running":
             how = ""
             if info.session_left_ms and image is not None and image.is_alive(info.state.id):
-                how = ": the controller has not noticed its silent exit yet"
+                how = ": the coordinator has not noticed its silent exit yet"
             elif info.recovered is not None:
                 done, total = info.recovered
                 how = f": {100 * done // max(total, 1)} % of its logs are recovered"

@@ -39,6 +39,14 @@ def test_the_security_of_a_cluster_is_shown_when_it_has_any(
     assert "security  TLS, authentication with PLAIN, ACLs" in capsys.readouterr().out
 
 
+def test_the_coordinator_has_its_own_table(capsys: pytest.CaptureFixture[str]) -> None:
+    output.make_console().print(status._render_status(examples.snapshot(), is_wide=False))
+    lines = capsys.readouterr().out.splitlines()
+    heading = [line.split() for line in lines].index(["PROCESS", "STATE", "PID", "RSS"])
+    assert lines[heading + 1].startswith("coordinator  running")
+    assert lines[heading + 3].startswith("ID  STATE")
+
+
 def test_any_kafka_has_no_columns_for_what_is_not_known(capsys: pytest.CaptureFixture[str]) -> None:
     kafka = FakeWatchedCluster(partitions=1)
     kafka.log(0).behind = {3: 40}

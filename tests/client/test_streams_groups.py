@@ -52,7 +52,9 @@ def test_a_task_reads_only_the_topics_that_have_its_partition(cluster: FakeKafka
 
 def test_the_commands_show_processes_tasks_and_the_topology(cluster: FakeKafkaRelease) -> None:
     text = printed("describe", "app")
-    assert "app streams group Stable epoch 0 members 1 processes 1 coordinator 3 lag 2" in text
+    assert (
+        "app streams group Stable epoch 0 members 1 processes 1 group coordinator 3 lag 2" in text
+    )
     assert "SUBTOPOLOGY READS CHANGELOGS\n0 orders -\n1 by-key -" in text
     assert text.endswith("HOST EPOCH ACTIVE STANDBY\nprocess- m-3 - 0 0_0 1_2 1_0")
     [member] = cluster.streams.members

@@ -181,6 +181,7 @@ def test_the_reason_distinguishes_a_paused_broker_from_a_missing_controller() ->
     admin.start(operations.create_topic("t"), 0)
     assert list(Brokers(admin, CreateTopics=None).run(3000)) == [
         "broker 1 has not responded to CreateTopics: it waits for the controller"
+        " (in kcluster, the coordinator)"
     ]
     admin.exchange.state_of = lambda broker_id: "paused"
     assert WaitExplainer(admin.exchange).wait_reason(3000) == (

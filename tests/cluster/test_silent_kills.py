@@ -44,7 +44,7 @@ def test_the_dead_leader_leads_until_its_session_ends_although_it_is_started(
     assert orders.leader == dead
     with pytest.raises(ClusterTimeout, match="was killed silently") as timed_out:
         cluster.wait_for_isr(timeout=0)
-    assert "the controller has not noticed" in timed_out.value.why
+    assert "the coordinator has not noticed" in timed_out.value.why
     # The timeout counts from the end of the session.
     started = kcluster("start-broker", str(dead), "--timeout", "1s", "-c", cluster.name)
     assert started.returncode == 0, started.stderr

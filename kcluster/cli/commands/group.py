@@ -108,9 +108,10 @@ def ls(
         for group in groups
     ]
     texts = ["GROUP", "TYPE", "STATE", "PROTOCOL"]
-    numbers = ["EPOCH", "MEMBERS", "COORDINATOR", "LAG"]
+    numbers = ["EPOCH", "MEMBERS", "GROUP COORDINATOR", "LAG"]
+    number_keys = ["epoch", "members", "coordinator", "lag"]
     cells = [
-        [row[name.lower()] or None for name in texts] + [row[name.lower()] for name in numbers]
+        [row[name.lower()] or None for name in texts] + [row[key] for key in number_keys]
         for row in rows
     ]
     no_groups = "no groups; start one with kcluster consume TOPIC -g GROUP"
@@ -218,7 +219,7 @@ def _group_headline(group: Group) -> str:
     processes = f"  processes {group.processes}" if group.processes else ""
     return (
         f"{group.group}{kind}  {group.state}{protocol}  members {members}{processes}"
-        f"  coordinator {group.coordinator}{lag}"
+        f"  group coordinator {group.coordinator}{lag}"
     )
 
 

@@ -131,7 +131,7 @@ def _select_replicas(
 def _segment_row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:
     row: list[Any] = [
         f"{segment.topic}-{segment.partition}",
-        "coord" if segment.broker == COORDINATOR else segment.broker,
+        "coordinator" if segment.broker == COORDINATOR else segment.broker,
         segment.base_offset,
         segment.last_offset,
         segment.records,

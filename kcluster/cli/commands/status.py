@@ -211,6 +211,7 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
         waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
     parts += [styled_line(make_hints_runnable(f"· {text}")) for text in waits]
     if snapshot.external is None:
+        parts += [styled_line(""), _coordinator_table(snapshot, is_wide=is_wide)]
         parts += [styled_line(""), _broker_table(snapshot, is_wide=is_wide)]
     else:
         for why, names in snapshot.external.unknown_by_reason().items():
@@ -246,15 +247,26 @@ def _format_fault(fault: ActiveFault, now_ms: int) -> str:
     return f"{text}; ends in {duration_text(max(0, fault.ends_ms - now_ms))}"
 
 
-def _broker_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
-    def process_row(process: CoordinatorStatus | BrokerStatus) -> dict[str, Any]:
-        rss = output.size(process.rss) if process.pid else None
-        details = {"STARTS": process.starts, "LAST END": process.last_end, "DATA": process.data_dir}
-        return {"STATE": process.state, "PID": process.pid, "RSS": rss, **details}
+def _process_row(process: CoordinatorStatus | BrokerStatus) -> dict[str, Any]:
+    rss = output.size(process.rss) if process.pid else None
+    details = {"STARTS": process.starts, "LAST END": process.last_end, "DATA": process.data_dir}
+    return {"STATE": process.state, "PID": process.pid, "RSS": rss, **details}
 
-    rows = [process_row(snapshot.coordinator) | {"ID": "coord"}]
+
+def _coordinator_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
+    """The coordinator has its own table, because its name would widen that of the brokers."""
+    row = _process_row(snapshot.coordinator) | {"PROCESS": "coordinator"}
+    columns = ["PROCESS", "STATE", "PID", "RSS"]
+    if is_wide:
+        columns += ["STARTS", "LAST END", "DATA"]
+    cells = [[row[column] for column in columns]]
+    return output.make_table(columns, cells, numbers=["PID", "RSS", "STARTS"])
+
+
+def _broker_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
+    rows = []
     for broker in snapshot.brokers:
-        row = process_row(broker) | {"ID": broker.id, "STATE": _broker_state(broker)}
+        row = _process_row(broker) | {"ID": broker.id, "STATE": _broker_state(broker)}
         row |= {"ADDRESS": format_address(broker.host, broker.port), "RACK": broker.rack}
         row |= {"LEADS": broker.leads, "REPLICAS": broker.replicas, "MAX LAG": broker.max_lag}
         rows.append(row | {"SIZE": output.size(broker.size), "SEGMENTS": broker.segments})

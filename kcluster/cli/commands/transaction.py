@@ -53,7 +53,8 @@ def ls(
 ) -> None:
     """List transactional ids, and transactions that hang.
 
-    A transaction hangs when it is open in the log of a partition, and no coordinator will end it.
+    A transaction hangs when it is open in the log of a partition, and no transaction coordinator
+    will end it.
 
     \b
     kcluster transaction ls
@@ -75,7 +76,7 @@ def _print_list(
         output.note("no transactional ids; a producer with a transactional.id makes one")
         return
     columns = ["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PARTITIONS", "PRODUCER", "EPOCH",
-               "COORDINATOR"]  # fmt: skip
+               "TRANSACTION COORDINATOR"]  # fmt: skip
     rows = [
         [txn.transactional_id, txn.state, _format_age(txn.started_ms, now_ms),
          format_partitions(txn.partitions) or None, txn.producer_id, txn.producer_epoch,
@@ -86,7 +87,7 @@ def _print_list(
         age = _format_age(txn.last_timestamp, now_ms)
         partition = format_partitions([_partition_of(txn)])
         rows.append([None, "Hanging", age, partition, txn.producer_id, txn.producer_epoch, None])
-    output.table(columns, rows, numbers=columns[4:])
+    output.table(columns, rows, numbers=columns[4:], is_whole=True)
     for txn in hanging:
         command = _abort_command_hint(txn)
         output.note(f"{_partition_of(txn)} has a hanging transaction; to end it: {command}")
@@ -194,7 +195,7 @@ def _transaction_headline(transaction: Transaction, now_ms: int) -> str:
         f"{transaction.transactional_id}  {transaction.state}"
         + (f"  open for {age}" if age else "  no open transaction")
         + f"  timeout {duration_text(transaction.timeout_ms)}"
-        f"  coordinator {transaction.coordinator}"
+        f"  transaction coordinator {transaction.coordinator}"
     )
 
 
@@ -252,7 +253,8 @@ def _unknown_id_error(admin: Admin, id: str, hint_options: str) -> UsageError:
     near = similar_names(id, [txn.transactional_id for txn in admin.transactions()])
     what = f"there is no transactional id {id}"
     if not near:
-        return NotFound(what, "no coordinator knows it", f"kcluster transaction ls{hint_options}")
+        why = "no transaction coordinator knows it"
+        return NotFound(what, why, f"kcluster transaction ls{hint_options}")
     hint = command_with_name("transaction describe", near[0], hint_options)
     return NotFound(what, similar_names_text(id, near), hint)
 

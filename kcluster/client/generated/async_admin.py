@@ -28,7 +28,7 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
     @checked_and_shielded
     async def cluster(self) -> results.Cluster:
-        """The id of the cluster, its running brokers and its controller."""
+        """The id of the cluster, its running brokers and the controller id."""
         return await self._run(self._run_operation(operations.cluster()))
 
     @checked_and_shielded
@@ -91,7 +91,7 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         """Elect the preferred replicas as leaders of these partitions, or of all.
 
         With `unclean`, elect any running replica in partitions without a leader. Records that this
-        replica does not have are lost. `timeout_ms` is how long the controller may take."""
+        replica does not have are lost. `timeout_ms` is how long the election may take."""
         return await self._run(
             self._run_operation(
                 operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
@@ -162,8 +162,8 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
     async def groups(self) -> list[results.GroupListing]:
         """List all groups with their types, sorted by name.
 
-        Raises ApiError when the list would be incomplete, because some groups have no coordinator
-        or a broker does not respond until the operation times out."""
+        Raises ApiError when the list would be incomplete, because some groups have no group
+        coordinator or a broker does not respond until the operation times out."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return await self._run(self._run_operation(group_operations.groups()))
@@ -213,7 +213,7 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         Each is the next offset to read; for a share group, its start offset. Partitions without one
         are left out. With `require_stable`, which only consumer groups have, wait for the end of
         open transactions that commit offsets of the partitions (KIP-447). Raises ApiError when the
-        coordinator refuses the group or one of the partitions."""
+        group coordinator refuses the group or one of the partitions."""
         from kcluster.client_core import group_operations  # noqa: PLC0415
 
         return await self._run(
@@ -284,8 +284,8 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
     async def transactions(self) -> list[results.TransactionListing]:
         """List all transactional ids, sorted.
 
-        The list is always complete. Raises ApiError when some ids have no coordinator until the
-        operation times out."""
+        The list is always complete. Raises ApiError when some ids have no transaction coordinator
+        until the operation times out."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
         return await self._run(self._run_operation(transaction_operations.transactions()))
@@ -330,8 +330,8 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
         """End a hanging transaction: write an abort marker for it into the log of the partition.
 
         Raises ApiError with INVALID_TXN_STATE when no transaction begins at this offset, and when
-        its coordinator will still end it. `fence_producer` aborts such a transaction in all of its
-        partitions."""
+        its transaction coordinator will still end it. `fence_producer` aborts such a transaction in
+        all of its partitions."""
         from kcluster.client_core import transaction_operations  # noqa: PLC0415
 
         return await self._run(

@@ -82,6 +82,6 @@ class ConsumerMethods(ConsumerBase, OneThreadAtATimeRunner):
     def leave(self) -> None:
         """Commit the offsets of processed records and leave the group.
 
-        Returns when the coordinator has confirmed it, or after `leave_ms` without a response. If a
-        rebalance keeps the member from committing, it first waits up to 5 s for its end."""
+        Returns when the group coordinator has confirmed it, or after `leave_ms` without a response.
+        If a rebalance keeps the member from committing, it first waits up to 5 s for its end."""
         return self._run(self._impl_leave())

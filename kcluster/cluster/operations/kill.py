@@ -87,7 +87,7 @@ class KillPlan(msgspec.Struct, kw_only=True):
             raise InvalidInput(what, why, f"{EXAMPLE} --power-loss")
         if is_clean and self.is_silent:
             what = "--silent and --signal cannot be used together"
-            why = "a broker that shuts down cleanly tells the controller itself"
+            why = "a broker that shuts down cleanly tells the coordinator itself"
             raise InvalidInput(what, why, f"{EXAMPLE} --silent")
         if self.restart_after_ms is None and self.until == "recovered":
             self.restart_after_ms = RESTART_MS

@@ -101,7 +101,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         """Warn of a refused registration, once for each reason: the broker keeps trying."""
         if reason != self._refusal:
             self._refusal = reason
-            turn.trace(traces.Warned(f"the controller refused the registration: {reason}"))
+            turn.trace(traces.Warned(f"the coordinator refused the registration: {reason}"))
 
     # --- heartbeats -----------------------------------------------------------------------
 

@@ -105,7 +105,7 @@ class ReplicaShardLog:
         if len(batch) > replica.log.config.max_message_bytes:
             raise ApiError(
                 ErrorCode.MESSAGE_TOO_LARGE,
-                f"the coordinator's batch has {len(batch)} bytes, and max.message.bytes of "
+                f"the broker's batch has {len(batch)} bytes, and max.message.bytes of "
                 f"{replica.tp.topic} is {replica.log.config.max_message_bytes}",
             )
         appended = replica.log.append_broker_batch(turn, batch, leader.leader_epoch)

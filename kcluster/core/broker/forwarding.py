@@ -67,7 +67,7 @@ def forward(forwards: RequestForwarder, call: Call, request: Message, turn: Turn
 
 def _error_message(error: int) -> str:
     if error == ErrorCode.REQUEST_TIMED_OUT:
-        return "the controller did not respond in time, so the request may or may not take effect"
+        return "the coordinator did not respond in time, so the request may or may not take effect"
     return ErrorCode(error).name
 
 

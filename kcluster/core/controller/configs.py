@@ -94,7 +94,7 @@ def check_config(settings: Settings, resource: int, name: str, key: str, value: 
         # Kafka also refuses this for min.insync.replicas, with another message.
         raise ApiError(
             ErrorCode.INVALID_CONFIG,
-            f"Broker-level {key} cannot be altered: the controller uses it for elections. Set it"
+            f"Broker-level {key} cannot be altered: the coordinator uses it for elections. Set it"
             " for all brokers (with an empty broker name) or for a topic.",
         )
     return check_broker_change(key, value, is_for_all_brokers=not name)

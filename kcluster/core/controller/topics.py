@@ -67,7 +67,7 @@ class DecisionContext(msgspec.Struct, dict=True):
 def check_new_topic_name(context: DecisionContext, name: str) -> None:
     """Raise ApiError if no topic of this name can be created."""
     if name == METADATA_TOPIC:
-        raise invalid_request(f"{name} is the metadata log of the controller")
+        raise invalid_request(f"{name} is the metadata log of the coordinator")
     problem = topic_name_problem(name)
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)

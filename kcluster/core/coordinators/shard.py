@@ -186,7 +186,7 @@ class Shard(ABC):
         self.phase = ShardPhase.FAILED
         self._loading = None
         self.discard_state(turn)
-        what = f"the coordinator's state in {self.log.tp} cannot be loaded"
+        what = f"the state in {self.log.tp} cannot be loaded"
         turn.trace(traces.Warned(f"{what}, so its requests are refused: {problem}"))
         self._serve_waiting(turn)
 

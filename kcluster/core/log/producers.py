@@ -277,8 +277,8 @@ class ProducerStates:
         if coordinator_epoch < known.coordinator_epoch:
             raise ApiError(
                 ErrorCode.TRANSACTION_COORDINATOR_FENCED,
-                f"producer {producer_id}: coordinator epoch {coordinator_epoch} is older than "
-                f"{known.coordinator_epoch}",
+                f"producer {producer_id}: transaction coordinator epoch {coordinator_epoch} is "
+                f"older than {known.coordinator_epoch}",
             )
         # Without an open transaction, a marker with the same epoch is a repeated one (KAFKA-19999).
         is_open = producer_id in self.transactions.open

@@ -286,7 +286,7 @@ class Supervisor:
         if self.session_left_ms(process):
             how["is_silent"] = True
             session = format_duration(self.workdir.cluster.broker_session_ms)
-            text += f", silently: the controller waits until its session of {session} has ended"
+            text += f", silently: the coordinator waits until its session of {session} has ended"
         self.record_event("process", "Died", text, process, process.ended_ns, how)
         if process.state == "starting":
             self.log("a fork may cause that; from now on, each server is a new interpreter")

@@ -57,7 +57,7 @@ def text() -> str:
         "## Fields of an event in JSON",
         "With `-o jsonl`, each event is one line. `topic`, `partition`, `broker` and `fields` are"
         " left out where they do not apply. The further field `schema` says which number stands for"
-        " the coordinator (Kafka's controller): 0 with schema 1, and -2 with schema 2, which"
+        " the coordinator: 0 with schema 1, and -2 with schema 2, which"
         f" clusters use whose broker ids begin at 0. In `process`, {SUPERVISOR} is the supervisor.",
         table(("field", "type", "meaning"), list(_json_fields())),
         "## Kinds of events",

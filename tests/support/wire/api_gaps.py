@@ -28,9 +28,9 @@ class Gap(msgspec.Struct, frozen=True):
 _TOKENS: Final = "kcluster has no delegation tokens (KIP-48)"
 _SHARE: Final = "used between Kafka's brokers; those of kcluster exchange this state over ZeroMQ"
 _TELEMETRY: Final = "kcluster does not collect the metrics of clients"
-_VOTERS: Final = "kcluster has one controller, not a quorum"
-_COORDINATOR: Final = "used between Kafka's controllers, and kcluster has only one"
-_BUS: Final = "used between Kafka's brokers and controllers; those of kcluster use ZeroMQ"
+_VOTERS: Final = "kcluster has one coordinator, not a quorum"
+_COORDINATOR: Final = "used between Kafka's controllers, and kcluster has one coordinator"
+_BUS: Final = "used between brokers and Kafka's controllers; kcluster uses ZeroMQ"
 _REMOVED: Final = "removed in Kafka 4.0"
 
 

@@ -32,7 +32,7 @@ def handle(
 ) -> DescribeClusterResponse:
     image = broker.state.image
     if request.endpoint_type == CONTROLLERS:
-        problem = "this is a broker's listener; the controller does not accept Kafka clients"
+        problem = "this is a broker's listener; the coordinator does not accept Kafka clients"
         return _error_response(request, ErrorCode.MISMATCHED_ENDPOINT_TYPE, problem)
     if request.endpoint_type != BROKERS:
         problem = f"endpoint type {request.endpoint_type} is unknown"
