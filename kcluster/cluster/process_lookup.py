@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from kcluster.core.metadata.records import PartitionChanged
 
 PartitionName = str | TopicPartition | tuple[str, int]
-"""A partition: "orders-0", ("orders", 0), or "orders" for the first partition of that topic."""
+"""A partition: "orders-0" or ("orders", 0). "orders" stands for all partitions of that topic, or
+for the first where only one is possible."""
 
 
 class RoleSelector(TypedDict, total=False):
@@ -51,6 +52,17 @@ def find_partition(
         why = f"the topic's partitions are 0 to {len(image.topics[tp.topic].partitions) - 1}"
         raise NotFound(f"there is no partition {tp}", why, "kcluster topic ls")
     return tp, state
+
+
+def find_partitions(
+    name: PartitionName, image: ClusterImage
+) -> dict[TopicPartition, PartitionChanged]:
+    """Return the states of all partitions of the topic of this name, sorted by number, or else the
+    state of the partition of this name. Raises NotFound when neither exists."""
+    if isinstance(name, str) and name in image.topics:
+        states = sorted(image.topics[name].partitions.items())
+        return {TopicPartition(name, index): state for index, state in states}
+    return dict([find_partition(name, image)])
 
 
 def partition_states(image: ClusterImage) -> dict[TopicPartition, PartitionChanged]:

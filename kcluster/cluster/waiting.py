@@ -41,15 +41,18 @@ class WaitingMethods(ClientMethods):
 
     @checks_arguments
     def wait_for_leader(self, partition: PartitionName, timeout: float | None = None) -> int:
-        """Wait until a running broker leads the partition, and return its id."""
+        """Wait until a running broker leads the partition, and return its id. For the name of a
+        topic, wait for all its partitions, and return the leader of partition 0."""
 
         def check_leader(image: ClusterImage) -> int | str:
-            tp, state = process_lookup.find_partition(partition, image)
-            if state.leader == NO_LEADER:
-                return f"{tp} has no leader"
-            if state.leader not in self._running_ids():
-                return f"broker {state.leader}, which led {tp}, is not running"
-            return state.leader
+            states = process_lookup.find_partitions(partition, image)
+            running = self._running_ids()
+            for tp, state in states.items():
+                if state.leader == NO_LEADER:
+                    return f"{tp} has no leader"
+                if state.leader not in running:
+                    return f"broker {state.leader}, which led {tp}, is not running"
+            return states[min(states)].leader
 
         return self._poll_until(check_leader, timeout)
 
@@ -57,19 +60,22 @@ class WaitingMethods(ClientMethods):
     def wait_for_isr(
         self, partition: PartitionName | None = None, timeout: float | None = None
     ) -> None:
-        """Wait until all replicas of the partition are in sync. Without `partition`, wait for all
-        partitions. Without `timeout`, the wait ends when no replica has joined its ISR for 30 s."""
+        """Wait until all replicas of a partition, or of all partitions of a topic, are in sync.
+        Without `partition`, wait for all topics. Without `timeout`, the wait ends when no replica
+        has joined its ISR for 30 s."""
 
         def awaited_partition_states(image: ClusterImage) -> dict[TopicPartition, PartitionChanged]:
             if partition is None:
                 return process_lookup.partition_states(image)
-            return dict([process_lookup.find_partition(partition, image)])
+            return process_lookup.find_partitions(partition, image)
 
         def check_in_sync(image: ClusterImage) -> str | None:
             unnoticed = self.broker_sessions_left_s().keys()
             for tp, state in awaited_partition_states(image).items():
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
+                if state.leader == NO_LEADER:
+                    return f"{tp} has no leader"
                 if ended := sorted(unnoticed & state.isr):
                     return f"broker {ended[0]} was killed silently, and is still in the ISR of {tp}"
             return None

@@ -107,3 +107,19 @@ def test_the_waits_for_members_a_leader_and_the_isr_say_how_far_things_are(
     cluster.start(dead)
     assert wait(cluster, "isr")[0] == 0
     assert wait(cluster, "leader typo-0")[0] == 4
+
+
+def test_the_name_of_a_topic_stands_for_all_its_partitions(cluster: Cluster) -> None:
+    visits = cluster.topic("visits", partitions=2, replicas=1)
+    first_leader = cluster.wait_for_leader("visits")
+    assert first_leader == visits.leader
+    cluster.stop(leader_of="visits-1")
+    cluster.wait_for_isr("visits-0")
+    for wait in (cluster.wait_for_leader, cluster.wait_for_isr):
+        with pytest.raises(ClusterTimeout, match=r"after 0\.1 s, .*visits-1"):
+            wait("visits", timeout=0.1)
+    for command in ("leader", "isr"):
+        result = kcluster("wait", command, "visits", "--timeout", "100ms", "-c", cluster.name)
+        assert result.returncode == 124
+    cluster.start()
+    assert cluster.wait_for_leader("visits") == first_leader

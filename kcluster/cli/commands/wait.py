@@ -94,19 +94,25 @@ def group(
 @app.command()
 @traits(only_reads=True)
 def leader(
-    partition: str = argument("TOPIC-PARTITION", "Partition, such as orders-0."),
+    partition: str = argument("TOPIC[-PARTITION]", "Topic, or partition such as orders-0."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: Timeout = None,
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
     """Wait until a running broker leads a partition.
 
+    For a topic, this waits for all its partitions, and names the leader of partition 0.
+
     \b
     kcluster wait leader orders-0
     """
     with attach_with_timeout(cluster, timeout) as (running, seconds):
         id = running.wait_for_leader(partition, seconds)
-    view = partial(output.print_line, f"broker {id} leads {partition}")
+        is_topic = partition in running.image().topics
+    text = f"broker {id} leads {partition}"
+    if is_topic:
+        text += f"-0, and each partition of {partition} has a leader"
+    view = partial(output.print_line, text)
     display(output_format, view, partition=partition, leader=id)
 
 
@@ -114,7 +120,7 @@ def leader(
 @traits(only_reads=True)
 def isr(
     partition: str | None = argument(
-        "[TOPIC-PARTITION]", "Partition, such as orders-0; by default all.", default=None
+        "[TOPIC[-PARTITION]]", "Topic, or partition such as orders-0; by default all.", default=None
     ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: Timeout = None,
