@@ -15,6 +15,7 @@ import collections.abc
 import enum
 import functools
 import inspect
+import math
 import operator
 import types
 import typing
@@ -32,6 +33,8 @@ from kcluster.errors import ArgumentError
 from kcluster.wire import acl
 
 F = TypeVar("F", bound=Callable[..., Any])
+
+INT64_MAX: Final = 2**63 - 1
 
 
 class _WrongType(Exception):
@@ -70,7 +73,7 @@ def _to_int(value: Any) -> int:
 
 
 def _to_float(value: Any) -> float:
-    if isinstance(value, bool) or not hasattr(value, "__float__"):
+    if isinstance(value, bool) or not hasattr(value, "__float__") or math.isnan(value):
         raise _WrongType
     return float(value)
 
@@ -114,7 +117,7 @@ def _to_enum(codes: type[enum.IntEnum], value: Any) -> Any:
 
 _SIMPLE: Final = {
     int: _TypeConverter("int", _to_int, frozenset({int})),
-    float: _TypeConverter("a number", _to_float, frozenset({int, float})),
+    float: _TypeConverter("a number", _to_float, frozenset({int})),
     bytes: _TypeConverter("bytes or str", _to_bytes, frozenset({bytes})),
     TopicPartition: _TypeConverter("TopicPartition", _to_partition, frozenset({TopicPartition})),
     OffsetSpec: _TypeConverter(
@@ -241,8 +244,12 @@ class ArgumentChecker:
     """Checks and converts the arguments of one function (without `self`), based on its
     annotations."""
 
-    def __init__(self, function: Callable[..., Any], name: str, *, has_self: bool) -> None:
-        """Prepare to check the arguments of `function`, which error messages call `name`."""
+    def __init__(
+        self, function: Callable[..., Any], name: str, *, has_self: bool, selects: bool = False
+    ) -> None:
+        """Prepare to check the arguments of `function`, which error messages call `name`. For
+        `selects`, see `checks_selection`."""
+        self._selects = selects
         self.name = name
         self._function = function
         self._has_self = has_self
@@ -270,7 +277,13 @@ class ArgumentChecker:
         if len(args) > count:
             # The only value may be a list of them.
             rest = args[count] if len(args) == count + 1 else args[count:]
-            converted += tuple(self._convert_argument(self._rest, rest))
+            values = tuple(self._convert_argument(self._rest, rest))
+            if self._selects and not values:
+                raise ArgumentError(
+                    f"{self.name}: {self._rest} must not be an empty list",
+                    f"a call without {self._rest} is for all of them",
+                )
+            converted += values
         keywords = {name: self._convert_argument(name, value) for name, value in kwargs.items()}
         return converted, keywords
 
@@ -284,12 +297,26 @@ class ArgumentChecker:
             return value
         try:
             return kind.convert(value)
+        except UnicodeEncodeError as error:
+            what = f"{self.name}: {name} cannot be encoded as UTF-8"
+            raise ArgumentError(what, str(error)) from None
         except _WrongType:
-            text = repr(value)
+            text = _describe_value(value)
             text = text if len(text) <= 60 else f"{text[:57]}..."
             raise ArgumentError(
                 f"{self.name}: {name} must be {kind.words}, not {type(value).__name__} {text}"
             ) from None
+
+    def refuse_huge_integers(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        """Raise ArgumentError if a converted argument is or contains an integer that has more than
+        64 bits."""
+        rest = {self._rest: args[len(self._positional) :]}
+        for name, value in (
+            dict(zip(self._positional, args, strict=False)) | rest | kwargs
+        ).items():
+            for item in value if isinstance(value, list | tuple) else [value]:
+                if isinstance(item, int) and not -INT64_MAX - 1 <= item <= INT64_MAX:
+                    raise ArgumentError(f"{self.name}: {name} must fit into 64 bits") from None
 
     def _read_signature(self) -> None:
         """Build a converter for each parameter. Several threads may do this at the same time, so
@@ -316,16 +343,39 @@ class ArgumentChecker:
         self._kinds = kinds
 
 
+def _describe_value(value: Any) -> str:
+    """Return the `repr` of a value, also for one that is nested too deeply for that."""
+    try:
+        return repr(value)
+    except RecursionError:
+        return "..."
+
+
 def checks_arguments(method: F) -> F:
     """Decorate a method, so that its arguments are checked and converted before it runs."""
+    return _with_checks(method, selects=False)
+
+
+def checks_selection(method: F) -> F:
+    """Decorate a method as `checks_arguments` does, if it applies to everything when its `*names`
+    are left out. It then refuses an empty list in their place, which would select everything."""
+    return _with_checks(method, selects=True)
+
+
+def _with_checks(method: F, *, selects: bool) -> F:
     name = method.__name__
     # Several classes may inherit one constructor, and its errors name the class that was called.
-    arguments_of = functools.cache(partial(ArgumentChecker, method, has_self=True))
+    arguments_of = functools.cache(partial(ArgumentChecker, method, has_self=True, selects=selects))
 
     @functools.wraps(method)
     def check_and_call(self: Any, *args: Any, **given: Any) -> Any:
         arguments = arguments_of(type(self).__name__ if name == "__init__" else name)
         args, given = arguments.convert_all(args, given)
-        return method(self, *args, **given)
+        try:
+            return method(self, *args, **given)
+        except OverflowError:
+            # Only an encoder limits integers. One that is never sent, such as a seed, may be huge.
+            arguments.refuse_huge_integers(args, given)
+            raise
 
     return typing.cast("F", check_and_call)

@@ -27,7 +27,7 @@ from kcluster.client.consumer_base import LOOP_RECORDS
 from kcluster.client.generated.async_admin import AsyncAdminMethods
 from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
-from kcluster.client.producer_base import SEND
+from kcluster.client.producer_base import SEND, check_partition_and_timestamp
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
     HELD,
@@ -95,6 +95,7 @@ class AsyncProducer(AsyncProducerMethods):
         topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.convert_all(
             (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
         )[0]
+        check_partition_and_timestamp(partition, timestamp_ms)
         core = self._core
         while core.is_full:
             await self._wait_for_io(1000)

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics import clock
 from kcluster.basics.forks import HERE, used_after_fork_error
 from kcluster.client.generated.producer import ProducerMethods
-from kcluster.client.producer_base import SEND, ProducerBase
+from kcluster.client.producer_base import SEND, ProducerBase, check_partition_and_timestamp
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import (
     HELD,
@@ -171,6 +171,8 @@ class Producer(ProducerMethods):
                 topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.convert_all(
                     (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
                 )[0]
+            if partition is not None or timestamp_ms is not None:
+                check_partition_and_timestamp(partition, timestamp_ms)
             if not (HERE[0] and self._is_usable):
                 self._ensure_usable()
             core = self._core

@@ -11,7 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final, Unpack
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.argument_checks import ArgumentChecker, checks_arguments
+from kcluster.client.argument_checks import INT64_MAX, ArgumentChecker, checks_arguments
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts, run_user_callbacks
 from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner, Waiting
@@ -27,7 +27,7 @@ from kcluster.client_core.producer import (
     ProducerCore,
     ProducerSettings,
 )
-from kcluster.errors import ApiError, ErrorCode, InvalidInput
+from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput
 from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 
@@ -72,6 +72,21 @@ def _send_signature_stub(
 
 
 SEND: Final = ArgumentChecker(_send_signature_stub, "send", has_self=False)
+
+PARTITION_MAX: Final = 2**31 - 1
+NO_TIMESTAMP: Final = -1
+"""Kafka's timestamp of a record that has none (`RecordBatch.NO_TIMESTAMP`)."""
+
+
+def check_partition_and_timestamp(partition: int | None, timestamp_ms: int | None) -> None:
+    """Raise ArgumentError for arguments of `send` that no record can have."""
+    if partition is not None and not 0 <= partition <= PARTITION_MAX:
+        raise ArgumentError(f"send: partition must be from 0 to {PARTITION_MAX:,}, not {partition}")
+    if timestamp_ms is not None and not NO_TIMESTAMP <= timestamp_ms <= INT64_MAX:
+        raise ArgumentError(
+            f"send: timestamp_ms must be from 0 to {INT64_MAX:,}, or -1 for none, "
+            f"not {timestamp_ms}"
+        )
 
 
 class ProducerBase(ClientRunner):

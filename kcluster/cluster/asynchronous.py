@@ -26,6 +26,7 @@ from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.copying import IS_CANCELLED
 from kcluster.cluster.faults import Faults, InjectedFault
 from kcluster.cluster.topic import Topic
+from kcluster.cluster.user_warnings import DEFERRED_WARNINGS, warn_caller
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.wire.security import Security
@@ -63,7 +64,13 @@ class _ThreadRunner:
                 "another library runs this coroutine, such as trio",
                 'a fixture anyio_backend that returns "asyncio", if anyio runs this test',
             ) from None
-        return await loop.run_in_executor(self._threads, call)
+        warning_texts: list[str] = []
+        context = contextvars.Context()
+        context.run(DEFERRED_WARNINGS.set, warning_texts)
+        result = await loop.run_in_executor(self._threads, context.run, call)
+        for text in warning_texts:
+            warn_caller(text)
+        return result
 
     def close(self) -> None:
         """Wait for the end of calls that still run, and end the threads."""

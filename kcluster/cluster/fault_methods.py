@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable
-from contextlib import nullcontext
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, Unpack
@@ -12,7 +13,8 @@ from typing import Any, Final, Unpack
 import msgspec
 
 from kcluster.basics.model import COORDINATOR, process_id_for_json
-from kcluster.client.argument_checks import checks_arguments
+from kcluster.client.argument_checks import checks_arguments, checks_selection
+from kcluster.client_core.group_operations import DEAD
 from kcluster.cluster import process_lookup
 from kcluster.cluster.chaos import Chaos
 from kcluster.cluster.faults import Faults, InjectedFault
@@ -22,7 +24,8 @@ from kcluster.cluster.operations.repair import ENDED
 from kcluster.cluster.process_lookup import RoleSelector
 from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.timeout_error import ClusterTimeout
-from kcluster.errors import TimedOut
+from kcluster.cluster.user_warnings import warn_caller
+from kcluster.errors import ArgumentError, InvalidInput, TimedOut
 from kcluster.observe.failover_timeline import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
@@ -43,6 +46,17 @@ class KillOptions(RoleSelector, total=False):
 
 
 _NO_ROLES: Final = KillOptions.__optional_keys__ - RoleSelector.__optional_keys__
+
+
+@contextmanager
+def _options_as_arguments() -> Iterator[None]:
+    """Make an InvalidInput of the block name arguments of `kill` in place of the options of
+    `kcluster kill-broker`, such as `power_loss` for --power-loss."""
+    try:
+        yield
+    except InvalidInput as error:
+        what = re.sub(r"--([a-z-]+)", lambda option: option[1].replace("-", "_"), error.what)
+        raise error.reworded(what=what, hint="") from None
 
 
 class FailoverResult(msgspec.Struct, frozen=True):
@@ -86,18 +100,21 @@ class FaultInjectionMethods(RunningCluster):
         if is_ahead:
             process_lookup.require_one_process_selector(broker=broker, **role)
         is_chosen = is_ahead or (is_random and broker is None and not role)
-        plan = kill.KillPlan(
-            ids=[*more] if is_chosen else [self._resolve_process(broker, role), *more],
-            seed=options.get("seed", random.SystemRandom().getrandbits(32)) if is_random else None,
-            leader_of=role.get("leader_of") if is_ahead else None,
-            pauses_followers=is_ahead,
-            signal=options.get("signal", "KILL"),
-            loses_power=options.get("power_loss", False),
-            is_silent=options.get("silent", False),
-            restart_after_ms=seconds_to_ms("restart_after", options.get("restart_after")),
-            until=options.get("wait", "none"),
-            timeout_ms=seconds_to_ms("timeout", options.get("timeout")),
-        )
+        ids = [*more] if is_chosen else [self._resolve_process(broker, role), *more]
+        seed = options.get("seed", random.SystemRandom().getrandbits(32))
+        with _options_as_arguments():
+            plan = kill.KillPlan(
+                ids=ids,
+                seed=seed if is_random else None,
+                leader_of=role.get("leader_of") if is_ahead else None,
+                pauses_followers=is_ahead,
+                signal=options.get("signal", "KILL"),
+                loses_power=options.get("power_loss", False),
+                is_silent=options.get("silent", False),
+                restart_after_ms=seconds_to_ms("restart_after", options.get("restart_after")),
+                until=options.get("wait", "none"),
+                timeout_ms=seconds_to_ms("timeout", options.get("timeout")),
+            )
         result = kill.execute_plan(self._connections, self._read_cluster_file(), plan)
         if isinstance(error := result.error, TimedOut):
             raise ClusterTimeout(error.what, error.why, error.hint)
@@ -163,17 +180,25 @@ class FaultInjectionMethods(RunningCluster):
         """The methods that inject network, request and disk faults."""
         return Faults(lambda: nullcontext(self._control_client))
 
-    @checks_arguments
+    @checks_selection
     def heal(self, *faults: InjectedFault) -> None:
         """End these faults. Without arguments, end all faults, continue paused processes, and
-        restart brokers whose logs have failed."""
+        restart brokers whose logs have failed. Raises ArgumentError for a fault of another
+        cluster."""
+        for fault in faults:
+            if not fault._belongs_to(self._control_client):
+                raise ArgumentError(f"heal: {fault!r} is not a fault of cluster {self.name}")
         self._control_client.run_command(c.Heal([fault.number for fault in faults]))
 
-    @checks_arguments
+    @checks_selection
     def evict(self, group: str, *members: str) -> list[str]:
         """Remove these members from a group, or all, and return their member ids. A member is named
-        by its member id or its instance id. See `Admin.remove_members`."""
-        return self.own_admin.remove_members(group, members or None)
+        by its member id or its instance id. See `Admin.remove_members`. A group that does not exist
+        causes a UserWarning."""
+        removed = self.own_admin.remove_members(group, members or None)
+        if not removed and self.own_admin.describe_group(group).state == DEAD:
+            warn_caller(f"evict has removed no member, because there is no group {group}")
+        return removed
 
     @checks_arguments
     def chaos(

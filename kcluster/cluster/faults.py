@@ -19,11 +19,12 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.model import pluralize
-from kcluster.client.argument_checks import checks_arguments
+from kcluster.client.argument_checks import checks_arguments, checks_selection
 from kcluster.client_core.old_names import OldFaultAliases
 from kcluster.cluster.number_checks import require_count, seconds_to_ms
 from kcluster.cluster.timeout_error import ClusterTimeout
-from kcluster.errors import InvalidInput
+from kcluster.cluster.user_warnings import warn_caller
+from kcluster.errors import InvalidInput, NotFound
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link
@@ -88,6 +89,15 @@ class InjectedFault(OldFaultAliases):
             )
         return shown.struck, shown.client_ids, done.is_active
 
+    def _belongs_to(self, control: ControlClient) -> bool:
+        """Whether this fault was injected into the cluster of `control`. All clusters number their
+        faults from 1 on, so the time of its beginning tells them apart."""
+        try:
+            [shown] = control.run_command(c.DescribeFault(self.number)).faults
+        except NotFound:
+            return True  # It has ended long ago, or else `Heal` refuses its number.
+        return (shown.since_ms, shown.text) == (self._shown.since_ms, self.text)
+
     def heal(self) -> None:
         """End the fault. Does nothing when it has ended already."""
         self._command(c.Heal([self.number]))
@@ -107,9 +117,15 @@ class Faults:
     """The faults of `kcluster fault`, as `cluster.fault`. Times are in seconds. A fault ends with
     its `with` block, after `duration`, or with `heal`."""
 
-    def __init__(self, connect: Callable[[], AbstractContextManager[ControlClient]]) -> None:
-        """`connect` is called for each request, because each thread needs its own connection."""
+    def __init__(
+        self,
+        connect: Callable[[], AbstractContextManager[ControlClient]],
+        warn: Callable[[str], None] = warn_caller,
+    ) -> None:
+        """`connect` is called for each request, because each thread needs its own connection.
+        `warn` gets the warning about a fault that has no effect for now."""
         self._connect = connect
+        self._warn = warn
 
     def _send_command(self, command: c.Command) -> c.Done:
         with self._connect() as control:
@@ -122,7 +138,10 @@ class Faults:
 
     def _inject(self, fault: Fault, duration: float | None) -> InjectedFault:
         fault.validate()  # The check of a scenario has no supervisor that would refuse the fault.
-        [shown] = self._send_command(c.SetFault(fault, seconds_to_ms("duration", duration))).faults
+        done = self._send_command(c.SetFault(fault, seconds_to_ms("duration", duration)))
+        if done.warning:
+            self._warn(done.warning)
+        [shown] = done.faults
         return InjectedFault(shown, self._send_command)
 
     @checks_arguments
@@ -157,7 +176,7 @@ class Faults:
         )
         return self._inject(fault, duration)
 
-    @checks_arguments
+    @checks_selection
     def clients(
         self,
         *brokers: int,
@@ -205,7 +224,8 @@ class Faults:
         """Respond to requests of an API with an error, late, or not at all; without `api`, to all.
         With `after`, they take effect first. `times` is the number of requests that fail, from the
         one with the number `first` on. An error for a `topic`, or for one `partition` of it, leaves
-        the rest of a request alone."""
+        the rest of a request alone. `topic="orders-0"` means that partition, unless a topic has
+        this name. The topic need not exist yet; a partition that it lacks causes a UserWarning."""
         from kcluster.wire.code_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
 
         fault = RequestFault(
@@ -225,7 +245,7 @@ class Faults:
         )
         return self._inject(fault, duration)
 
-    @checks_arguments
+    @checks_selection
     def disk(
         self,
         *brokers: int,

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.argument_checks import checks_arguments
+from kcluster.client.argument_checks import checks_arguments, checks_selection
 from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations.reassign import (
     check_assignment,
@@ -34,7 +34,7 @@ class MaintenanceMethods(RunningCluster):
     _unawaited_moves: Sequence[Move] = ()
     """The moves that `reassign` has started without waiting for them."""
 
-    @checks_arguments
+    @checks_selection
     def rolling_restart(self, *brokers: int, timeout: float = 60.0) -> list[RestartedBroker]:
         """Restart these brokers, or all, one after another. Each is back in sync before the next
         one stops. Returns how long the stop, the start and getting in sync took for each broker.
@@ -82,7 +82,7 @@ class MaintenanceMethods(RunningCluster):
         self._reload_addresses()
         return moves
 
-    @checks_arguments
+    @checks_selection
     def reassign(
         self,
         *partitions: PartitionName,
@@ -144,7 +144,7 @@ class MaintenanceMethods(RunningCluster):
             [], seconds_to_ms("timeout", timeout), started_earlier=moves
         )
 
-    @checks_arguments
+    @checks_selection
     def cancel_reassignments(self, *partitions: PartitionName) -> list[TopicPartition]:
         """Cancel the reassignments of these topics and partitions, or of all, and return the
         partitions that had one. They keep their previous replicas. If a reassignment has replaced

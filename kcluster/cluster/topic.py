@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import json
-import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
 
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound
 from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition, pluralize
-from kcluster.client.argument_checks import checks_arguments
+from kcluster.client.argument_checks import ArgumentChecker, checks_arguments
 from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
 from kcluster.client_core.old_names import OldForkAliases
 from kcluster.cluster.connections import PATIENCE
-from kcluster.cluster.number_checks import require_count
+from kcluster.cluster.number_checks import require_count, seconds_to_ms
 from kcluster.cluster.process_lookup import find_partition
+from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import ArgumentError
 from kcluster.wire.records.batches import Header
 
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from kcluster.core.metadata.records import PartitionChanged
 
 POLL_MS: Final = 100
+SEND_S: Final = 30.0
 RECORDS_S: Final = 10.0
 SHOWN_MAX: Final = 5
 """How many records the error of `records` shows."""
@@ -36,6 +37,13 @@ MARKERS_S: Final = 0.5
 write the markers of a transaction only after the producer's commit has returned."""
 
 KeyOrValue: TypeAlias = bytes | str | Mapping[str, Any] | list[Any] | None
+
+
+def _send_signature_stub(timeout: float | None) -> None:
+    """Declare the parameter of `Topic.send` that `Producer.send` does not check."""
+
+
+_SEND: Final = ArgumentChecker(_send_signature_stub, "send", has_self=False)
 
 
 class ClusterOfTopic(Protocol):
@@ -73,12 +81,15 @@ class Topic(ProcessBound, OldForkAliases):
         *,
         partition: int | None = None,
         timestamp_ms: int | None = None,
-        timeout: float = 30.0,
+        timeout: float | None = SEND_S,
     ) -> Delivery:
-        """Write one record, and return when all in-sync replicas have it. `timeout` is in seconds.
-        A value or a key that is text is written as UTF-8, and a dict or a list as compact JSON.
+        """Write one record, and return when all in-sync replicas have it. `timeout` is in seconds,
+        and None means the default. A value or a key that is text is written as UTF-8, and a dict or
+        a list as compact JSON.
 
         Raises ApiError when it is not acknowledged."""
+        [timeout], _ = _SEND.convert_all((timeout,), {})
+        timeout_ms = seconds_to_ms("timeout", SEND_S if timeout is None else timeout)
         producer = self._cluster.own_producer
         delivery = producer.send(
             self.name,
@@ -88,7 +99,7 @@ class Topic(ProcessBound, OldForkAliases):
             partition=partition,
             timestamp_ms=timestamp_ms,
         )
-        return producer.wait(delivery, timeout)
+        return producer.wait(delivery, timeout_ms / 1000)
 
     @checks_arguments
     def records(
@@ -121,12 +132,11 @@ class Topic(ProcessBound, OldForkAliases):
                 if clock.monotonic() > deadline:
                     raise self._too_few_records_error(records, count, timeout)
         if isolation_level is None and (uncommitted := self._count_uncommitted(records, timeout)):
-            warnings.warn(
+            warn_caller(
                 f"records() of topic {self.name} returns {pluralize(uncommitted, 'record')} that "
                 "read_committed consumers do not get, because a transaction is aborted or open. "
                 'Pass isolation_level="read_committed" to leave such records out, or '
-                '"read_uncommitted" to get them without this warning.',
-                stacklevel=3,  # `checks_arguments` adds a frame.
+                '"read_uncommitted" to get them without this warning.'
             )
         return sorted(records, key=lambda record: (record.timestamp, record.tp, record.offset))
 
@@ -212,13 +222,16 @@ class Partition:
 
 
 def _encode_if_json(name: str, given: KeyOrValue) -> bytes | str | None:
-    """Return a dict or a list as JSON, and anything else as it is. `name` is the argument of
-    `Topic.send`, for the ArgumentError about something that JSON cannot express."""
-    if not isinstance(given, Mapping | list):
+    """Return a dict or a list as JSON, and bytes, text and None as they are. Raises ArgumentError
+    for anything else, and for what JSON cannot express. `name` is the argument of `Topic.send`."""
+    if given is None or isinstance(given, str | bytes | bytearray | memoryview):
         return given
+    if not isinstance(given, Mapping | list):
+        kind = type(given).__name__
+        raise ArgumentError(f"send: {name} must be bytes, str, a dict, a list or None, not {kind}")
     document = given if isinstance(given, list) else dict(given)
     try:
         text = json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
         return text.encode()
-    except (TypeError, ValueError) as error:
+    except (TypeError, ValueError, RecursionError) as error:
         raise ArgumentError(f"send: {name} cannot be written as JSON", str(error)) from None

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 import warnings
+
+from kcluster.cluster.user_warnings import caller_frame
 
 
 def caller_location() -> str:
     """Return the file and line from which the user's program has called kcluster."""
-    frame = sys._getframe()
-    while frame.f_globals.get("__name__", "").startswith("kcluster.") and frame.f_back is not None:
-        frame = frame.f_back
+    frame = caller_frame()
     return f"{frame.f_code.co_filename}:{frame.f_lineno}"
 
 

@@ -14,7 +14,7 @@ from kcluster import AsyncCluster, Cluster
 from kcluster.cluster.fault_methods import FaultInjectionMethods, KillOptions
 from kcluster.cluster.faults import Faults
 from kcluster.cluster.process_lookup import RoleSelector
-from kcluster.errors import ArgumentError
+from kcluster.errors import ArgumentError, InvalidInput
 
 pytestmark = pytest.mark.live
 
@@ -61,7 +61,20 @@ def test_each_argument_of_each_method_is_checked(cluster: Cluster) -> None:
         (lambda cluster: cluster.kill(1, silnt=True), "no argument silnt; .* silent"),
         (lambda cluster: cluster.stop(1, timeout=-1), "timeout must not be negative"),
         (lambda cluster: cluster.pause(1, duration=float("inf")), "duration must be at most"),
-        (lambda cluster: cluster.fault.link(1, 2, delay=float("nan")), "delay must be at most"),
+        (lambda cluster: cluster.fault.link(1, 2, delay=float("nan")), "delay must be a number"),
+        (lambda cluster: cluster.topic("orders").records(1, float("nan")), "timeout must be a"),
+        (lambda cluster: cluster.wait_for_isr(timeout=float("nan")), "timeout must be a number"),
+        (lambda cluster: cluster.fault.link(1, 2, rate=10**30), "rate must fit into 64 bits"),
+        (lambda cluster: cluster.fault.disk(1, 10**30, full=True), "brokers must fit into 64"),
+        (lambda cluster: cluster.kill(10**30), "broker must fit into 64 bits"),
+        (lambda cluster: cluster.evict("billing", []), "members must not be an empty list"),
+        (lambda cluster: cluster.rolling_restart([]), "brokers must not be an empty list"),
+        (lambda cluster: cluster.fault.disk([], full=True), "must not be an empty list"),
+        (lambda cluster: cluster.fault.clients(iter(())), "must not be an empty list"),
+        (lambda cluster: cluster.heal([]), "must not be an empty list"),
+        (lambda cluster: cluster.clean_up([]), "must not be an empty list"),
+        (lambda cluster: cluster.reassign([], balance=True), "must not be an empty list"),
+        (lambda cluster: cluster.cancel_reassignments([]), "must not be an empty list"),
         (lambda cluster: cluster.wait_for_records("orders", -1), "count must not be negative"),
         (lambda cluster: cluster.wait_for_group("billing", -1), "members must not be negative"),
         (lambda cluster: cluster.topic("orders").records("1"), "count must be int or None"),
@@ -74,6 +87,19 @@ def test_a_wrong_value_is_refused_before_a_broker_is_touched(
     with pytest.raises(ArgumentError, match=message):
         call(cluster)
     assert {broker.state for broker in cluster.status().brokers} == {"running"}
+
+
+def test_an_empty_list_is_accepted_where_it_selects_nothing(cluster: Cluster) -> None:
+    nothing: Any = []
+    cluster.own_admin.delete_topics(nothing)
+    assert cluster.kill(2, nothing) == 2
+
+
+def test_an_error_of_kill_names_arguments_and_not_options(cluster: Cluster) -> None:
+    with pytest.raises(InvalidInput, match="unknown value for wait: banana"):
+        cluster.kill(1, wait="banana")
+    with pytest.raises(InvalidInput, match="power_loss and signal cannot"):
+        cluster.kill(1, power_loss=True, signal="TERM")
 
 
 def test_an_option_that_is_none_counts_as_not_given(cluster: Cluster) -> None:

@@ -10,9 +10,10 @@ import pytest
 
 from kcluster import AsyncCluster, Cluster
 from kcluster.basics.model import COORDINATOR
-from kcluster.errors import ArgumentError, InvalidInput, UsageError
+from kcluster.errors import ApiError, ArgumentError, InvalidInput, UsageError
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.request_fault import RequestFault
+from tests.support.commands import kcluster
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
@@ -34,6 +35,52 @@ def test_requests_fail_as_often_as_it_is_said(cluster: Cluster) -> None:
     orders.send("book")
     assert [record.value for record in orders.records()] == [b"book"]
     assert cluster.status().faults == []
+
+
+@pytest.mark.filterwarnings("error::UserWarning")
+@pytest.mark.parametrize("is_created_first", [True, False])
+def test_a_request_fault_takes_the_name_of_a_partition(
+    cluster: Cluster, is_created_first: bool
+) -> None:
+    if is_created_first:
+        cluster.topic("orders", partitions=2)
+    cluster.fault.request("Produce", error="INVALID_RECORD", topic="orders-1")
+    orders = cluster.topic("orders", partitions=2)
+    orders.send("book", partition=0)
+    with pytest.raises(ApiError, match="INVALID_RECORD"):
+        orders.send("book", partition=1)
+    same_name = cluster.topic("orders-1", partitions=1)
+    with pytest.raises(ApiError, match="INVALID_RECORD"):
+        same_name.send("book")
+    orders.send("book", partition=1)
+
+
+def test_a_request_fault_that_cannot_match_causes_a_warning(cluster: Cluster) -> None:
+    cluster.topic("orders", partitions=3)
+    with pytest.warns(UserWarning, match="no partition orders-3; .* are 0 to 2") as caught:
+        cluster.fault.request("Produce", close=True, topic="orders", partition=3)
+    assert caught[0].filename == __file__
+    with pytest.warns(UserWarning, match="name no partitions"):
+        cluster.fault.request("Metadata", close=True, topic="orders-0")
+    result = kcluster("fault", "request", "--close", "--topic", "orders-9", "-c", cluster.name)
+    assert "there is no partition orders-9" in result.stderr
+
+
+def test_heal_refuses_a_fault_of_another_cluster(cluster: Cluster) -> None:
+    own = cluster.fault.clients(delay=0.01)
+    with Cluster(1) as other:
+        foreign = other.fault.clients(delay=0.01)
+        with pytest.raises(ArgumentError, match="is not a fault of cluster"):
+            cluster.heal(foreign)
+    assert own.is_active
+    with Cluster.attach(cluster.name) as same:
+        same.heal(own)
+    assert cluster.fault.active() == []
+
+
+def test_evict_warns_of_a_group_that_does_not_exist(cluster: Cluster) -> None:
+    with pytest.warns(UserWarning, match="there is no group typo"):
+        assert cluster.evict("typo") == []
 
 
 def test_heal_ends_all_faults_and_resumes_brokers(cluster: Cluster) -> None:

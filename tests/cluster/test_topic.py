@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import warnings
+from functools import reduce
 from typing import Any
 
 import pytest
@@ -32,6 +34,48 @@ def test_a_dict_or_a_list_is_sent_as_json(cluster: Cluster) -> None:
 def test_what_json_cannot_express_is_refused(cluster: Cluster, value: Any) -> None:
     with pytest.raises(ArgumentError, match="send: value"):
         cluster.topic("orders").send(value)
+
+
+@pytest.mark.parametrize(
+    ("wrong", "message"),
+    [
+        ({"timeout": "3"}, "timeout must be a number"),
+        ({"timeout": float("inf")}, "timeout must be at most"),
+        ({"value": 5}, "a dict, a list or None, not int"),
+        ({"value": "\ud800"}, "value cannot be encoded as UTF-8"),
+        ({"value": reduce(lambda inner, _: [inner], range(100_000), list[Any]())}, "as JSON"),
+        ({"partition": -1}, "partition must be from 0"),
+        ({"timestamp_ms": -5}, "timestamp_ms must be from 0"),
+        ({"timestamp_ms": 10**30}, "timestamp_ms must be from 0"),
+    ],
+)
+def test_a_wrong_argument_is_refused_before_the_record_is_written(
+    cluster: Cluster, wrong: dict[str, Any], message: str
+) -> None:
+    orders = cluster.topic("orders", partitions=1)
+    arguments: dict[str, Any] = {"value": "refused", **wrong}
+    with pytest.raises(ArgumentError, match=message):
+        orders.send(**arguments)
+    orders.send("written", timeout=None)
+    assert values(orders) == [b"written"]
+
+
+def test_each_line_that_awaits_records_gets_its_own_warning(cluster: Cluster) -> None:
+    async def read_four_times(same: AsyncCluster) -> None:
+        invoices = await same.topic("invoices")
+        await invoices.records()
+        await invoices.records()
+        await asyncio.gather(invoices.records(), invoices.records())
+
+    cluster.topic("invoices")
+    with cluster.producer(transactional_id="billing") as producer, producer.transaction():
+        producer.send("invoices", "open")
+        producer.flush()
+        with AsyncCluster.of(cluster) as same, warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("default", UserWarning)
+            asyncio.run(read_four_times(same))
+    assert [warning.filename for warning in caught[:2]] == [__file__] * 2
+    assert len(caught) == 4
 
 
 def test_aborted_records_are_left_out_or_cause_a_warning(cluster: Cluster) -> None:

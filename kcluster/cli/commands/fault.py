@@ -190,7 +190,9 @@ def request(
     api: str = option(
         "--api NAME", "Only requests of this API, such as Produce or JoinGroup.", default=""
     ),
-    topic: str = option("--topic NAME", "Only requests for this topic.", default=""),
+    topic: str = option(
+        "--topic TOPIC[-PARTITION]", "Only requests for this topic or partition.", default=""
+    ),
     partition: int | None = option("--partition N", "Only this partition of --topic.", min=0),
     client_id: str | None = option("--client-id ID", "Only requests of clients with this id."),
     error: str = option(
@@ -277,7 +279,7 @@ def disk(
 
 
 def _fault_injector(cluster: str) -> Faults:
-    return Faults(partial(connect, cluster))
+    return Faults(partial(connect, cluster), output.warning)
 
 
 def _seconds_or_zero(time: str | None) -> float:

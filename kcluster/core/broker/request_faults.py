@@ -165,6 +165,7 @@ class RequestFaults(msgspec.Struct, eq=False):
             self._count_hit(number, call.header.client_id or "")
             if not fault.delay_ms:
                 self.count_towards_limit(number)
+        fault = fault.resolve_partition(self._state.image.topics)
         is_before = _is_read_only(call) or not fault.after
         if fault.delay_ms and is_before and not is_late:
             connection.postponed = number
@@ -272,7 +273,8 @@ class RequestFaults(msgspec.Struct, eq=False):
         """Count this request for the faults that match it. Return the number of the first one that
         it triggers, or 0 for none."""
         for number, fault in self._faults.items():
-            if not self._matches_fault(fault, call, request):
+            resolved = fault.resolve_partition(self._state.image.topics)
+            if not self._matches_fault(resolved, call, request):
                 continue
             self._seen[number] += 1
             if (

@@ -30,6 +30,7 @@ from kcluster.supervisor_client.process_commands import format_process_command, 
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault
+from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.world import process_table
 
 DEADLY = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGABRT)
@@ -319,9 +320,12 @@ class CommandHandler:
             self._require_disk_faults_enabled()
             topics = {tp.topic for tp in stored_partitions(supervisor.workdir.directory)}
             fault = msgspec.structs.replace(fault, is_topic=fault.topic in topics)
+        warning = ""
+        if isinstance(fault, RequestFault) and fault.topic:
+            warning = fault.mismatch_warning(stored_partitions(supervisor.workdir.directory))
         shown = supervisor.faults.activate(fault, command.for_ms)
         await supervisor.faults.await_confirmation()
-        return c.Done(fault.process_ids, faults=[shown])
+        return c.Done(fault.process_ids, faults=[shown], warning=warning)
 
     async def _heal_faults(self, command: c.Heal, how: str = "healed") -> c.Done:
         supervisor = self._supervisor

@@ -116,7 +116,8 @@ def evict_from_group(trial: TrialContext) -> None:
     trial.run_until_fault_point()
     with trial.hold_writes_or_commits():
         try:
-            removed = [run.cluster.evict(group.group) for group in run.feeder.groups]
+            admin = run.cluster.own_admin
+            removed = [admin.remove_members(group.group) for group in run.feeder.groups]
         except ApiError as error:
             raise FaultNotTriggered(f"its member could not be removed: {error}") from None
         if not any(removed):

@@ -406,6 +406,8 @@ class Done(msgspec.Struct, frozen=True, tag=True):
     """The faults that the command has begun or ended."""
     is_active: bool = False
     """After `DescribeFault`, whether the fault is still active."""
+    warning: str = ""
+    """After `SetFault`, why the fault has no effect for now."""
 
 
 class ClockAdvanced(msgspec.Struct, frozen=True, tag=True):

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Collection, Container
 from typing import ClassVar, Final, Self
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.errors import ErrorCode, InvalidInput
 
 EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOLLOWER"
@@ -44,7 +44,8 @@ class RequestFault(
     api: int | None = None
     """The key of an API. None for all but ApiVersions, which clients send first."""
     topic: str = ""
-    """Only for this topic. Empty for all requests, also those without topics."""
+    """Only for this topic. Empty for all requests, also those without topics. It can also
+    name a partition; see `resolve_partition`."""
     partition: int | None = None
     """Only for this partition of the topic."""
     client_id: str | None = None
@@ -63,6 +64,46 @@ class RequestFault(
     """After how many requests it ends; 0 for no end."""
     share: float = 1.0
     """The share of matching requests that fail, chosen at random."""
+
+    def resolve_partition(self, topics: Container[str]) -> RequestFault:
+        """Return the fault for partition 0 of "orders" if `topic` is "orders-0", and `topics` has
+        only the first of these names. Otherwise, return this fault. Brokers decide this for each
+        request, because either topic may be created after the fault."""
+        if self.partition is not None or self.topic in topics:
+            return self
+        topic, _, number = self.topic.rpartition("-")
+        if topic in topics and number.isdecimal() and self._can_name_partitions:
+            return msgspec.structs.replace(self, topic=topic, partition=int(number))
+        return self
+
+    @property
+    def _can_name_partitions(self) -> bool:
+        """Whether requests of the fault's API can name partitions."""
+        from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
+        from kcluster.wire.error_responses import has_topic_field  # noqa: PLC0415 - rarely needed
+
+        if self.api is None:
+            return True
+        return has_topic_field(APIS[self.api].request_class, with_partitions=True)
+
+    def mismatch_warning(self, partitions: Collection[TopicPartition]) -> str:
+        """Return a warning if the fault is for a partition that an existing topic lacks, or that
+        its API cannot name, and otherwise "". `partitions` has those of all topics."""
+        topics = {tp.topic for tp in partitions}
+        is_partition = self.topic not in topics and self.topic in map(str, partitions)
+        if is_partition and not self._can_name_partitions:
+            return (
+                f"no request triggers the fault while there is no topic {self.topic}; "
+                "requests of this API name no partitions"
+            )
+        fault = self.resolve_partition(topics)
+        numbers = [tp.partition for tp in partitions if tp.topic == fault.topic]
+        if fault.partition is None or not numbers or fault.partition <= max(numbers):
+            return ""
+        return (
+            f"no request triggers the fault while there is no partition "
+            f"{fault.topic}-{fault.partition}; the topic's partitions are 0 to {max(numbers)}"
+        )
 
     @property
     def target_text(self) -> str:
@@ -132,7 +173,7 @@ class RequestFault(
         elif self.partition is not None:
             if not self.topic or self.partition < 0:
                 problem = "a partition needs a topic, and its number cannot be negative"
-            elif api is not None and not has_topic_field(api.request_class, with_partitions=True):
+            elif api is not None and not self._can_name_partitions:
                 problem = f"{api.name} requests name no partitions"
         if problem:
             raise InvalidInput("requests cannot have this fault", problem, EXAMPLE)

@@ -84,7 +84,7 @@ def test_a_member_is_evicted(attached: Cluster, topic: str, protocol: str, is_st
 
 
 def test_all_members_of_a_share_group_are_evicted(attached: Cluster, topic: str) -> None:
-    assert attached.evict(topic) == []
+    assert attached.own_admin.remove_members(topic) == []
     with attached.share_consumer(topic, group=topic) as consumer:
         while not (members := attached.own_admin.describe_group(topic).members):
             consumer.poll(0.02)
