@@ -34,7 +34,7 @@ class SendSchedule:
     """The rounds of one writer. All times count from the beginning of its first round."""
 
     rate: float
-    """Records per second. A scenario may ask for 0, and then no record is ever due."""
+    """Records per second."""
     round_ms: int
 
     @classmethod
@@ -44,7 +44,7 @@ class SendSchedule:
             # has to show that. In long rounds, half as many kills left a duplicate.
             return cls(rate, ROUND_MS_MIN)
         records = min(ROUND_RECORDS, ROUND_BYTES / value_bytes)
-        round_ms = min(1000 * records / max(rate, 1), ROUND_MS_MAX)
+        round_ms = min(1000 * records / rate, ROUND_MS_MAX)
         return cls(rate, max(int(round_ms), ROUND_MS_MIN))
 
     def records_due(self, elapsed_ms: float) -> int:
@@ -55,10 +55,8 @@ class SendSchedule:
     def until_next_round_ms(self, elapsed_ms: float) -> int:
         return math.ceil(self.round_ms - elapsed_ms % self.round_ms)
 
-    def partition_interval_ms(self, partitions: int) -> int | None:
-        """Return the longest time between two sends to the same partition, or None if there are no
-        sends. The writer sends its records to the partitions in turns."""
-        if self.rate <= 0:
-            return None
+    def partition_interval_ms(self, partitions: int) -> int:
+        """Return the longest time between two sends to the same partition. The writer sends its
+        records to the partitions in turns."""
         rounds = math.ceil(1000 * partitions / (self.rate * self.round_ms))
-        return rounds * self.round_ms
+        return max(rounds, 1) * self.round_ms

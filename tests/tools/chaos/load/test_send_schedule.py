@@ -59,9 +59,3 @@ def test_the_rate_is_kept_and_the_stated_interval_is_the_longest_of_a_partition(
         for earlier, later in pairwise(sent_ms[partition::partitions])
     )
     assert longest_ms == schedule.partition_interval_ms(partitions)
-
-
-def test_with_a_rate_of_0_no_record_is_due() -> None:
-    schedule = SendSchedule.for_writer(0, 100, ProducerSettings())
-    assert schedule.records_due(60_000) == 0
-    assert schedule.partition_interval_ms(6) is None
