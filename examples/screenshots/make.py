@@ -130,7 +130,7 @@ async def take_all(directory: Path) -> None:
             for each in view.snapshot.partitions
             if (each.topic, each.leader) == ("orders", 3)
         )
-        await screen.press("3", "k", "k")
+        await screen.press("3", "k", "y")
         await screen.until(lambda: view.selected_process_state == "killed", "the death of broker 3")
         await screen.wait(DEAD_S)
         await screen.press("1")

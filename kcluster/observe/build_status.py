@@ -231,6 +231,8 @@ class PartitionStatusCache:
         """For each broker, how many replicas it has."""
         self.lags: dict[int, int] = {}
         """For each broker, the largest lag of a replica."""
+        self.outside_isr: dict[int, int] = {}
+        """For each broker, how many of its replicas are not in the ISR."""
         self._image: ClusterImage | None = None
         self._sources: list[tuple[BrokerReport, bool]] = []
         self._states: dict[Key, PartitionChanged] = {}
@@ -331,7 +333,12 @@ class PartitionStatusCache:
         leads: Counter[int] = Counter()
         assigned: Counter[int] = Counter()
         lags: dict[int, int] = {}
+        outside_isr: Counter[int] = Counter()
         for partition in self.statuses:
+            if len(partition.isr) < len(partition.replicas):
+                outside_isr.update(
+                    {replica.broker for replica in partition.replicas} - {*partition.isr}
+                )
             leads[partition.leader] += 1
             counts.offline += partition.is_offline
             counts.under_replicated += partition.is_under_replicated
@@ -344,6 +351,7 @@ class PartitionStatusCache:
                 if replica.role == "offline" and replica.problem:
                     counts.failed_logs.append(f"{partition.tp} on broker {id}: {replica.problem}")
         self.leads, self.assigned, self.lags = leads, assigned, lags
+        self.outside_isr = outside_isr
 
 
 def _replica_status(
@@ -366,6 +374,10 @@ def _replica_status(
     elif state.role == "offline":
         role = "offline"
     lag = None if leader is None else max(0, leader.log_end_offset - state.log_end_offset)
+    if lag and leader is not None and role == "in-sync":
+        # The two brokers report at different moments. A replica in the ISR has at least the records
+        # below the leader's high watermark, even if its own report is older.
+        lag = min(lag, leader.log_end_offset - leader.high_watermark)
     return ReplicaStatus(
         broker,
         role,
@@ -414,6 +426,7 @@ def _broker_status(
         disk_free,
         None if info.recovered is None else info.recovered[1] - info.recovered[0],
         info.session_left_ms if registered is not None and not registered.is_fenced else 0,
+        replicas_outside_isr=partitions.outside_isr.get(id, 0),
     )
 
 

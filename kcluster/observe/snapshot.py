@@ -83,6 +83,11 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
         )
 
     @property
+    def is_below_min_isr(self) -> bool:
+        """Whether the partition has a leader, but refuses writes with acks=all."""
+        return len(self.isr) < self.min_isr and not self.is_offline
+
+    @property
     def leader_replica(self) -> ReplicaStatus:
         """The status of the leader's replica. Without a leader, this is an empty placeholder with
         the role "down"."""
@@ -139,6 +144,8 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     session_left_ms: int = 0
     """After a silent kill: the time left until the broker's session expires and the controller
     notices."""
+    replicas_outside_isr: int = 0
+    """The number of its replicas that are not in the ISR of their partition."""
 
     @property
     def disk_share(self) -> float | None:

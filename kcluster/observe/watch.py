@@ -7,7 +7,7 @@
 Each push has a number, counted from 0. When one is missing, the watcher starts a new request, whose
 first push contains everything. A request is a lease that the watcher renews, so that processes stop
 pushing soon after a watcher has ended. For a broker that is down, the snapshot has its last known
-state.
+state, or else what its files have.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import time
+from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
@@ -139,8 +140,20 @@ class ClusterWatch(ZmqClient):
         self._has_new_state = False
         events, self._events = self._events, []
         assert self._description is not None
+        self._read_files_of_down_brokers(self._description)
         snapshot = build_snapshot(self._description, self._image, self._reports, self._partitions)
         return ClusterUpdate(snapshot, events)
+
+    def _read_files_of_down_brokers(self, description: c.Description) -> None:
+        """Make a report from the files of each broker that has not run since the watch began."""
+        for process in description.processes:
+            id = process.state.id
+            has_not_run = id >= 0 and id not in self._reports and process.state.state != "running"
+            if has_not_run and self._image is not None:
+                from kcluster.observe.files.stored_replicas import read_replicas  # noqa: PLC0415 - rarely needed
+
+                replicas = read_replicas(Path(process.data_dir), id, self._image)
+                self._reports[id] = BrokerReport(replicas, is_current=False)
 
     def _is_supervisor_gone(self, now_s: float) -> bool:
         """Whether the supervisor has ended or is stopped. A running one sends something each

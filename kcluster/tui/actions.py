@@ -25,9 +25,9 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Menu, MenuChoice
 from kcluster.wire.bus import control as c
 
-SIGNALS = {"k": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
+SIGNALS = {"y": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
 """The signal for each key of the kill menu, and a digit that also chooses it when no broker has
-this id."""
+this id. None of them is k, which users of vi press repeatedly to move up."""
 PAUSE_MS = 5_000
 RESTART_AFTER_MS = 5_000
 TIMEOUT_MS = 30_000
@@ -202,7 +202,7 @@ def kill_menu(view: View, perform_action: PerformAction) -> Menu:
         silently = process_action(view, c.Kill(ids, is_silent=True))
         choices.append(MenuChoice("s", "SIGKILL, silently", partial(perform_action, silently)))
     return Menu(
-        f"kill {view.selected_process_name} with", choices, digits=view.broker_hotkeys,
+        f"kill {view.selected_process_name} with", choices, digits=view.broker_hotkeys, at=None,
         again=lambda key: kill_menu(view, perform_action) if _select_broker(view, key) else None,
     )  # fmt: skip
 

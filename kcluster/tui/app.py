@@ -262,6 +262,7 @@ class Top(App[str]):
     def handle_key(self, key: str, character: str) -> bool:
         """Handle a key. Return False if it has no meaning here."""
         self.view.show_note("")
+        self.view.notices = ()
         if key == "ctrl+j":
             key = "enter"  # Enter arrives as Ctrl-J if it was pressed before the TUI started.
         dialog = self.dialog
@@ -352,6 +353,7 @@ class Top(App[str]):
     def action_move(self, key: str) -> None:
         room = self.current_page.room
         by = {"up": -1, "down": 1, "pageup": -room, "pagedown": room, "home": -FAR, "end": FAR}
+        by["j"] = by["down"]
         self.current_page.move(by[key])
 
     def action_enter(self) -> None:
@@ -366,6 +368,12 @@ class Top(App[str]):
 
     def action_freeze(self) -> None:
         self.view.toggle_freeze()
+
+    def action_bootstrap(self) -> None:
+        if self.view.snapshot is not None:
+            bootstrap = self.view.snapshot.bootstrap
+            self.copy_to_clipboard(bootstrap)
+            self.view.show_note(f"copied, if the terminal allows it: {bootstrap}", "good")
 
     def action_events(self) -> None:
         self.switch_to(Events)

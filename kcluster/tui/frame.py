@@ -6,17 +6,29 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.tui import keys
-from kcluster.tui.overview import brokers, status_lines
+from kcluster.tui.overview import status_lines
+from kcluster.tui.overview.broker_states import broker_states_line
 from kcluster.tui.page import Page
 from kcluster.tui.view import View
 from kcluster.tui.widgets.clickable import ClickableRow
 from kcluster.tui.widgets.dialog import Dialog, Prompt
-from kcluster.tui.widgets.lines import Line, Row, fit_line, plain_text, slice_at_column, width_of
+from kcluster.tui.widgets.lines import (
+    Line,
+    Row,
+    clean,
+    fit_line,
+    plain_text,
+    slice_at_column,
+    suffix_that_fits,
+    width_of,
+)
 from kcluster.tui.widgets.symbols import ASCII, to_ascii
 
 WIDTH_MIN, HEIGHT_MIN = 60, 16
 KEYS_WIDTH_MIN = 30
 """The list of keys needs this much room beside a note."""
+NOTICES_MAX = 3
+ADDRESSES_MAX = 3
 BROKERS_LINE = 2
 """The index of the line that summarizes the brokers. It is shown above pages that do not list the
 brokers themselves."""
@@ -45,19 +57,20 @@ class Frame:
         self.dialog_at = None
         if width < WIDTH_MIN or height < HEIGHT_MIN:
             return _too_small_notice(width, height)
-        lines = [self.page_bar(pages[0].name).line(width), status_lines.health_line(view, width)]
+        lines = [self._top_line(pages[0].name, width), status_lines.health_line(view, width)]
         shown: object = pages[-1]
-        below = []
+        notices = view.notices[-NOTICES_MAX:] if height >= BROKERS_FROM else view.notices[-1:]
+        below = [fit_line(((f" {clean(notice)}", "warn"),), width) for notice in notices]
         if view.companion is not None and view.companion is not shown:
             is_x_taken = keys.binds_key(pages[-1].active_keys(), "x")
             banner = view.companion.task_banner_lines(width, is_x_taken=is_x_taken)
-            below = [fit_line(line, width) for line in banner]
+            below += [fit_line(line, width) for line in banner]
         below.append(self._footer(pages[-1], dialog, width))
         if view.snapshot is None:
             lines += [fit_line((), width)] * (height - len(lines) - len(below)) + below
         else:
             if height >= BROKERS_FROM and not pages[-1].has_brokers:
-                lines.append(brokers.broker_states_line(view, width).line(width))
+                lines.append(broker_states_line(view, width).line(width))
             self.page_top = len(lines)
             page = pages[-1].draw(width, height - len(lines) - len(below))
             lines += [*page, *below]
@@ -81,16 +94,35 @@ class Frame:
                 row.add_cell(name, ((f" {name} ", "reverse"),))
             else:
                 row.add_cell(name, ((f" {name[0]}", "key"), (f"{name[1:]} ", "")))
-            row.add(" ")
-        row.add("Shift+letter", "dim")
         return row
+
+    def _top_line(self, shown: str, width: int) -> Line:
+        """Return the bar of pages, followed by the first bootstrap addresses that fit."""
+        row = self.page_bar(shown)
+        addresses = [clean(address) for address in self._view.bootstrap_addresses()]
+        if not addresses:
+            return row.line(width)
+        room = width - row.width - 2
+        label: Line = (("b", "key"), ("ootstrap ", "dim"))
+        if width_of(plain_text(label) + addresses[0]) > room:
+            label = ()
+        room -= width_of(plain_text(label))
+        text = addresses[0]
+        if width_of(text) > room:
+            text = f"…{suffix_that_fits(text, room - 1)}"  # The port says the most.
+        for address in addresses[1:ADDRESSES_MAX]:
+            if width_of(f"{text},{address}") > room:
+                break
+            text += f",{address}"
+        end = (*label, (text, "title"), (" ", ""))
+        return row.pad_to(width - width_of(plain_text(end))).extend(end).line(width)
 
     def process_id_at(self, x: int, width: int) -> int | None:
         """Return the id of the process that is shown at column `x` of the line about the
         brokers."""
         if self.page_top <= BROKERS_LINE:
             return None
-        return brokers.broker_states_line(self._view, width).value_at(x)
+        return broker_states_line(self._view, width).value_at(x)
 
     def _footer(self, page: Page, dialog: Dialog | None, width: int) -> Line:
         """Return the last line of the TUI: a prompt, a note, or the list of keys."""
@@ -102,12 +134,12 @@ class Frame:
             row.add(f" {view.note}  ", view.note_style or "focus")
             if width - row.width < KEYS_WIDTH_MIN:
                 return row.line(width)
-        text = keys.footer_text(
+        listed = keys.footer_line(
             width - row.width, view.broker_hotkeys, view.available_keys(keys.KEYS),
             view.available_keys(page.active_keys()), view.selected_process_state,
             is_read_only=view.is_read_only,
         )  # fmt: skip
-        return row.add(text, "dim").line(width)
+        return row.extend(listed).line(width)
 
     def _draw_overlay(self, lines: list[Line], overlay: Sequence[Line], width: int) -> None:
         """Draw `overlay` in the middle of the TUI, on top of `lines`."""

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
 from kcluster.basics.model import COORDINATOR
+from kcluster.tui.widgets.lines import Line, Row
 
 
 class KeyBinding(NamedTuple):
@@ -41,7 +42,8 @@ KEYS = (
         only="external"),
     KeyBinding("n", "next_broker(1)", "n", "", "", only="local"),
     KeyBinding("N", "next_broker(-1)", "N", "", ""),
-    KeyBinding("k", "kill", "k", "kill", "kill the selected process with a signal", True, "local"),
+    KeyBinding("k", "kill", "k", "kill",
+        "open the menu that kills the selected process; y confirms", True, "local"),
     KeyBinding("p", "pause", "p", "pause", "pause it (SIGSTOP), or resume it (SIGCONT)", True,
         "local"),
     KeyBinding("r", "restart", "r", "restart", "restart it, or start it if it does not run", True,
@@ -52,8 +54,8 @@ KEYS = (
         "list and end faults, cause others, elect leaders, add a broker", True, "local"),
     KeyBinding("g", "load", "g", "load",
         "start to write checked records; again: stop and see what was lost", True, "local"),
-    KeyBinding("up,down,pageup,pagedown,home,end", "move", "↑ ↓", "",
-        "move the cursor, or scroll; also page up, page down, home and end"),
+    KeyBinding("up,down,j,pageup,pagedown,home,end", "move", "↑ ↓", "",
+        "move the cursor, or scroll; also j for down, page up, page down, home and end"),
     KeyBinding("enter", "enter", "enter", "", "go into what is under the cursor"),
     KeyBinding("escape", "escape", "esc", "", "go back, or clear what was typed"),
     KeyBinding("e", "events", "e", "events", "list all events"),
@@ -63,6 +65,7 @@ KEYS = (
         only="local"),
     KeyBinding("l", "log", "l", "log", "show the log of the selected process", only="local"),
     KeyBinding("x", "run", "x", "", "run the command of the open lesson", True, "local"),
+    KeyBinding("b", "bootstrap", "b", "", "copy the bootstrap address to the clipboard"),
     KeyBinding("S", "save", "S", "",
         "save the TUI as a picture (SVG) in the current directory, or as a download"),
     KeyBinding("space", "freeze", "space", "freeze", "freeze the TUI; again: catch up"),
@@ -90,7 +93,7 @@ def binds_key(entries: Sequence[KeyBinding], key: str) -> bool:
     return any(key in entry.keys.split(",") for entry in entries)
 
 
-def footer_text(
+def footer_line(
     width: int,
     digits: str,
     general: Sequence[KeyBinding],
@@ -98,7 +101,7 @@ def footer_text(
     state: str = "running",
     *,
     is_read_only: bool,
-) -> str:
+) -> Line:
     """Return the list of keys for the TUI's last line: as many as fit, always with help and quit.
     `general` are the keys of all pages and `own` those of the page, `digits` names the keys that
     select a broker, such as 1-3, and `state` is that of the selected process."""
@@ -113,12 +116,15 @@ def footer_text(
     last = [key for key in shown if key.action in ("help", "leave")]
     rest = [key for key in shown if key not in last]
     left_out = [*LEFT_OUT_FIRST, "kill", "start", *(key.action for key in reversed(own))]
-    for action in (*left_out, None):
-        line = " " + "  ".join(
-            f"{digits or key.shown if key.action == 'select' else key.shown} {key.brief}"
-            for key in rest + last
-        )
-        if len(line) <= width:
+
+    def name_of(key: KeyBinding) -> str:
+        return digits or key.shown if key.action == "select" else key.shown
+
+    for action in left_out:
+        if sum(len(name_of(key)) + len(key.brief) + 3 for key in rest + last) - 1 <= width:
             break
         rest = [key for key in rest if key.action != action]
-    return line
+    row = Row()
+    for key in rest + last:
+        row.add("  " if row.width else " ").add(name_of(key), "key").add(f" {key.brief}", "dim")
+    return row.line()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import queue
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.tui.view import View
@@ -29,11 +30,13 @@ class TuiLauncher:
         is_read_only: bool = False,
         is_ascii: bool = False,
         registry: RegistryClient | None = None,
+        notices: Sequence[str] = (),
     ) -> None:
         """Prepare the view. `watch` must have been started."""
         self._watch = watch
         symbols = ASCII if is_ascii else UNICODE
         self._view = View(watch.cluster, symbols, is_read_only, palette, watch.external, registry)
+        self._view.notices = notices
         self._view.add_past_events(watch.before)
 
     def draw_first_picture(self, picture: FirstPicture) -> None:

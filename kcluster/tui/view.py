@@ -20,10 +20,13 @@ from kcluster.observe.snapshot import (
     ClusterSnapshot,
     ExternalStatus,
     PartitionStatus,
+    ReplicaStatus,
 )
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui.keys import KeyBinding
+from kcluster.tui.overview.broker_lag_history import BrokerLagHistory
 from kcluster.tui.overview.load_figures import LoadState, OtherTerminalLoads
+from kcluster.tui.overview.topic_sizes import TopicSizes
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
@@ -103,6 +106,8 @@ class View:
     problem: str = ""
     """Why there are no updates; empty while they arrive. The last state stays visible, dimmed."""
     traffic: dict[int, TrafficHistory] = field(default_factory=dict)
+    broker_lags: dict[int, BrokerLagHistory] = field(default_factory=dict)
+    topic_sizes: TopicSizes = field(default_factory=TopicSizes)
     past: deque[ClusterSnapshot] = field(default_factory=lambda: deque(maxlen=PAST_MAX))
     """Snapshots of the last seconds, from which pages compute rates. The newest is last."""
     recent_events: deque[ClusterEvent] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
@@ -116,6 +121,9 @@ class View:
     note_style: str = ""
     note_ms: int = 0
     """Time of the snapshot at which the note was made."""
+    notices: Sequence[str] = ()
+    """What `kcluster up` has reported before it opened the TUI. It is shown until a key is
+    pressed."""
     load: LoadState = field(default_factory=LoadState)
     """The load that this TUI has started last."""
     other_loads: OtherTerminalLoads = field(default_factory=OtherTerminalLoads)
@@ -124,6 +132,7 @@ class View:
     companion: BackgroundLesson | None = None
     _pending: list[ClusterEvent] = field(default_factory=list)
     _pending_snapshot: ClusterSnapshot | None = None
+    _paused_ids: frozenset[int] = frozenset()
     _seq: count[int] = field(default_factory=lambda: count(-2, -1))
 
     @property
@@ -177,6 +186,21 @@ class View:
         """Whether the broker runs, and the TUI can reach it."""
         external = self.external_status
         return broker.state == "running" and (external is None or broker.id not in external.silent)
+
+    def role_of(self, replica: ReplicaStatus) -> str:
+        """Return the role of a replica. Unlike the snapshot, which says "down" for every broker
+        that does not run, this returns "paused" if its broker is paused."""
+        return "paused" if replica.broker in self._paused_ids else replica.role
+
+    def bootstrap_addresses(self) -> list[str]:
+        """Return the addresses with which clients connect. Those of a local cluster's running
+        brokers come first."""
+        if self.snapshot is None:
+            return []
+        if self.is_external:
+            return self.snapshot.bootstrap.split(",")
+        brokers = sorted(self.brokers, key=lambda broker: broker.state != "running")
+        return [format_address(broker.host, broker.port) for broker in brokers]
 
     def admin(self, timeout_ms: int | None = None) -> Admin:
         """Connect to the cluster. The caller closes the client."""
@@ -240,6 +264,13 @@ class View:
             self._sample_traffic_and_cpu(snapshot)
         else:
             self._sample_record_rates(snapshot)
+        for broker in snapshot.brokers:
+            if broker.id not in self.broker_lags:
+                self.broker_lags[broker.id] = BrokerLagHistory()
+            self.broker_lags[broker.id].update(broker, snapshot.at_ms)
+        self._paused_ids = frozenset(
+            broker.id for broker in snapshot.brokers if broker.state == "paused"
+        )
         if self.selected not in self._selectable_ids():
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
 
@@ -287,11 +318,6 @@ class View:
     @property
     def selected_process_name(self) -> str:
         return f"broker {self.selected}" if self.selected != COORDINATOR else "the coordinator"
-
-    @property
-    def coordinator_hotkey(self) -> str:
-        """The key that selects the coordinator: C when the key 0 selects broker 0."""
-        return "C" if any(broker.id == 0 for broker in self.brokers) else "0"
 
     @property
     def selected_process_state(self) -> str:

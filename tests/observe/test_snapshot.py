@@ -49,6 +49,16 @@ def pushed(broker: int, *ends: tuple[int, int], open_at: int | None = None) -> R
     return Replicas(1, broker, 1, replicas)
 
 
+@pytest.mark.parametrize(("isr", "lag"), [([1, 2], 4), ([1], 70)])
+def test_a_follower_in_the_isr_lacks_no_record_below_the_high_watermark(isr, lag) -> None:
+    """The follower's report, with the log end offset 30, is older than that of the leader."""
+    partition = PartitionChanged(TOPIC_ID, 0, [1, 2], isr, 1, 0, 0)
+    leader = ReplicaState("wide", 0, "leader", 0, 0, 100, 96, 1000, [(0, 1000)])
+    report = BrokerReport({})
+    report.update(pushed(2, (0, 30)))
+    assert _replica_status(2, ("wide", 0), partition, report, leader).lag == lag
+
+
 def test_a_snapshot_that_keeps_what_has_not_changed_equals_a_new_one() -> None:
     image = ClusterImage()
     image.replay(TopicCreated("wide", TOPIC_ID))
@@ -73,7 +83,7 @@ def test_a_snapshot_that_keeps_what_has_not_changed_equals_a_new_one() -> None:
     reports[1].update(pushed(1, (0, 5), (1, 5), (2, 5), (3, 5)))
     reports[2].update(pushed(2, (0, 3), (3, 9)))
     second = update()
-    assert [replica.lag for replica in second[0].replicas] == [0, 2]
+    assert [replica.log_end for replica in second[0].replicas] == [5, 3]
     reports[2].update(pushed(2, (0, 5)))
     third = update()
     assert [new is old for new, old in zip(third, second, strict=True)] == [False, True, True, True]

@@ -143,7 +143,9 @@ def test_escape_closes_a_menu_without_an_action() -> None:
 @pytest.mark.parametrize(
     ("keys", "command"),
     [
-        ("2kk", "kcluster kill-broker 2"),
+        ("2ky", "kcluster kill-broker 2"),
+        ("2kk", ""),
+        ("2kkkk", ""),
         ("k3t", "kcluster kill-broker 3 --signal TERM"),
         ("kn1ni", "kcluster kill-broker 2 --signal INT"),
         ("2k9", "kcluster kill-broker 2"),
@@ -215,7 +217,7 @@ def test_only_rows_that_have_changed_are_redrawn() -> None:
             await pilot.pause()
 
     asyncio.run(run())
-    assert sorted(set(drawn)) == [*range(2, 11), 12], "the coordinator, the cards, the heads"
+    assert sorted(set(drawn)) == [*range(2, 15), 16], "the coordinator, the cards, the heads"
 
 
 def test_the_screen_follows_the_size_of_the_terminal() -> None:
@@ -279,8 +281,10 @@ def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
                 await pilot.click(offset=(lines[y].index(text), y))
                 await pilot.pause()
 
-            await click("2  ● up")
+            await click("2   ● up")
             assert app.view.selected == 2
+            await click("coordinator")
+            assert app.view.selected == COORDINATOR
             await click("orders-3")
             assert app.current_page.name == "Overview", "the first click only chooses"
             await click("orders-3")

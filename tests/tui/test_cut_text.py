@@ -56,7 +56,7 @@ def test_an_event_names_the_number_of_its_partition(topic: str, width: int) -> N
     assert "…" not in line or len(line) == width
 
 
-@pytest.mark.parametrize(("topic", "width"), [("__consumer_offsets", 80), (LONG, 160)])
+@pytest.mark.parametrize(("topic", "width"), [("payments.requested", 80), (LONG, 160)])
 def test_the_matrix_has_room_for_the_name_of_a_partition(topic: str, width: int) -> None:
     assert f"{topic}-11" in words_of(Overview(Top(view_of(topic))), width)
 

@@ -43,7 +43,7 @@ def test_a_load_of_another_terminal_is_shown_with_its_rate_and_its_verdict(
     text = picture(view, (120, 40))
     assert "load in another terminal" in text
     assert "500 rec/s   acknowledged 1,500" in text
-    assert "g start" in text
+    assert "g start" in picture(view, (120, 44))
     assert "500 rec/s   acknowledged 1,500" in picture(view, (80, 24))
     found[:] = [published("one", 7, 1_500, 2.0, LOST)]
     view.other_loads.update(found)

@@ -52,7 +52,7 @@ def test_the_page_says_who_leads_and_why_above_the_picture(
     view: View, size: tuple[int, int]
 ) -> None:
     text = picture(view, size, ["enter", "escape", "enter"])
-    page = text[text.index("┌") : text.rindex("┘") + 1] + "\n"
+    page = text[text.index("╭") : text.rindex("╯") + 1] + "\n"
     assert_golden("partition-{}x{}".format(*size), page)
 
 

@@ -22,9 +22,9 @@ def bars(*replicas, largest=1200, width=13):
 
 
 def test_a_bar_is_as_long_as_its_log_is_large() -> None:
-    assert bars(replica("leader", [0], 1200)) == [" ▅▅▅▅▅▅▅▅▅▅▅▅"]
-    assert bars(replica("leader", [0], 600)) == [" ▅▅▅▅▅▅      "]
-    assert bars(replica("leader", [0], 1)) == [" ▅           "]
+    assert bars(replica("leader", [0], 1200)) == [" ▆▆▆▆▆▆▆▆▆▆▆▆"]
+    assert bars(replica("leader", [0], 600)) == [" ▆▆▆▆▆▆      "]
+    assert bars(replica("leader", [0], 1)) == [" ▆           "]
     assert bars(replica("leader", [0], 0), ReplicaStatus(2, "down"), largest=0) == [" " * 13] * 2
 
 
@@ -34,14 +34,14 @@ def test_replicas_share_an_axis_of_offsets() -> None:
         replica("in-sync", [0, 400, 800], 1199, lag=1),
         replica("behind", [0, 400, 800], 1199, lag=1),
         replica("down", [0, 400], 600, lag=600),
-    ) == [" ███▉███▉▅▅▅▅", " ███▉███▉▅▅▅▅", " ███▉███▉▅▅▅▁", " ███▉▅▅▁▁▁▁▁▁"]
+    ) == [" ▄▄▄▖▄▄▄▖▆▆▆▆", " ▄▄▄▖▄▄▄▖▆▆▆▆", " ▄▄▄▖▄▄▄▖▆▆▆▁", " ▄▄▄▖▆▆▁▁▁▁▁▁"]
 
 
 def test_deleted_segments_leave_a_mark() -> None:
     assert bars(
         replica("leader", [800, 1200], 1600), replica("down", [400], 700, lag=900), largest=800
-    ) == ["·····███▉▅▅▅▅", "·▅▅▅▁▁▁▁▁▁▁▁▁"]
+    ) == ["·····▄▄▄▖▆▆▆▆", "·▆▆▆▁▁▁▁▁▁▁▁▁"]
 
 
 def test_a_bar_keeps_its_width_with_more_segments_than_columns() -> None:
-    assert bars(replica("leader", range(0, 1201, 10), 1200)) == [" ▉▉▉▉▉▉▉▉▉▉▉▅"]
+    assert bars(replica("leader", range(0, 1201, 10), 1200)) == [" ▖▖▖▖▖▖▖▖▖▖▖▆"]

@@ -34,13 +34,9 @@ def test_the_log_of_a_stopped_broker_is_read_from_its_files(broker: Path) -> Non
     assert found.size == sum(size for _, size in found.segments)
 
 
-def test_a_log_that_is_large_or_missing_is_not_read(
-    broker: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_replica_without_files_keeps_what_its_broker_has_reported(broker: Path) -> None:
     reported = ReplicaStatus(2, "down", log_end=15)
     assert status_from_files(reported, broker, TopicPartition("orders", 1)) == reported
-    monkeypatch.setattr(segment_files, "READ_MAX", 10)
-    assert status_from_files(reported, broker, TP) == reported
 
 
 def test_the_table_has_the_newest_segments(broker: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,12 +13,13 @@ from kcluster.tools.chaos.load import status_files
 from kcluster.tools.chaos.load.status_files import PublishedFigures
 from kcluster.tools.chaos.reports import report
 from kcluster.tui import actions
-from kcluster.tui.keys import KEYS, footer_text
+from kcluster.tui.keys import KEYS, footer_line
 from kcluster.tui.overview.event_panel import collapse_events
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.overview.partition_rows import PartitionRows, max_replica_lag
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
+from kcluster.tui.widgets.lines import plain_text
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.monitoring import BrokerCounters
@@ -33,7 +34,11 @@ def updated(snapshot: ClusterSnapshot | None = None) -> View:
 
 
 def names(rows: PartitionRows) -> list[str]:
-    return [f"{row.topic}-{row.partition}" for row in rows.sorted_rows()]
+    return [
+        f"{row.topic}-{row.partition}"
+        for row in rows.sorted_rows()
+        if isinstance(row, PartitionStatus)
+    ]
 
 
 # --- rates --------------------------------------------------------------------------------
@@ -124,8 +129,9 @@ def test_the_cursor_stays_on_its_partition_when_rows_change_places() -> None:
     rows.order = "name"
     assert rows.selected_row() == chosen
     rows.move(-100)
-    assert rows.cursor == ("__consumer_offsets", 0)
+    assert rows.cursor == ("audit", 0)
     rows.move(100)
+    rows.move(-1)  # The last row is that of the internal topics.
     assert rows.cursor == ("orders", 3)
 
 
@@ -253,9 +259,11 @@ def test_no_key_is_bound_twice(kind: str) -> None:
 @pytest.mark.parametrize("width", [60, 80, 100, 120, 200])
 def test_the_last_line_always_has_help_and_quit(width: int) -> None:
     for is_read_only in (False, True):
-        line = footer_text(
+        spans = footer_line(
             width, "1-3", View("dev").available_keys(KEYS), is_read_only=is_read_only
         )
+        assert spans[-2:] == (("q", "key"), (" quit", "dim"))
+        line = plain_text(spans)
         assert len(line) <= width
         assert line.endswith("? help  q quit")
         assert ("k kill" in line) != is_read_only

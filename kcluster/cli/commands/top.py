@@ -7,6 +7,7 @@ import gc
 import os
 import signal
 import sys
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import typer
@@ -149,10 +150,12 @@ def run_tui(
     is_ascii: bool = False,
     has_mouse: bool = True,
     first_page: str = "Overview",
+    notices: Sequence[str] = (),
 ) -> None:
     """Show the TUI until the user leaves it, then stop the cluster if the user chose that.
     `first_page` is the name of the page that is shown first. With `external`, the TUI shows that
-    cluster, and `cluster` is only its title. With `registry`, it decodes keys and values."""
+    cluster, and `cluster` is only its title. With `registry`, it decodes keys and values.
+    `notices` repeat what was printed before the TUI covered the terminal."""
     for name in () if IS_TAB else ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
@@ -172,7 +175,12 @@ def run_tui(
 
             palette = DARK if background is None else palette_for(background.read_colour())
             opening = TuiLauncher(
-                watch, palette, is_read_only=is_read_only, is_ascii=is_ascii, registry=registry
+                watch,
+                palette,
+                is_read_only=is_read_only,
+                is_ascii=is_ascii,
+                registry=registry,
+                notices=notices,
             )
             with FirstPicture() as picture:
                 if first_page == "Overview" and not IS_TAB:

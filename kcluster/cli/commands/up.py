@@ -215,11 +215,13 @@ def up(
         supervisor_prestart.take_supervisor().close()
         print_plan(description)
         return 0
-    code = _UpCommand(
+    command = _UpCommand(
         description, supervisor_prestart.take_supervisor(), has_tui, attached, metrics
-    ).run()
+    )
+    code = command.run()
     if has_tui and not code:
-        run_tui(cluster, registry=connection_options.find_registry(cluster, None, None))
+        registry = connection_options.find_registry(cluster, None, None)
+        run_tui(cluster, registry=registry, notices=command.notices)
     return code
 
 
@@ -233,6 +235,8 @@ class _UpCommand(msgspec.Struct):
     leaving the TUI whether to stop it."""
     _is_attached: bool
     _metrics_port: int | None
+    notices: list[str] = []
+    """What the user has to know of the start, such as that the cluster has other ports now."""
     _recovery: RecoveryProgressLine = msgspec.field(default_factory=RecoveryProgressLine)
     _interrupts: int = 0
     _passed_on: int = 0
@@ -339,6 +343,7 @@ class _UpCommand(msgspec.Struct):
                 output.print_line(line["bootstrap"])
                 for note in line["notes"]:
                     output.note(note)
+                self.notices = [*self._description.kept_config_warnings, *line["notes"]]
                 self._print_dropped_configs()
             case "stopped":
                 output.note(f"cluster {name} is down")

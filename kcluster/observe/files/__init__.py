@@ -10,6 +10,7 @@ verify_log           a check of one replica
 verify_transactions  a check of its transaction indexes
 verify_compacted     a comparison of the replicas of a compacted topic
 checked_replica      a replica that is checked, and the damage found in it
+stored_replicas      the offsets and segments of the replicas of a broker that does not run
 record_json          keys, values and headers of records as JSON fields
 jsonl                parses records from JSON lines, for `produce`
 record_file          a whole file of records, for `test-app` and kcluster.toml

@@ -99,7 +99,7 @@ def read_segments(
         if size < 0:
             continue
         totals = _SegmentTotals(REAL_TIME if tp.topic in INTERNAL else clock)
-        problem = _read_batch_headers(files, path, size, totals.add)
+        problem = read_batch_headers(files, path, size, totals.add)
         last_timestamp = totals.last_timestamp if totals.last_timestamp >= 0 else None
         age_ms = max(0, real_ms + clock.ahead_ms - totals.last_time_ms)
         yield SegmentFile(
@@ -156,12 +156,15 @@ class _SegmentTotals(msgspec.Struct):
             self.epochs.append(header.leader_epoch)
 
 
-def _read_batch_headers(
-    files: ReadOnlyFiles, path: str, size: int, add: Callable[[BatchHeader], None]
+def read_batch_headers(
+    files: ReadOnlyFiles,
+    path: str,
+    size: int,
+    add: Callable[[BatchHeader], None],
+    position: int = 0,
 ) -> str:
-    """Pass the header of each batch to `add`. Returns why the file cannot be read to its end, or an
-    empty string."""
-    position = 0
+    """Pass the header of each batch from byte `position` on to `add`. Returns why the file cannot
+    be read to its end, or an empty string."""
     try:
         while position < size:
             chunk = files.read(path, position, min(READ_BYTES, size - position))

@@ -120,6 +120,7 @@ def _broker_statuses(state: ClusterState, partitions: list[PartitionStatus]) -> 
     for id, broker in sorted(state.brokers.items()):
         sizes = [r.size for r in replicas[id] if r.size is not None]
         lags = [r.lag for r in replicas[id] if r.lag is not None and r.role != "leader"]
+        outside_isr = sum(replica.role not in ("leader", "in-sync") for replica in replicas[id])
         status = "running" if broker.is_listed else "fenced" if broker.is_fenced else "gone"
         brokers.append(
             BrokerStatus(
@@ -127,7 +128,7 @@ def _broker_statuses(state: ClusterState, partitions: list[PartitionStatus]) -> 
                 is_fenced=None if status == "gone" else broker.is_fenced, leads=leads[id],
                 replicas=len(replicas[id]), size=sum(sizes) if sizes else None,
                 max_lag=max(lags, default=None), rack=broker.rack, disk_used=broker.disk_used,
-                disk_free=broker.disk_free,
+                disk_free=broker.disk_free, replicas_outside_isr=outside_isr,
             )
         )  # fmt: skip
     return brokers

@@ -19,6 +19,7 @@ from kcluster.tui.groups.lag_reasons import (
 )
 from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
 from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.graphs import graph_rows
 from kcluster.tui.widgets.lines import (
     Line,
     Row,
@@ -29,7 +30,7 @@ from kcluster.tui.widgets.lines import (
     shorten_partition,
     width_of,
 )
-from kcluster.tui.widgets.symbols import Symbols, bar_character
+from kcluster.tui.widgets.symbols import Symbols
 
 if TYPE_CHECKING:
     from kcluster.wire.bus.monitoring import ShareRange
@@ -71,16 +72,7 @@ def lag_graph(lag_history: LagHistory, width: int, symbols: Symbols, height: int
     cells = lag_history.graph_values(width)
     highest = max(LOW, *(lag or 0 for lag in cells)) if cells else LOW
     style = "warn" if lag_history.is_growing else "graph"
-    lines: list[Line] = []
-    for above in reversed(range(height)):
-        bars = ""
-        for lag in cells:
-            # The share of this line that the bar fills. The lowest line always shows something.
-            share = (lag or 0) / highest * height - above
-            is_blank = lag is None or (above and share <= 0)
-            bars += " " if is_blank else bar_character(symbols.blocks, share)
-        lines.append(((bars, style),))
-    return lines
+    return [((bars, style),) for bars in graph_rows(cells, highest, symbols, height)]
 
 
 def graph_width(width: int) -> int:
@@ -108,7 +100,7 @@ def summary_lines(
     assignor = clean(group.described.protocol) if group.described is not None else ""
     facts = [
         "members not known" if group.described is None else pluralize(len(group.members), "member"),
-        f"coordinator: broker {group.coordinator}",
+        f"group coordinator: broker {group.coordinator}",
         f"protocol: {clean(group.listing.type) or 'classic'}",
     ]
     if group.described is not None and (processes := group.described.processes):

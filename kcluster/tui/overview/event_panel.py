@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.basics.model import COORDINATOR
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.tui.view import COMMAND, View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
@@ -35,6 +36,9 @@ FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned", "DeadLettersWritte
 their type is not in FOLDED."""
 
 
+TYPE = len("transaction")
+"""The width of the column for the type of an event, which fits the longest one."""
+
 SUBJECT, SUBJECT_NARROW = 21, 14
 """The width of the column for what an event is about. The first fits `__consumer_offsets-11`."""
 
@@ -55,11 +59,17 @@ def collapse_events(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[C
         kind = event.event
         place = places.get(kind, -1)
         if place >= 0 and lines[place][0].at_ms - event.at_ms < FOLD_MS:
-            lines[place] = (event, lines[place][1] + 1)
+            named, more = lines[place]
+            # The oldest event names the line, but a user's topic goes before an internal one.
+            if event.topic not in INTERNAL_TOPICS or named.topic in INTERNAL_TOPICS:
+                named = event
+            lines[place] = (named, more + 1)
         elif len(lines) < wanted:
             if event.type in FOLDED or kind in FOLDED_EVENTS:
                 places[kind] = len(lines)
             lines.append((event, 0))
+        elif min(line[0].at_ms for line in lines) - event.at_ms >= FOLD_MS:
+            break  # Neither this event nor an older one can join a line.
     lines.reverse()
     lines.sort(key=lambda line: line[0].at_ms)
     return lines
@@ -79,7 +89,7 @@ def event_line(view: View, event: ClusterEvent, width: int, more: int = 0) -> Li
     is_wide = width >= 90
     style = STYLES.get(event.type, "")
     row = Row().add(f" {figures.clock(event.at_ms, with_ms=True)} ", "dim")
-    row.add(f"{event.type.upper():<11}", style)
+    row.add(f"{event.type.upper():<{TYPE}} ", style)
     subject = "this TUI" if event.type == COMMAND and event.broker == NO_BROKER else event.subject
     about = event.process if event.broker == NO_BROKER else event.broker
     if view.is_external and not event.topic and about == COORDINATOR:

@@ -1,272 +1,235 @@
-"""The matrix of partitions and brokers, with the role, segments, size and lag of each replica."""
+"""The matrix of partitions, with the ISR of each, and the role, segments, size and lag of each
+replica."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kcluster.basics.model import pluralize
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tui.overview.partition_rows import PartitionRows
-from kcluster.tui.overview.segment_bar import (
-    SegmentAxis,
-    axis_of,
-    largest_replica_bytes,
-    segment_bar,
+from kcluster.tui.overview.matrix_layout import BELOW_MIN, CURSOR, MatrixLayout, choose_layout
+from kcluster.tui.overview.partition_rows import (
+    InternalTopicsRow,
+    MatrixRow,
+    PartitionRows,
+    count_problems,
 )
+from kcluster.tui.overview.segment_bar import axis_of, largest_replica_bytes, segment_bar
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, shorten_partition
-from kcluster.tui.widgets.symbols import Symbols
+from kcluster.tui.widgets.lines import (
+    Line,
+    Row,
+    Span,
+    clean,
+    draw_box,
+    left,
+    right,
+    shorten_partition,
+)
 
 ROLES = {
-    "leader": ("L", "leader"), "in-sync": ("F", ""), "behind": ("f", "warn"),
-    "offline": ("!", "bad"), "down": ("x", "bad"),
-}  # fmt: skip
-"""The letter and the style for each role of a replica."""
+    "leader": ("L", "leader", "leader"),
+    "in-sync": ("F", "", "in sync"),
+    "behind": ("f", "warn", "not in ISR"),
+    "down": ("x", "bad", "broker down"),
+    "paused": ("p", "warn", "broker paused"),
+    "offline": ("!", "bad", "log failed"),
+}
+"""The letter, the style and the words of the legend for each role of a replica."""
 
-FULL, WITHOUT_SIZE, WITHOUT_BAR, LETTER = 22, 13, 8, 3
-"""The smallest widths of the four forms of a cell: complete, without size, without the bar of
-segments, and with nothing but the letter."""
-
-FULL_REST, SHORT_REST = 15, 9
-"""The widths that a cell needs besides its segment bar, with and without the size of the
-replica."""
-
-WITH_LEGEND = 11
-"""The minimum height at which the last line of the matrix shows a legend of the symbols."""
-
-NAME_MIN, HIGH_WATERMARK = 12, 10
-"""Widths of the first two columns."""
-
-RATE, SIZE, LAG = 6, 6, 5
-"""Widths of the further columns for an external cluster."""
-WITH_SIZE = 70
-"""The minimum width at which a row shows the log size of its leader, if there is no room for the
-size of each replica."""
+FRAME_AND_HEADING = 3
 
 
 def draw_matrix(
     view: View, partitions: PartitionRows, width: int, height: int, *, is_active: bool
 ) -> list[Line]:
-    snapshot = view.snapshot
-    assert snapshot is not None
+    assert view.snapshot is not None
     inner = width - 2
-    rows = partitions.sorted_rows()
-    first, room, at = _scroll_window(partitions, rows, height)
-    with_legend, has_segments = height >= WITH_LEGEND, snapshot.external is None
-    cursor = rows[at] if rows and is_active else None
-    visible = rows[first : first + room]
-    if has_segments:
-        brokers, first_broker, name, cell = _column_layout(view, rows, inner)
-        lines = [_header_line(view, brokers, name, cell)]
-        largest_bytes = max(map(largest_replica_bytes, visible), default=0)
-        for partition in visible:
-            axis = axis_of(partition, largest_bytes, _bar_width(cell))
-            row = _name_and_watermark_cells(
-                view.symbols, partition, name, is_cursor=partition is cursor
-            )
-            replicas = {replica.broker: replica for replica in partition.replicas}
-            for id in brokers:
-                _add_replica_cell(row, replicas.get(id), axis, cell, view.symbols)
-            lines.append(row.line())
-        part = f", brokers {first_broker + 1}-{first_broker + len(brokers)}"
-        part *= len(brokers) < len(snapshot.brokers)
-    else:
-        lines = _external_cluster_rows(view, visible, cursor, _longest_name_width(rows), inner)
-        part = ""
-    if not rows:
+    visible = shown_rows(partitions, height)
+    cursor = partitions.selected_row() if is_active else None
+    shown = [row for row in visible if isinstance(row, PartitionStatus)]
+    is_below_min_isr = any(partition.is_below_min_isr for partition in shown)
+    layout = choose_layout(view, partitions, inner, is_below_min_isr=is_below_min_isr)
+    largest_bytes = max(map(largest_replica_bytes, shown), default=0)
+    lines = [_heading_line(view, layout)]
+    for row in visible:
+        line = Row().add(left(view.symbols.cursor if row is cursor else "", CURSOR), "focus")
+        if isinstance(row, InternalTopicsRow):
+            _add_internal_topics(line, row, inner, is_cursor=row is cursor)
+        else:
+            _add_partition_columns(line, view, row, layout, is_cursor=row is cursor)
+            _add_replica_cells(line, view, row, layout, largest_bytes)
+        lines.append(line.line())
+    if not visible:
         nothing = "no partition matches the filter" if partitions.filter else "no topics yet"
         lines.append(((f"  {nothing}", "dim"),))
-    if not snapshot.partitions:
-        lines.append((("  bootstrap address for clients: ", "dim"), (snapshot.bootstrap, "")))
-    if with_legend:
-        lines += [()] * (height - 3 - len(lines))
-        lines.append(_legend(view.symbols, inner, has_segments=has_segments))
-    last = min(first + room, len(rows))
-    shown = f"{first + 1}-{last} of {len(rows)}" if last - first < len(rows) else str(len(rows))
-    title = f"partitions {shown}{part}"
-    if partitions.filter:
-        title += f"  / {clean(partitions.filter)}"
-        title += f"  ({len(snapshot.partitions)} in all)"
-    order = f"o order: {partitions.order}"
-    inside = "why, segments" if has_segments else "logs, changes"
-    hint = f"/ filter   {order}   enter: {inside}" if width >= 100 else f"/ filter  {order}"
-    return draw_box(title, lines, width, height, view.symbols, hint=hint, is_active=is_active)
+    if not view.partitions:
+        lines.append((("  bootstrap address for clients: ", "dim"), (view.snapshot.bootstrap, "")))
+    hint = f"/ filter  o order: {partitions.order}"
+    if width >= 100:
+        hint += "  enter: logs, changes" if view.is_external else "  enter: why, segments"
+    return draw_box(
+        _title(view, partitions, shown),
+        lines,
+        width,
+        height,
+        view.symbols,
+        hint=hint,
+        is_active=is_active,
+        legend=_legend(view, shown, has_bars=layout.bar > 0),
+    )
 
 
-def _scroll_window(
-    partitions: PartitionRows, rows: Sequence[PartitionStatus], height: int
-) -> tuple[int, int, int]:
-    """Return the index of the first visible row, the number of rows that fit, and the index of the
-    cursor."""
-    room = height - 3 - (height >= WITH_LEGEND)
-    at = partitions.cursor_index()
-    return max(0, min(at - room // 2, len(rows) - room)), room, at
-
-
-def shown_rows(partitions: PartitionRows, height: int) -> list[PartitionStatus]:
-    """The partitions that a matrix of this height shows."""
+def shown_rows(partitions: PartitionRows, height: int) -> list[MatrixRow]:
+    """Return the rows that a matrix of this height shows. The row of the internal topics stays in
+    the last line while the rows before it scroll, so that their problems are always visible."""
     rows = partitions.sorted_rows()
-    first, room, _ = _scroll_window(partitions, rows, height)
-    return rows[first : first + room]
+    room = height - FRAME_AND_HEADING
+    cursor = partitions.cursor_index()
+    first = max(0, min(cursor - room // 2, len(rows) - room))
+    visible = rows[first : first + room]
+    last = first + room - 1
+    if partitions.internal_index is not None and cursor < last < partitions.internal_index:
+        visible[-1] = rows[partitions.internal_index]
+    return visible
 
 
-def row_at(partitions: PartitionRows, height: int, y: int) -> PartitionStatus | None:
-    """The partition in this line of the matrix; None when there is none."""
+def row_at(partitions: PartitionRows, height: int, y: int) -> MatrixRow | None:
+    """Return the row in this line of the matrix, or None if there is none."""
     shown = shown_rows(partitions, height)
     return shown[y - 2] if 0 <= y - 2 < len(shown) else None
 
 
-def _longest_name_width(rows: Sequence[PartitionStatus]) -> int:
-    """Return the width of the longest partition name."""
-    return max((len(row.topic) + len(str(row.partition)) + 1 for row in rows), default=0)
+def _title(view: View, partitions: PartitionRows, shown: Sequence[PartitionStatus]) -> str:
+    count = len(partitions.sorted_rows()) - (partitions.internal_index is not None)
+    title = f"partitions {count}" if len(shown) == count else f"partitions {len(shown)} of {count}"
+    if partitions.filter:
+        title += f"  / {clean(partitions.filter)}  ({len(view.partitions)} in all)"
+    return title
 
 
-def _column_layout(
-    view: View, rows: list[PartitionStatus], inner: int
-) -> tuple[list[int], int, int, int]:
-    """Return the ids of the brokers that fit, the index of the first one, the width of the names,
-    and the width of a cell."""
-    ids = [broker.id for broker in view.brokers]
-    longest = _longest_name_width(rows)
-    room = inner - 2 - HIGH_WATERMARK
-    # The cells get the largest form that fits beside short names. Long names get the rest.
-    forms = (FULL, WITHOUT_SIZE + 2, WITHOUT_SIZE, WITHOUT_BAR)
-    form = next((size for size in forms if len(ids) * size <= room - NAME_MIN), LETTER)
-    name = max(NAME_MIN, min(longest, room - len(ids) * form))
-    cell = (room - name) // max(1, len(ids))
-    shown = len(ids)
-    if cell < LETTER:
-        cell, shown = LETTER, (room - name) // LETTER
-    at = ids.index(view.selected) if view.selected in ids else 0
-    first = max(0, min(at - shown // 2, len(ids) - shown))
-    return ids[first : first + shown], first, name, cell
-
-
-def _header_line(view: View, brokers: list[int], name_width: int, cell_width: int) -> Line:
-    names = left("PARTITION", name_width) + right("HIGH-WM ", HIGH_WATERMARK)
-    row = Row().add("  ").add(names, "dim")
-    for id in brokers:
-        style = "title" if id == view.selected else "dim"
-        if cell_width >= WITHOUT_SIZE:
-            bar = _bar_width(cell_width) - 1
-            room = bar - 1 if cell_width >= FULL else bar + 2
-            title = left("segments" if bar > 9 else "segs", room)
-            row.add(" ").add(left(f"B{id}", 3), style).add(title, "dim")
-            row.add("   size  lag " if cell_width >= FULL else "lag ", "dim")
-        elif cell_width >= WITHOUT_BAR:
-            row.add(" ").add(left(f"B{id}", cell_width - 6), style).add(right("lag", 5), "dim")
-        else:
-            row.add(left(f" {id}", cell_width), style)
-    return row.line()
-
-
-def _external_cluster_rows(
-    view: View, rows: Sequence[PartitionStatus], cursor: PartitionStatus | None, longest: int,
-    inner: int,
-) -> list[Line]:  # fmt: skip
-    """Draw the header and the rows for an external cluster, which may have many more brokers than a
-    partition has replicas. So a row lists its replicas in their order, each with its broker.
-    Sizes and lags have columns if any is known and there is room. `longest` is the width that
-    the names need."""
-    known = view.brokers
-    digits = max((len(str(broker.id)) for broker in known), default=1)
-    count = max((len(status.replicas) for status in rows), default=1)
-    room = inner - 2 - HIGH_WATERMARK - RATE
-    bare = max(digits + 4, -(-len("  REPLICAS") // max(1, count)))
-    spare = (room - max(NAME_MIN, min(longest, inner // 3))) // max(1, count) - bare
-    lag = LAG * (spare >= LAG and any(broker.max_lag is not None for broker in known))
-    has_sizes = any(broker.size is not None for broker in known)
-    size = SIZE * (has_sizes and spare >= lag + SIZE)
-    total = SIZE * (has_sizes and not size and inner >= WITH_SIZE)
-    cell = bare + lag + size
-    name = max(NAME_MIN, min(room - total - count * cell - 1, longest + 2))
-    head = Row().add(left("  PARTITION", name + 2)).add(right("HIGH-WM ", HIGH_WATERMARK))
-    head.add(right("REC/S", RATE)).add(right("SIZE", total))
-    if lag or size:
-        head.add((left("  on", bare) + right("size", size) + right("lag", lag)) * count)
+def _heading_line(view: View, layout: MatrixLayout) -> Line:
+    row = Row().pad_to(CURSOR).add(left("PARTITION", layout.name))
+    row.add(right("LEADER", layout.leader)).add(left("  ISR", layout.isr))
+    row.add(right("HIGH-WM", layout.high_watermark)).add(right("REC/S", layout.rate))
+    row.add(right("SIZE", layout.leader_size)).add(" ")
+    room = layout.role + layout.bar - 1
+    end = right("size", layout.size) + right("lag", layout.lag) + " " * layout.margin
+    separator = (view.symbols.down, "edge")
+    if layout.brokers:
+        for id in layout.brokers:
+            name = f" broker {id}" if room >= len(f" broker {id}") else f"{id:>2}"
+            row.add(*separator).add(left(name, room), "title" if id == view.selected else "")
+            row.add(end)
+    elif layout.lag or layout.size:
+        name = " broker" if room >= len(" broker") else "  on"
+        row.extend([separator, (left(name, room) + end, "")] * layout.cells)
     else:
-        head.add("  REPLICAS")
-    lines = [head.line(base="dim")]
-    for partition in rows:
-        row = _name_and_watermark_cells(
-            view.symbols, partition, name, is_cursor=partition is cursor
-        )
-        row.add(right(figures.records_rate(view.records_per_s(partition)), RATE))
-        row.add(right(figures.size(partition.leader_replica.size), total))
-        for replica in partition.replicas:
-            letter, style = ROLES[replica.role]
-            row.add(left(f"  {letter} {replica.broker}", bare), style)
-            row.add(right(figures.size(replica.size), size))
-            row.add(right(figures.short_count(replica.lag), lag), _lag_style(replica))
-        lines.append(row.line())
-    return lines
+        row.add(*separator).add(" REPLICAS")
+    return row.line(base="dim")
 
 
-def _name_and_watermark_cells(
-    symbols: Symbols, partition: PartitionStatus, name_width: int, *, is_cursor: bool
-) -> Row:
-    """Start a row with the name of the partition and its high watermark."""
-    row = Row().add(f"{symbols.cursor} " if is_cursor else "  ", "focus")
-    text = shorten_partition(partition.topic, partition.partition, name_width, symbols.more)
-    style = "bad" if partition.is_offline else "warn" if partition.is_under_replicated else ""
-    row.add(left(text, name_width), "cursor" if is_cursor else style)
-    return row.add(right(_high_watermark_text(partition), HIGH_WATERMARK - 1) + " ")
-
-
-def _high_watermark_text(partition: PartitionStatus) -> str:
-    leader = partition.leader_replica
-    if partition.is_offline:
-        return "no leader"
-    if leader.high_watermark is None:
-        return figures.NONE
-    text = f"{leader.high_watermark:,}"
-    return text if len(text) < HIGH_WATERMARK else figures.short_count(leader.high_watermark)
-
-
-def _add_replica_cell(
-    row: Row, replica: ReplicaStatus | None, axis: SegmentAxis, cell: int, symbols: Symbols
+def _add_internal_topics(
+    line: Row, internal: InternalTopicsRow, width: int, *, is_cursor: bool
 ) -> None:
-    if replica is None:
-        row.add(" " * cell)
-        return
-    letter, style = ROLES[replica.role]
-    if cell < WITHOUT_BAR:
-        row.add(left(f" {letter}", cell), style)
-        return
-    row.add(" ").add(f"{letter} ", style)
-    if cell >= WITHOUT_SIZE:
-        row.extend(segment_bar(replica, axis, _bar_width(cell), symbols)).add(" ")
-    if cell >= FULL:
-        row.add(right(figures.size(replica.size), 5) + " ")
-    lag = right(figures.short_count(replica.lag), 4 if cell >= WITHOUT_SIZE else cell - 4)
-    row.add(f"{lag} ", _lag_style(replica))
+    problems = count_problems(internal.partitions)
+    sign = "-" if internal.is_open else "+"
+    line.add(f"{sign} internal topics", "cursor" if is_cursor else "dim")
+    parts = [
+        (problems.offline, f"  {problems.offline} without a leader", "bad"),
+        (problems.below_min_isr, f"  {problems.below_min_isr} below min ISR", "bad"),
+        (problems.under_replicated, f"  {problems.under_replicated} under-replicated", "warn"),
+    ]
+    line.add(f"  {pluralize(len(internal.partitions), 'partition')}", "dim")
+    for count, text, style in parts:
+        if count and line.width + len(text) <= width:
+            line.add(text, style)
+    action = " hides them" if internal.is_open else " shows them"
+    if line.width + 3 + len(action) <= width:
+        line.add("  i", "key").add(action, "dim")
 
 
-def _bar_width(cell: int) -> int:
-    return cell - (FULL_REST if cell >= FULL else SHORT_REST)
+def _add_partition_columns(
+    line: Row, view: View, partition: PartitionStatus, layout: MatrixLayout, *, is_cursor: bool
+) -> None:
+    style = ""
+    if partition.is_offline or partition.is_below_min_isr:
+        style = "bad"
+    elif partition.is_under_replicated:
+        style = "warn"
+    name = shorten_partition(partition.topic, partition.partition, layout.name, view.symbols.more)
+    line.add(left(name, layout.name), "cursor" if is_cursor else "")
+    line.add(right("none" if partition.is_offline else str(partition.leader), layout.leader))
+    isr = ",".join(map(str, partition.isr)) or "none"
+    if partition.is_below_min_isr:
+        isr += BELOW_MIN
+    line.add(left(f"  {isr}", layout.isr), style)
+    if partition.is_offline:
+        line.add(right("no leader", layout.high_watermark), "bad")
+    else:
+        line.add(right(_high_watermark_text(partition, layout), layout.high_watermark))
+    if layout.rate:
+        line.add(right(figures.records_rate(view.records_per_s(partition)), layout.rate))
+    if layout.leader_size:
+        line.add(right(figures.size(partition.leader_replica.size), layout.leader_size))
+    line.add(" ")
+
+
+def _high_watermark_text(partition: PartitionStatus, layout: MatrixLayout) -> str:
+    high_watermark = partition.leader_replica.high_watermark
+    if high_watermark is None:
+        return figures.NONE
+    text = f"{high_watermark:,}"
+    return text if len(text) < layout.high_watermark else figures.short_count(high_watermark)
+
+
+def _add_replica_cells(
+    line: Row, view: View, partition: PartitionStatus, layout: MatrixLayout, largest_bytes: int
+) -> None:
+    replicas: Sequence[ReplicaStatus | None] = partition.replicas
+    if layout.brokers:
+        by_broker = {replica.broker: replica for replica in partition.replicas}
+        replicas = [by_broker.get(id) for id in layout.brokers]
+    axis = axis_of(partition, largest_bytes, layout.bar)
+    for replica in replicas:
+        end = line.width + layout.role + layout.bar + layout.size + layout.lag + layout.margin
+        line.add(view.symbols.down, "edge")
+        if replica is None:
+            line.pad_to(end)
+            continue
+        letter, style, _ = ROLES[view.role_of(replica)]
+        if replica.broker == partition.leader and replica.role != "leader":
+            letter = f"L{letter}"  # No other leader has been elected yet.
+        label = f"{letter:>2}" if layout.brokers else f"{letter:>2} {replica.broker}"
+        line.add(left(label, layout.role - 1), style)
+        if layout.bar:
+            line.extend(segment_bar(replica, axis, layout.bar, view.symbols))
+        if layout.size:
+            line.add(right(figures.size(replica.size), layout.size))
+        if layout.lag:
+            line.add(right(figures.short_count(replica.lag), layout.lag), _lag_style(replica))
+        line.pad_to(end)
 
 
 def _lag_style(replica: ReplicaStatus) -> str:
     if not replica.lag:
-        return "dim" if replica.lag is None else ""
+        return "dim"
     return "" if replica.role == "in-sync" else "warn"
 
 
-def _legend(symbols: Symbols, width: int, *, has_segments: bool) -> Line:
-    """Draw the legend, with as many symbols as fit."""
-    row = Row().add(" ")
-    entries = [
-        ("L", "leader", "leader"), ("F", "", "in sync"), ("f", "warn", "out of ISR"),
-        ("x", "bad", "broker down"), ("!", "bad", "log failed"),
-    ]  # fmt: skip
-    if has_segments:
-        entries += [
-            (symbols.segment_end, "bar", "segment"),
-            (symbols.active, "active", "active"),
-            (symbols.rest, "warn", "lag"),
-            (symbols.none, "dim", "deleted by retention"),
-        ]
-    for symbol, style, text in entries:
-        if row.width + 1 + len(text) <= width:
-            row.add(symbol, style).add(f" {text}  ", "dim")
-    return row.line()
+def _legend(view: View, shown: Sequence[PartitionStatus], *, has_bars: bool) -> list[Line]:
+    """Return the entries of the legend for what these rows have, the most important first."""
+    symbols = view.symbols
+    replicas = [replica for partition in shown for replica in partition.replicas]
+    roles = set(map(view.role_of, replicas))
+    entries: list[tuple[Span, str]] = [
+        ((letter, style), words) for role, (letter, style, words) in ROLES.items() if role in roles
+    ]
+    if has_bars and any(replica.size for replica in replicas):
+        entries.append(((symbols.fill + symbols.segment_end, "bar"), "segment"))
+        entries.append(((symbols.rest, "warn"), "lag"))
+        entries.append(((symbols.active, "active"), "active"))
+        if any(replica.log_start for replica in replicas):
+            entries.append(((symbols.none, "dim"), "deleted"))
+    return [(symbol, (f" {words}", "dim")) for symbol, words in entries]

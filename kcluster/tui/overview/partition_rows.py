@@ -1,17 +1,50 @@
-"""The partitions of the Overview: which ones are shown, in which order, and which one is chosen."""
+"""The rows of the Overview's partitions: which are shown, in which order, and which is selected."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.snapshot import Key, PartitionStatus
+from kcluster.tui.overview.broker_lag_history import NOISE
 from kcluster.tui.overview.segment_bar import largest_replica_bytes
 from kcluster.tui.overview.traffic_history import STEP_MS
 from kcluster.tui.view import View, next_in_cycle
 
-NOISE = 100
-"""A replica in the ISR is always behind by a few records. Up to this number they do not change the
-order of the rows."""
+
+class PartitionProblems(NamedTuple):
+    """How many partitions have each problem."""
+
+    offline: int = 0
+    below_min_isr: int = 0
+    under_replicated: int = 0
+
+
+def count_problems(partitions: Iterable[PartitionStatus]) -> PartitionProblems:
+    suspects = [
+        partition
+        for partition in partitions
+        if len(partition.isr) < len(partition.replicas) or partition.leader < 0
+    ]
+    return PartitionProblems(
+        offline=sum(partition.is_offline for partition in suspects),
+        below_min_isr=sum(partition.is_below_min_isr for partition in suspects),
+        under_replicated=sum(partition.is_under_replicated for partition in suspects),
+    )
+
+
+class InternalTopicsRow(NamedTuple):
+    """The row that stands for all partitions of Kafka's internal topics."""
+
+    partitions: list[PartitionStatus]
+    is_open: bool
+    """Whether a row for each of these partitions follows."""
+    tp: Key = ("", -1)
+    """The place of the cursor while it is in this row."""
+
+
+MatrixRow = PartitionStatus | InternalTopicsRow
 
 
 class PartitionRows:
@@ -19,49 +52,77 @@ class PartitionRows:
         self.filter = ""
         self.order = "lag"
         self.cursor: Key | None = None
+        self.shows_internal = False
+        self.longest_name = 0
+        """The length of the longest name among the rows."""
+        self.most_replicas = 1
+        """The highest number of replicas among the rows."""
+        self.internal_index: int | None = None
+        """The index of the `InternalTopicsRow`, if there is one."""
         self._view = view
-        self._order: list[int] = []
-        """The place of each row in the snapshot's partitions."""
-        self._order_of: tuple[object, ...] = ()
-        self._rows: list[PartitionStatus] = []
+        self._places: list[int] = []
+        """The index in the snapshot's partitions of each partition that has a row."""
+        self._internal_places: list[int] = []
+        self._sorted_for: tuple[object, ...] = ()
+        self._rows: list[MatrixRow] = []
         self._rows_of: list[PartitionStatus] = []
         """The snapshot's list of partitions from which `_rows` was built."""
 
-    def sorted_rows(self) -> list[PartitionStatus]:
-        """The partitions that match the filter, in order. They are sorted at most once a second, so
-        that rows can be read."""
+    def sorted_rows(self) -> list[MatrixRow]:
+        """Return the partitions that match the filter, in order. They are sorted at most once a
+        second, so that rows can be read. Without a filter, internal topics come last."""
         snapshot = self._view.snapshot
         if snapshot is None:
             return []
         partitions = snapshot.partitions
-        order_of = (self.filter, self.order, len(partitions), snapshot.at_ms // STEP_MS)
-        is_new = order_of != self._order_of
-        if is_new:
-            order = _ORDERS[self.order]
-            chosen = [at for at, status in enumerate(partitions) if self._matches_filter(status)]
-            self._order = sorted(chosen, key=lambda at: order(partitions[at]))
-            self._order_of = order_of
-        if is_new or partitions is not self._rows_of:
-            self._rows = [partitions[at] for at in self._order]
+        second = snapshot.at_ms // STEP_MS
+        sorted_for = (self.filter, self.order, self.shows_internal, len(partitions), second)
+        is_due = sorted_for != self._sorted_for
+        if is_due:
+            self._sort(partitions)
+            self._sorted_for = sorted_for
+        if is_due or partitions is not self._rows_of:
+            self._rows = [partitions[at] for at in self._places]
             self._rows_of = partitions
+            if self.internal_index is not None:
+                internal = [partitions[at] for at in self._internal_places]
+                row = InternalTopicsRow(internal, is_open=self.shows_internal)
+                self._rows.insert(self.internal_index, row)
         return self._rows
 
+    def _sort(self, partitions: list[PartitionStatus]) -> None:
+        order = _ORDERS[self.order]
+        places = []
+        self._internal_places = []
+        for at, partition in enumerate(partitions):
+            if not self.filter and partition.topic in INTERNAL_TOPICS:
+                self._internal_places.append(at)
+            elif not self.filter or self._matches_filter(partition):
+                places.append(at)
+        places.sort(key=lambda at: order(partitions[at]))
+        self.internal_index = len(places) if self._internal_places else None
+        if self.shows_internal:
+            places += sorted(self._internal_places, key=lambda at: order(partitions[at]))
+        self._places = places
+        shown = [partitions[at] for at in places]
+        lengths = (len(partition.topic) + 1 + len(str(partition.partition)) for partition in shown)
+        self.longest_name = max(lengths, default=0)
+        self.most_replicas = max((len(partition.replicas) for partition in shown), default=1)
+
     def _matches_filter(self, partition: PartitionStatus) -> bool:
-        if not self.filter:
-            return True
         name = f"{partition.topic}-{partition.partition}".lower()
         return all(word in name for word in self.filter.lower().split())
 
-    def selected_row(self) -> PartitionStatus | None:
-        """The partition under the cursor."""
+    def selected_row(self) -> MatrixRow | None:
+        """Return the row under the cursor."""
         rows = self.sorted_rows()
         return rows[self.cursor_index()] if rows else None
 
     def cursor_index(self) -> int:
         """Return the index of the cursor in `sorted_rows`, or 0 if its partition is not there."""
-        keys = ((p.topic, p.partition) for p in self.sorted_rows())
-        places = (at for at, key in enumerate(keys) if key == self.cursor)
-        return 0 if self.cursor is None else next(places, 0)
+        if self.cursor is None:
+            return 0
+        return next((at for at, row in enumerate(self.sorted_rows()) if row.tp == self.cursor), 0)
 
     def move(self, by: int) -> None:
         if rows := self.sorted_rows():
@@ -70,20 +131,39 @@ class PartitionRows:
     def cycle_sort_order(self) -> None:
         self.order = next_in_cycle(list(_ORDERS), self.order)
 
+    def toggle_internal(self) -> None:
+        """Show or hide the partitions of internal topics, and put the cursor on their row."""
+        self.shows_internal = not self.shows_internal
+        rows = self.sorted_rows()
+        if self.internal_index is not None:
+            self.cursor = rows[self.internal_index].tp
+
 
 def max_replica_lag(partition: PartitionStatus) -> int:
-    """The largest lag of a replica. Up to NOISE records do not count for a replica in sync."""
-    lags = (r.lag for r in partition.replicas if r.lag and (r.role != "in-sync" or r.lag >= NOISE))
-    return max(lags, default=0)
+    """Return the largest lag of a replica. Up to NOISE records do not count for a replica in sync,
+    so that they do not change the order of the rows."""
+    largest = 0
+    for replica in partition.replicas:
+        lag = replica.lag
+        if lag and lag > largest and (replica.role != "in-sync" or lag >= NOISE):
+            largest = lag
+    return largest
 
 
 _ORDERS: dict[str, Callable[[PartitionStatus], tuple[object, ...]]] = {
-    "lag": lambda p: (
-        not p.is_offline, -max_replica_lag(p), not p.is_under_replicated,
-        -largest_replica_bytes(p).bit_length(),
-        p.topic, p.partition
+    "lag": lambda partition: (
+        not partition.is_offline,
+        -max_replica_lag(partition),
+        not partition.is_under_replicated,
+        -largest_replica_bytes(partition).bit_length(),
+        partition.topic,
+        partition.partition,
     ),
-    "name": lambda p: (p.topic, p.partition),
-    "size": lambda p: (-largest_replica_bytes(p), p.topic, p.partition),
-}  # fmt: skip
+    "name": lambda partition: (partition.topic, partition.partition),
+    "size": lambda partition: (
+        -largest_replica_bytes(partition),
+        partition.topic,
+        partition.partition,
+    ),
+}
 """The sort key of each order, by its name."""

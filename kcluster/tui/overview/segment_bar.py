@@ -1,7 +1,7 @@
 """Draws the log of a replica as a bar that is divided into its segments.
 
-leader     ·███▉███▉▅▅▅      Retention has deleted older segments, and the last one is active.
-follower   ·███▉▅▅▁▁▁▁▁      It lacks the leader's newest records.
+leader     ·▄▄▄▖▄▄▄▖▆▆▆      Retention has deleted older segments, and the last one is active.
+follower   ·▄▄▄▖▆▆▁▁▁▁▁      It lacks the leader's newest records.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class SegmentAxis(NamedTuple):
 
 def largest_replica_bytes(partition: PartitionStatus) -> int:
     """The size of the partition's largest replica."""
-    return max((replica.size or 0 for replica in partition.replicas), default=0)
+    return max([replica.size or 0 for replica in partition.replicas], default=0)
 
 
 def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> SegmentAxis:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from kcluster.basics.model import COORDINATOR, pluralize
 from kcluster.observe.held_back_texts import partitions_by_transaction
@@ -13,6 +13,7 @@ from kcluster.observe.snapshot import (
     ExternalStatus,
 )
 from kcluster.tui.overview.load_figures import LoadState
+from kcluster.tui.overview.partition_rows import count_problems
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
@@ -46,23 +47,20 @@ def health_line(view: View, width: int) -> Line:
         row.add(f"{symbols.ended} NO RESPONSE  ", "bad").add(clean(view.problem), "warn")
         return row.line(width)
     running = sum(broker.state == "running" for broker in snapshot.brokers)
-    suspects = [] if snapshot.is_healthy else snapshot.partitions
-    under = sum(partition.is_under_replicated for partition in suspects)
-    offline = sum(partition.is_offline for partition in suspects)
     is_wide = width >= 110
     row.add(f"{symbol} {word}", style)
-    row.add(f"  {'brokers ' if is_wide else ''}{running}/{len(snapshot.brokers)}")
-    row.add("" if is_wide else " up")
-    if snapshot.external is None:
-        mark, state, state_style = state_label(snapshot.coordinator, snapshot.at_ms, symbols)
-        row.add("  coordinator " if is_wide else "  coord ")
-        row.add(f"{mark} {state}" if is_wide or state != "up" else mark, state_style)
-    row.add(f"  URP {under}", "warn" if under else "")
-    if is_wide or offline:
-        row.add(f"  offline {offline}", "bad" if offline else "")
+    row.add(f"  {running}/{len(snapshot.brokers)} brokers up")
     if view.is_frozen:
         row.add("  ").add(" FROZEN, space continues ", "reverse")
-    elif view.is_read_only:
+    # These words follow the problems, and are never left out.
+    reserved = len("  read-only") if view.is_read_only else 0
+    reserved += len("  every 2s ") if view.is_external else 0
+    reserved += len("  2 faults") if snapshot.faults else 0
+    for texts, problem_style in _problem_texts(view, snapshot):
+        fitting = (text for text in texts if row.width + 2 + width_of(text) <= width - reserved)
+        if text := next(fitting, ""):
+            row.add(f"  {text}", problem_style)
+    if view.is_read_only:
         row.add("  ").add("read-only", "dim")
     if snapshot.external is None:
         end = _draw_traffic_and_uptime(view, snapshot, is_wide=is_wide)
@@ -75,16 +73,37 @@ def health_line(view: View, width: int) -> Line:
     return row.line(width)
 
 
+def _problem_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[list[str], str]]:
+    """Yield the problems for the header, the worst first. Each has its style, and texts of which
+    the later ones are shorter."""
+    if snapshot.is_healthy:
+        return
+    problems = count_problems(snapshot.partitions)
+    if problems.offline:
+        partitions = pluralize(problems.offline, "partition")
+        yield [f"{partitions} without a leader", f"{problems.offline} offline"], "bad"
+    if count := problems.below_min_isr:
+        texts = [
+            f"acks=all writes refused: {pluralize(count, 'partition')} below min ISR",
+            f"writes refused: {count} below min ISR",
+            "writes refused",
+        ]
+        yield texts, "bad"
+    if snapshot.external is None and snapshot.coordinator.state != "running":
+        mark, state, style = state_label(snapshot.coordinator, snapshot.at_ms, view.symbols)
+        yield [f"coordinator {mark} {state}", f"coordinator {mark}"], style
+    if count := problems.under_replicated:
+        yield [f"{count} under-replicated", f"URP {count}"], "warn"
+
+
 def _draw_traffic_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -> Row:
     total_in = _total_rate(view.traffic[b.id].rate_in for b in snapshot.brokers)
     total_out = _total_rate(view.traffic[b.id].rate_out for b in snapshot.brokers)
     if is_wide:
         text = f"in {figures.byte_rate(total_in)}  out {figures.byte_rate(total_out)}  up "
     else:
-        text = (
-            f"in {figures.short_byte_rate(total_in)} out {figures.short_byte_rate(total_out)}/s  "
-        )
-    return Row().add(f"{text}{figures.format_uptime(snapshot.up_ms)} ")
+        text = f"in {figures.byte_rate(total_in)}  up "
+    return Row().add(f"{text}{figures.format_uptime(snapshot.up_ms)} ", "dim")
 
 
 def _draw_rate_and_poll_interval(view: View, external: ExternalStatus, width: int) -> Row:
@@ -146,7 +165,7 @@ def _coordinator_status(view: View, snapshot: ClusterSnapshot) -> tuple[Row, lis
     symbol, state, style = state_label(status, snapshot.at_ms, view.symbols)
     is_selected = view.selected == COORDINATOR
     row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
-    row.add(f"{view.coordinator_hotkey} coordinator ", "title" if is_selected else "")
+    row.add("coordinator ", "title" if is_selected else "")
     offset = "?" if status.metadata_offset is None else status.metadata_offset
     details = [f"metadata offset {offset}"]
     if status.pid:

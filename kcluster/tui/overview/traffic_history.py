@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from kcluster.observe.snapshot import BrokerStatus, CoordinatorStatus
 
-SAMPLES_MAX = 60
+SAMPLES_MAX = 150
 STEP_MS = 1_000
 """The time between two samples. Updates that arrive in between are not used for rates."""
 
@@ -29,6 +30,8 @@ class TrafficHistory:
     than a zero."""
     cpu: float | None = None
     """The share of one core that it uses, 0.06 for 6 %. None when it is not known."""
+    _count: int = 0
+    """The number of samples that were ever added."""
     _incarnation: int = -1
     _at_ms: int = 0
     _in: int = 0
@@ -48,6 +51,20 @@ class TrafficHistory:
     def records_per_s(self) -> float | None:
         return self.records_in[-1] if self.records_in and self.was_running[-1] else None
 
+    def graph_values(self, samples: Sequence[float], columns: int, step: int) -> list[float | None]:
+        """Return the averages of `step` samples each for the last columns of a graph, oldest first.
+        `samples` is one of this object's series. A value is None if the process did not run."""
+        rates = list(samples)
+        was_running = list(self.was_running)
+        # A column keeps its samples when new ones arrive, so the last column may have fewer.
+        first = len(rates) - (self._count - 1) % step - 1 - (columns - 1) * step
+        values: list[float | None] = []
+        for start in range(first, len(rates), step):
+            if own := rates[max(0, start) : max(0, start + step)]:
+                has_run = any(own) or was_running[max(0, start)]
+                values.append(sum(own) / len(own) if has_run else None)
+        return values
+
     def add_record_rate(self, per_s: float | None, at_ms: int, *, is_running: bool) -> None:
         """Add a sample with a known rate of records. An external cluster uses this instead of
         `update`."""
@@ -55,6 +72,7 @@ class TrafficHistory:
             self._at_ms = at_ms
             self.records_in.append(per_s)
             self.was_running.append(is_running)
+            self._count += 1
 
     def update(self, status: BrokerStatus | CoordinatorStatus, at_ms: int) -> None:
         counters = status.counters if isinstance(status, BrokerStatus) else None
@@ -78,6 +96,7 @@ class TrafficHistory:
         self.bytes_in.append(rate_in)
         self.bytes_out.append(rate_out)
         self.was_running.append(status.state == "running")
+        self._count += 1
         if not status.pid:
             self._cpu.clear()
             self.cpu = None

@@ -12,12 +12,13 @@ from kcluster.tui.widgets.lines import Line, labelled_lines, wrap_lines
 
 TERMS = (
     ("L F f", "leader, follower in the ISR, follower that is not in the ISR", None),
-    ("x !", "the broker of this replica is down, the log of this replica has failed", None),
-    ("lag", "number of records by which a replica is behind its leader", None),
+    ("x p !", "the broker of this replica is down, it is paused, its log has failed", None),
+    ("ISR", "in-sync replicas; with <min, they are too few, and acks=all is refused", None),
+    ("lag", "records by which a replica is behind its leader; of a broker, the most", None),
     ("HIGH-WM", "high watermark: consumers can read the records below it", None),
     ("URP", "under-replicated partitions: fewer replicas in the ISR than assigned", None),
-    ("disk", "used part of the file system with the broker's data", None),
-    ("clients", "open TCP connections; ZeroMQ clients of the last ten seconds", "local"),
+    ("disk", "size of the broker's logs; the file system is shown when 90% full", None),
+    ("clients", "open connections, and kcluster's own clients of the last ten seconds", "local"),
     ("REC/S", "records written in a second; of a broker, to the partitions it leads", "external"),
     ("polls", "a change that is undone between two polls is not seen", "external"),
     ("mouse", "a click does what Enter or the letter does; Shift lets you select text", None),

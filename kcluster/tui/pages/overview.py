@@ -9,10 +9,11 @@ from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tools.chaos.load.status_files import PublishedLoad, list_loads
 from kcluster.tui import keys
 from kcluster.tui.keys import KeyBinding
-from kcluster.tui.overview import brokers, status_lines
+from kcluster.tui.overview import broker_cards, broker_table, partition_matrix, status_lines
+from kcluster.tui.overview.broker_cards import CardLayout
 from kcluster.tui.overview.event_panel import event_panel
 from kcluster.tui.overview.partition_matrix import draw_matrix, row_at, shown_rows
-from kcluster.tui.overview.partition_rows import PartitionRows
+from kcluster.tui.overview.partition_rows import InternalTopicsRow, PartitionRows
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.faults import OutageEvents, outage_line
@@ -20,7 +21,7 @@ from kcluster.tui.view import View, next_in_cycle
 from kcluster.tui.widgets.dialog import filter_prompt
 from kcluster.tui.widgets.lines import Line, Row, draw_box
 
-EVENTS_MORE = 6
+EVENTS_MORE = 10
 
 FRAME = 3
 """The number of lines of the TUI that are not the page's: the bar, the health and the keys."""
@@ -31,12 +32,18 @@ WIDE = 100
 lists all outages."""
 
 
+CARDS_FROM = 30
+"""The minimum height of the terminal at which brokers have cards, and the coordinator a line."""
+
+PARTITIONS_MIN = 7
+"""The events are left out if the partitions would otherwise get fewer lines than this."""
+
+
 class PanelHeights(NamedTuple):
     """The number of lines of each part, from top to bottom; 0 for a part that is not shown."""
 
-    has_cards: bool
-    has_coordinator_row: bool
-    """Whether the table of brokers has a row for the coordinator."""
+    cards: CardLayout | None
+    """None if the brokers are shown as a table."""
     coordinator: int
     brokers: int
     partitions: int
@@ -48,32 +55,44 @@ class PanelHeights(NamedTuple):
     """The height of the lines that say what an external cluster did not provide."""
 
 
-def panel_heights(view: View, width: int, height: int) -> PanelHeights:
-    """Divide the height of the page among the panels of the Overview."""
+def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeights:
+    """Divide the height of the page among the panels of the Overview. `rows` is the number of rows
+    that the partitions have."""
     screen = height + FRAME
-    count, partitions = len(view.brokers), len(view.partitions)
-    has_processes = view.snapshot is not None and view.snapshot.external is None
-    has_cards = has_processes and screen >= 30 and 0 < count <= width // brokers.CARD_WIDTH_MIN
-    coordinator = 1 if screen >= (30 if has_processes else 20) else 0
-    has_row = not coordinator and screen >= 20
-    if has_cards:
-        tall = brokers.CARD_HEIGHT
+    count = len(view.brokers)
+    is_local = not view.is_external
+    cards = None
+    if is_local and screen >= CARDS_FROM and 0 < count <= width // broker_cards.CARD_WIDTH_MIN:
+        cards = CardLayout.for_terminal(screen)
+        brokers = cards.height
     else:
         # An external cluster usually has so many partitions that they need the room more.
-        most = screen // 4 if has_processes else screen // 4 - 3
-        tall = 3 + has_row + min(count, max(3, most))
-    # A kill gives seven lines of events: command, signal, end, fencing, ISR, election, groups.
-    sizes = ((40, 10), (36, 8), (30, 6), (22, 5))
-    events = next((lines for least, lines in sizes if screen >= least), 0)
-    load = 3 if screen >= 36 and has_processes else 1 if view.shown_load.phase != "off" else 0
+        most = screen * 3 // 8 if is_local and screen >= 24 else screen // 4 - 3
+        brokers = broker_table.FRAME_AND_HEADING + min(count, max(3, most))
+    coordinator = 1 if screen >= (CARDS_FROM if is_local else 20) else 0
+    load = 3 if screen >= 44 and is_local else 1 if view.shown_load.phase != "off" else 0
     outage = 1 if view.outages.found and screen >= 20 else 0
     unknown = min(len(status_lines.missing_info_texts(view)), screen // 10)
-    body = height - coordinator - tall - outage - events - load - unknown
-    if events:
-        # Lines that the partitions do not need go to the events.
-        spare = max(0, min(EVENTS_MORE, body - partitions - 4))
-        events, body = events + spare, body - spare
-    return PanelHeights(has_cards, has_row, coordinator, tall, body, outage, events, load, unknown)
+    rest = height - coordinator - brokers - outage - load - unknown
+    # A kill gives seven lines of events: command, signal, end, fencing, ISR, election, groups.
+    sizes = ((44, 9), (36, 7), (30, 5), (22, 4))
+    events = next((lines for least, lines in sizes if screen >= least), 0)
+    # Lines that the partitions do not need go to the events.
+    unused = rest - events - max(2, rows) - partition_matrix.FRAME_AND_HEADING
+    if events and unused > 0:
+        events += min(EVENTS_MORE, unused)
+    elif rest - events < PARTITIONS_MIN:
+        events = 0
+    return PanelHeights(
+        cards=cards,
+        coordinator=coordinator,
+        brokers=brokers,
+        partitions=rest - events,
+        outage=outage,
+        events=events,
+        load=load,
+        unknown=unknown,
+    )
 
 
 def _newest_outage_line(view: View, width: int, *, is_active: bool) -> Line:
@@ -97,6 +116,7 @@ class Overview(Page):
     keys = (
         keys.FILTER._replace(brief=""),
         KeyBinding("o", "order", "o", "", "order partitions by lag, name or size"),
+        KeyBinding("i", "internal", "i", "", "show or hide the partitions of internal topics"),
         KeyBinding("tab,shift+tab", "panel", "tab", "",
             "switch between partitions, the newest outage, and events", only="local"),
         KeyBinding("tab,shift+tab", "panel", "tab", "", "switch between partitions and events",
@@ -111,24 +131,26 @@ class Overview(Page):
         self.panel = "partitions"
         """The panel in which the arrows and Enter work: partitions, outage (the newest one) or
         events."""
-        self._room = PanelHeights(False, False, 0, 0, 0, 0, 0, 0)
+        self._room = PanelHeights(None, 0, 0, 0, 0, 0, 0)
         self._width = 0
         if self.view.is_external:
             self.every_s = 0.0  # The page fetches only loads, which need a local cluster.
 
     def draw(self, width: int, height: int) -> list[Line]:
         view = self.view
-        room = self._room = panel_heights(view, width, height)
+        room = self._room = panel_heights(view, len(self.partitions.sorted_rows()), width, height)
         self._width = width
         self.room = max(1, room.partitions - 4)
         lines: list[Line] = []
         if room.coordinator:
             lines.append(status_lines.coordinator_line(view, width))
-        if room.has_cards:
-            lines += brokers.draw_cards(view, width)
+        if room.cards is not None:
+            lines += broker_cards.draw_cards(view, room.cards, width)
         else:
-            has_row = room.has_coordinator_row
-            lines += brokers.draw_table(view, width, room.brokers, with_coordinator=has_row)
+            with_coordinator = not room.coordinator and not view.is_external
+            lines += broker_table.draw_table(
+                view, width, room.brokers, with_coordinator=with_coordinator
+            )
         is_active = self.panel == "partitions"
         lines += draw_matrix(view, self.partitions, width, room.partitions, is_active=is_active)
         if room.outage:
@@ -140,12 +162,15 @@ class Overview(Page):
             load = [status_lines.load_line(view, view.shown_load, width - 2)]
             lines += draw_box(_load_panel_title(view), load, width, 3, view.symbols, hint=hint)
         elif room.load:
-            figures = status_lines.load_line(view, view.shown_load, width - 6)
-            lines.append(((" load ", "label"), *figures))
+            is_own = view.shown_load is view.load
+            label = " load " if is_own or width < WIDE else f" {_load_panel_title(view)} "
+            figures = status_lines.load_line(view, view.shown_load, width - len(label))
+            lines.append(((label, "label"), *figures))
         return lines + status_lines.missing_info_lines(view, width, room.unknown)
 
     def watched_partitions(self) -> list[tuple[str, int]]:
-        return [(p.topic, p.partition) for p in shown_rows(self.partitions, self._room.partitions)]
+        rows = shown_rows(self.partitions, self._room.partitions)
+        return [row.tp for row in rows if isinstance(row, PartitionStatus)]
 
     # --- loads of other terminals ---------------------------------------------------------
 
@@ -164,20 +189,23 @@ class Overview(Page):
             self.host.switch_to(Events)
 
     def open_selected(self) -> None:
-        partition = self.partitions.selected_row()
+        row = self.partitions.selected_row()
         if self.panel == "events":
             self.host.switch_to(Events)
         elif self.panel == "outage":
             self.host.open(OutageEvents(self.host, self.view.outages.found[-1]))
-        elif partition is not None:
-            self.host.open_partition(partition.topic, partition.partition)
+        elif isinstance(row, InternalTopicsRow):
+            self.partitions.toggle_internal()
+        elif row is not None:
+            self.host.open_partition(row.topic, row.partition)
 
     def handle_escape(self) -> bool:
         had, self.partitions.filter = bool(self.partitions.filter), ""
         return had
 
     def selected_partition(self) -> PartitionStatus | None:
-        return self.partitions.selected_row()
+        row = self.partitions.selected_row()
+        return row if isinstance(row, PartitionStatus) else None
 
     def on_filter(self) -> None:
         def set_filter(text: str) -> None:
@@ -187,6 +215,9 @@ class Overview(Page):
 
     def on_order(self) -> None:
         self.partitions.cycle_sort_order()
+
+    def on_internal(self) -> None:
+        self.partitions.toggle_internal()
 
     def on_panel(self) -> None:
         outage = ["outage"] if self._room.outage else []
@@ -218,8 +249,6 @@ class Overview(Page):
         room = self._room
         if y < 0:
             return COORDINATOR
-        if room.has_cards:
-            return brokers.broker_id_at_card(self.view, self._width, x)
-        return brokers.process_id_at_row(
-            self.view, room.brokers, y, with_coordinator=room.has_coordinator_row
-        )
+        if room.cards is not None:
+            return broker_cards.broker_id_at_card(self.view, self._width, x)
+        return broker_table.process_id_at_row(self.view, room.brokers, y)

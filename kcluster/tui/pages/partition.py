@@ -165,7 +165,7 @@ class PartitionPage(ScrollPage):
         files = self._found.files.get(replica.broker)
         if files is None:
             return []
-        role, style = ROLES[replica.role]
+        role, style = ROLES[self.view.role_of(replica)]
         head = ((f" files of broker {replica.broker}  ", "title"), (role, style))
         problem = ((f"  {clean(replica.problem)}", "bad"),) if replica.problem else ()
         return [EMPTY, (*head, *problem), *files]

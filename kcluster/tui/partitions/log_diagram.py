@@ -48,7 +48,7 @@ if that range then takes at least this many columns."""
 
 ROLES: Final = {
     "leader": ("leader", "leader"), "in-sync": ("in sync", ""), "behind": ("not in ISR", "warn"),
-    "offline": ("log failed", "bad"), "down": ("down", "bad"),
+    "offline": ("log failed", "bad"), "down": ("down", "bad"), "paused": ("paused", "warn"),
 }  # fmt: skip
 """The text and the style for each role of a replica."""
 
@@ -106,7 +106,7 @@ class PictureSymbols:
 
 
 UNICODE_FILLS: Final = PictureSymbols(
-    {CellKind.NOTHING: " ", CellKind.RECORDS: "█", CellKind.SEGMENT_END: "▉",
+    {CellKind.NOTHING: " ", CellKind.RECORDS: "▆", CellKind.SEGMENT_END: "▖",
      CellKind.HELD_BACK: "▒", CellKind.UNCOMMITTED: "░", CellKind.DELETED: "·",
      CellKind.DIFFERENT: "✗"},
     "▁▂▃▄▅▆▇", "─", "┘", "╷", "←",
@@ -322,6 +322,7 @@ class _LogDrawing:
         role, style = ROLES[replica.role]
         if replica.role == "down" and self._states.get(replica.broker, "running") != "running":
             role = self._states[replica.broker]
+            _, style = ROLES.get(role, ROLES["down"])
         is_long = any(r.broker >= LONG_ID for r in self._replicas)
         name = f"{'B' if is_long else 'broker '}{replica.broker} "
         row = Row().add(" ").add(name, "title").add(left(role, LABEL - len(name)), style)

@@ -3,7 +3,6 @@ its broker is down."""
 
 from __future__ import annotations
 
-import functools
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,17 +12,13 @@ import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.log.segment import LOG
-from kcluster.errors import RemoteProtocolError
+from kcluster.observe.files.stored_replicas import read_replica
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, right
-from kcluster.wire.records.batches import iter_batches
 
 FILES_MAX: Final = 200
 """The table has at most this many segments of a replica, the newest ones."""
-
-READ_MAX: Final = 16 << 20
-"""An active segment of more bytes is not read, because that would take too long."""
 
 
 def segment_table(directory: Path, log_end: int | None, compacted_end: int = 0) -> Iterator[Line]:
@@ -68,28 +63,16 @@ def _file_size(path: Path) -> int | None:
 def status_from_files(replica: ReplicaStatus, directory: Path, tp: TopicPartition) -> ReplicaStatus:
     """Read the state of a replica whose broker does not run, from its files. What the broker
     reported last may be older, or missing. `directory` is that of the broker."""
-    logs = _log_files(directory / str(tp))
-    segments = [(int(log.stem), size) for log in logs if (size := _file_size(log)) is not None]
-    if not segments or segments[-1][1] > READ_MAX:
+    try:
+        stored = read_replica(directory, tp)
+    except OSError:
+        stored = None
+    if stored is None:
         return replica
-    base, size = segments[-1]
     return msgspec.structs.replace(
         replica,
-        log_start=max(segments[0][0], replica.log_start or 0),
-        log_end=_read_end_offset(directory / str(tp) / f"{base:020d}{LOG}", size),
-        size=sum(size for _, size in segments),
-        segments=segments,
+        log_start=max(stored.log_start_offset, replica.log_start or 0),
+        log_end=stored.log_end_offset,
+        size=stored.size_bytes,
+        segments=stored.segments,
     )
-
-
-@functools.lru_cache(maxsize=64)
-def _read_end_offset(log: Path, size: int) -> int:
-    """Return the offset after the last complete batch in the first `size` bytes of a log file."""
-    end = int(log.stem)
-    try:
-        with log.open("rb") as file:
-            for _, header in iter_batches(file.read(size)):
-                end = header.last_offset + 1
-    except (OSError, RemoteProtocolError):
-        pass  # what comes after the last valid batch does not count
-    return end

@@ -20,17 +20,15 @@ WIDTH, HEIGHT = 9, 20
 """The size of a cell, in pixels."""
 BASELINE = 15
 MARGIN = 14
-GAP = 2
-"""The gap between bars in two lines, in pixels."""
 FONTS = "ui-monospace,Menlo,Consolas,'DejaVu Sans Mono','Liberation Mono',monospace"
 
 BARS: Final = "▁▂▃▄▅▆▇█"
 SHADES: Final = {"░": 0.3, "▒": 0.55, "▓": 0.8}
-NARROWER = "▉"
-"""Seven eighths of the width."""
+LOWER_LEFT = "▖"
+"""This character fills the lower left quarter of its cell."""
 ARMS: Final = {
     "─": "lr", "│": "ud", "┌": "rd", "┐": "ld", "└": "ur", "┘": "ul", "├": "udr", "┤": "udl",
-    "┬": "lrd", "┴": "lru", "┼": "lrud", "╷": "d",
+    "┬": "lrd", "┴": "lru", "┼": "lrud", "╷": "d", "╭": "rd", "╮": "ld", "╰": "ur", "╯": "ul",
 }  # fmt: skip
 """Where the lines of a character go from its middle: left, right, up, down."""
 
@@ -89,21 +87,20 @@ def _span_elements(text: str, x: float, y: float, style: str) -> Iterator[str]:
 
 
 def _is_shape(character: str) -> bool:
-    return character in BARS or character in SHADES or character in ARMS or character == NARROWER
+    return character in BARS or character in SHADES or character in ARMS or character == LOWER_LEFT
 
 
 def _shape_element(shape: str, count: int, x: float, y: float, named: str) -> str:
     """Return the SVG for a run of `count` equal box-drawing or block characters."""
     if shape in ARMS:
         return f'<path{named} d="{"".join(_box_line_paths(shape, count, x, y))}"/>'
-    if shape == NARROWER:
-        wide = WIDTH * 7 / 8
+    if shape == LOWER_LEFT:
         return "".join(
-            f'<rect{named} x="{x + cell * WIDTH:g}" y="{y + GAP:g}" width="{wide:g}"'
-            f' height="{HEIGHT - GAP}"/>'
+            f'<rect{named} x="{x + cell * WIDTH:g}" y="{y + HEIGHT / 2:g}" width="{WIDTH / 2:g}"'
+            f' height="{HEIGHT / 2:g}"/>'
             for cell in range(count)
         )
-    high = (HEIGHT - GAP) * (BARS.index(shape) + 1) / len(BARS) if shape in BARS else HEIGHT - GAP
+    high = HEIGHT * (BARS.index(shape) + 1) / len(BARS) if shape in BARS else HEIGHT
     opacity = f' opacity="{SHADES[shape]}"' if shape in SHADES else ""
     return (
         f'<rect{named} x="{x:g}" y="{y + HEIGHT - high:g}" width="{count * WIDTH:g}"'

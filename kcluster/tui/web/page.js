@@ -68,7 +68,7 @@ window.WebSocket = class extends WebSocket {
   }
 };
 
-// Over HTTP, only pages of localhost have `navigator.clipboard`, which the key y needs.
+// Over HTTP, only pages of localhost have `navigator.clipboard`, which the keys y and b need.
 navigator.clipboard ??= {
   async writeText(text) {
     const put = (event) => {
@@ -81,6 +81,13 @@ navigator.clipboard ??= {
     document.removeEventListener("copy", put, { capture: true });
   },
 };
+
+// A click beside the terminal would move the focus to the page, which takes no keys.
+document.addEventListener("mousedown", (event) => {
+  if (isOver || event.target.closest(".xterm")) return;
+  event.preventDefault();
+  document.querySelector("#terminal textarea")?.focus();
+});
 
 notice.querySelector("button").onclick = () => location.reload();
 notice.oncancel = (event) => event.preventDefault();

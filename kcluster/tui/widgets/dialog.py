@@ -60,18 +60,21 @@ class Menu(Dialog):
     """The digits that select a broker, such as 1-3."""
     facts: list[str] = field(default_factory=list)
     """Lines above the choices."""
-    at: int = 0
-    """The choice under the cursor."""
+    at: int | None = 0
+    """The choice under the cursor. With None, Enter chooses nothing until the cursor is moved."""
 
     def press(self, key: str, character: str) -> bool:
         """Handle a key: pick a choice, move the cursor, or select another broker. Any other key
         closes the menu."""
         if self.again is not None and character and (menu := self.again(character)) is not None:
             self.title, self.choices, self.facts = menu.title, menu.choices, menu.facts
-            self.at = min(self.at, len(self.choices) - 1)
-        elif key in ("up", "down"):
-            self.at = (self.at + (1 if key == "down" else -1)) % len(self.choices)
-        elif key == "enter":
+            if self.at is not None:
+                self.at = min(self.at, len(self.choices) - 1)
+        elif key == "up":
+            self.at = ((self.at or 0) - 1) % len(self.choices)
+        elif key == "down" or (key == "j" and all(choice.key != "j" for choice in self.choices)):
+            self.at = 0 if self.at is None else (self.at + 1) % len(self.choices)
+        elif key == "enter" and self.at is not None:
             self._choose(self.at)
         else:
             self.is_open = False

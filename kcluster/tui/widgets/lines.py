@@ -8,6 +8,7 @@ because control characters would break the layout.
 from __future__ import annotations
 
 import functools
+import re
 import textwrap
 from collections.abc import Iterable, Sequence
 from typing import Self
@@ -21,11 +22,19 @@ Line = tuple[Span, ...]
 
 EMPTY: Line = ()
 
+_MAYBE_WIDE = re.compile(r"[^ -~·…‖←-↓─-▟▲▸○●✓✗]")
+
 WRAP_WIDTH_MIN = 30
+
+_KEYS_OF_HINT = re.compile(r"(?:^|(?<=  ))(enter|esc|↑ ↓|\S)(?=:? )")
 
 
 def width_of(text: str) -> int:
-    return len(text) if text.isascii() else cell_len(text)
+    """Return the number of cells. Most text has only ASCII and the TUI's symbols, which have one
+    cell each, and looking up each character would take most of the time of a frame."""
+    if text.isascii() or not _MAYBE_WIDE.search(text):
+        return len(text)
+    return cell_len(text)
 
 
 @functools.lru_cache(4096)
@@ -131,11 +140,14 @@ def _cut_spans(spans: Sequence[Span], width: int) -> list[Span]:
 
 
 def plain_text(line: Line) -> str:
-    return "".join(text for text, _ in line)
+    return "".join([text for text, _ in line])
 
 
 def fit_line(line: Line, width: int) -> Line:
     """Truncate or pad the line to exactly `width` cells."""
+    missing = width - width_of(plain_text(line))
+    if missing >= 0:
+        return (*line, (" " * missing, "")) if missing else line
     return Row().extend(line).line(width)
 
 
@@ -155,6 +167,14 @@ def labelled_lines(label: Span, texts: Iterable[str], style: str = "") -> list[L
     return [(blanks if place else label, (text, style)) for place, text in enumerate(texts)]
 
 
+@functools.lru_cache(256)
+def key_hints(text: str) -> Line:
+    """Draw hints such as "/ filter   enter: records" so that their keys stand out. Two or more
+    blanks separate the hints."""
+    parts = _KEYS_OF_HINT.split(text)
+    return tuple((part, "key" if at % 2 else "dim") for at, part in enumerate(parts) if part)
+
+
 def draw_box(
     title: str,
     rows: Sequence[Line],
@@ -162,29 +182,36 @@ def draw_box(
     height: int,
     symbols: Symbols,
     *,
-    hint: str = "",
+    hint: str | Line = "",
     is_active: bool = False,
     title_style: str = "",
+    legend: Sequence[Line] = (),
 ) -> list[Line]:
-    """Draw a frame of this outer size around the rows. Its upper edge has a title and a hint. A
-    long title loses its middle, because its end often has numbers."""
+    """Draw a frame of this outer size around the rows. Its upper edge has a title and a hint, and
+    its lower edge those entries of the legend that fit. A long title loses its middle, because its
+    end often has numbers."""
     edge = "focus" if is_active else "edge"
     inner = width - 2
     title = _shorten_middle(f" {title} ", inner - 2)
-    hint = f" {hint} " if hint and width_of(title) + width_of(hint) + 6 <= inner else ""
-    rule = symbols.across * (inner - 2 - width_of(title) - width_of(hint))
     title_style = title_style or ("title" if is_active else "label")
-    top: Line = (
-        (symbols.corners[0] + symbols.across, edge), (title, title_style),
-        (rule, edge), (hint, "dim"), (symbols.across + symbols.corners[1], edge),
-    )  # fmt: skip
+    top = Row().add(symbols.corners[0] + symbols.across, edge).add(title, title_style)
+    hint = key_hints(hint) if isinstance(hint, str) else hint
+    hint_width = width_of(plain_text(hint)) + 2
+    if hint and top.width + hint_width + 4 <= width:
+        top.add(symbols.across * (inner - top.width - hint_width), edge)
+        top.add(" ").extend(hint).add(" ")
+    top.add(symbols.across * (width - 1 - top.width) + symbols.corners[1], edge)
+    bottom = Row().add(symbols.corners[2] + symbols.across, edge)
+    for entry in legend:
+        if bottom.width + width_of(plain_text(entry)) + 2 <= inner:
+            bottom.add(" ").extend(entry).add(" ")
+    bottom.add(symbols.across * (width - 1 - bottom.width) + symbols.corners[3], edge)
     side = (symbols.down, edge)
-    lines = [top]
+    lines = [top.line()]
     lines += [(side, *fit_line(row, inner), side) for row in rows[: height - 2]]
     blank: Line = (side, (" " * inner, ""), side)
     lines += [blank] * (height - 1 - len(lines))
-    lines.append(((symbols.corners[2] + symbols.across * inner + symbols.corners[3], edge),))
-    return lines
+    return [*lines, bottom.line()]
 
 
 def join_columns(columns: Sequence[Sequence[Line]]) -> list[Line]:

@@ -40,10 +40,42 @@ class Symbols:
 
 
 UNICODE = Symbols(
-    "▁▂▃▄▅▆▇█", "▅", "▉", "·", "┌┐└┘", "─", "│", "●", "✗", "▲", "‖", "○", "…", "▸", "█", "▁"
+    blocks="▁▂▃▄▅▆▇█",
+    active="▆",
+    segment_end="▖",
+    none="·",
+    corners="╭╮╰╯",
+    across="─",
+    down="│",
+    up="●",
+    ended="✗",
+    warns="▲",
+    pauses="‖",
+    starts="○",
+    more="…",
+    cursor="▸",
+    fill="▄",
+    rest="▁",
 )
+"""No character of a horizontal bar is as high as its cell, so the bars of two lines never touch."""
+
 ASCII = Symbols(
-    "_.:-=+*#", "=", "|", "~", "++++", "-", "|", "o", "X", "!", "=", ".", "~", ">", "#", "."
+    blocks="_.:-=+*#",
+    active="=",
+    segment_end="|",
+    none="~",
+    corners="++++",
+    across="-",
+    down="|",
+    up="o",
+    ended="X",
+    warns="!",
+    pauses="=",
+    starts=".",
+    more="~",
+    cursor=">",
+    fill="#",
+    rest=".",
 )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import functools
 import re
@@ -13,6 +14,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from kcluster.tui.widgets.colours import DARK
 from tests.compat.browser.surroundings import Network, Stranger, running
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
@@ -27,6 +29,24 @@ pytestmark = [pytest.mark.browser, pytest.mark.timeout(120)]
 BAR = {"x": 0, "y": 0, "width": 400, "height": 18}
 """Where the names of the pages are, in pixels."""
 CONTROL = re.compile(r"\x1b\[[0-9;?]*[$]?[a-zA-Z]")
+
+RUNS_OF_COLOUR = """async ([picture, rgb]) => {
+  const bytes = Uint8Array.from(atob(picture), (character) => character.charCodeAt(0));
+  const image = await createImageBitmap(new Blob([bytes]));
+  const { width, height } = image;
+  const context = new OffscreenCanvas(width, height).getContext("2d");
+  context.drawImage(image, 0, 0);
+  const { data } = context.getImageData(0, 0, width, height);
+  return Array.from({ length: width }, (_, x) => {
+    const runs = [0];
+    for (let y = 0; y < height; y++) {
+      const matches = rgb.every((value, at) => data[4 * (y * width + x) + at] === value);
+      if (matches) runs[runs.length - 1]++;
+      else if (runs.at(-1)) runs.push(0);
+    }
+    return runs.filter(Boolean);
+  });
+}"""
 
 
 class Screen:
@@ -78,6 +98,12 @@ class Screen:
         for key in keys:
             self.page.keyboard.press(key)
 
+    def bars(self, colour: str) -> list[list[int]]:
+        """For each column of pixels on the page, return the heights of the runs in this colour."""
+        picture = base64.b64encode(self.page.screenshot()).decode()
+        rgb = list(bytes.fromhex(colour.removeprefix("#")))
+        return self.page.evaluate(RUNS_OF_COLOUR, [picture, rgb])
+
     def click(self, column: int, row: int) -> None:
         box = self.page.locator(".xterm-screen").bounding_box()
         assert box is not None
@@ -113,7 +139,7 @@ def test_the_mouse_and_the_size_of_the_window_reach_the_screen(
     screen = Screen(browser, server.address)
     bar = functools.partial(screen.page.screenshot, clip=BAR)
     drawn = bar()
-    screen.click(14, 0)  # Topics in the bar
+    screen.click(13, 0)  # Topics in the bar
     screen.until_seen("a create")
     screen.until(lambda: bar() != drawn)
     screen.page.set_viewport_size({"width": 400, "height": 200})
@@ -125,6 +151,38 @@ def test_the_mouse_and_the_size_of_the_window_reach_the_screen(
     for _ in range(30):
         screen.page.mouse.wheel(0, 100)
     screen.until_seen("Shift lets you")
+
+
+def test_a_click_beside_the_terminal_leaves_it_the_keyboard(
+    browser: BrowserContext, server: WebServer
+) -> None:
+    screen = Screen(browser, server.address)
+    size = screen.page.viewport_size
+    assert size is not None
+    corner = size["width"] - 1, size["height"] - 1
+    assert not screen.page.evaluate(
+        "([x, y]) => document.elementFromPoint(x, y).closest('.xterm')", corner
+    )
+    screen.page.mouse.click(*corner)
+    screen.press("?")
+    screen.until_seen("everywhere")
+
+
+def test_the_bars_of_two_rows_have_background_between_them(
+    browser: BrowserContext, server: WebServer, cluster: LiveCluster
+) -> None:
+    topic = "bars"
+    assert kcluster("topic", "create", topic, "-p", "3", "-c", "live").returncode == 0
+    for partition in "012":
+        assert kcluster("produce", topic, "x", "-p", partition, "-c", "live").returncode == 0
+    screen = Screen(browser, server.address)
+    screen.press("/", *topic, "Enter")
+    screen.until_seen("partitions 3", "▆▆▆")
+
+    def three_bars_stand_apart() -> bool:
+        return any(len(heights) == 3 and max(heights) < 20 for heights in screen.bars(DARK.active))
+
+    screen.until(three_bars_stand_apart)
 
 
 def test_a_picture_is_a_download(

@@ -7,10 +7,12 @@ import os
 import pty
 import subprocess
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from kcluster.processes.network.ports import PortReservations
 from kcluster.supervisor_client.find import cluster_directory, lock_holder_pid
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
@@ -26,16 +28,16 @@ def test_a_broker_is_killed_and_started_by_keys(
     cluster: LiveCluster, topic: str, terminal: Callable[..., Terminal]
 ) -> None:
     screen = terminal("top", "-c", "live", TERM="xterm-256color")
-    screen.until_seen("live  ● HEALTHY", "brokers 3/3", "? help")
+    screen.until_seen("live  ● HEALTHY", "3/3 brokers up", "? help")
     screen.press("2", "k")
     screen.until_seen("SIGKILL")
-    screen.press("9")
+    screen.press("y")
     screen.until_seen("kcluster kill-broker 2 -c live")
     screen.until_seen("2 ✗ KILLED", "ISR", " x ")
     screen.press("r")
     screen.until_seen("2 ● up", "HEALTHY")
     screen.run("resize-window", "-x", "80", "-y", "24")
-    screen.until_seen("ID STATE", "3/3 up")
+    screen.until_seen("ID  STATE", "3/3 brokers up")
     screen.run("resize-window", "-x", "50", "-y", "10")
     screen.until_seen("terminal too small")
     screen.run("resize-window", "-x", "120", "-y", "40")
@@ -82,6 +84,42 @@ def test_records_are_text_for_the_terminal_and_can_be_copied(
     screen.until_seen("copied", "as JSON")
     copied = json.loads(screen.run("show-buffer"))
     assert (copied["value"], copied["key"], copied["headers"]) == (hostile, hostile, {"a": hostile})
+
+
+@pytest.mark.extended
+def test_a_tui_that_is_opened_after_a_kill_shows_the_dead_broker_and_copies_the_address(
+    cluster: LiveCluster, terminal: Callable[..., Terminal]
+) -> None:
+    topic = cluster.topic()
+    ok("produce", topic, "before", "-p", "0", "-c", "live")
+    ok("kill-broker", "2", "--wait", "elected", "-c", "live")
+    for _ in range(3):
+        ok("produce", topic, "after", "-p", "0", "-c", "live")
+    screen = terminal("top", "-c", "live", size=(80, 24), TERM="xterm-256color")
+    screen.run("set", "-g", "set-clipboard", "on")
+    text = screen.until_seen("2   ✗ KILLED", f"{topic}-0")
+    row = next(line for line in text.splitlines() if f"{topic}-0" in line)
+    letter, bar, lag = row.split("│")[3].split()
+    assert (letter, "▁" in bar, lag) == ("x", True, "3")
+    screen.press("b")
+    screen.until_seen("copied")
+    assert screen.run("show-buffer") == cluster.status().bootstrap
+    ok("start-broker", "2", "-c", "live")
+
+
+@pytest.mark.extended
+def test_up_says_inside_the_tui_that_the_cluster_has_other_ports(
+    live_home: Path, terminal: Callable[..., Terminal]
+) -> None:
+    try:
+        address = ok("up", "-d", "-n", "1", "-c", "moved", "--any-port").strip()
+        ok("down", "-c", "moved")
+        with closing(PortReservations()) as ports:
+            ports.reserve(int(address.rpartition(":")[2]))  # Another cluster may have it by now.
+            screen = terminal("up", "-c", "moved", "--any-port", TERM="xterm-256color")
+            screen.until_seen("moved  ● HEALTHY", "a port was in use")
+    finally:
+        kcluster("purge", "-c", "moved", "--confirm", "moved")
 
 
 def test_up_opens_the_screen_and_leaving_it_stops_the_cluster(

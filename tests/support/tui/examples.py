@@ -43,13 +43,14 @@ def broker(id: int, *, state: str = "running", at_ms: int = NOON_MS, second: int
         id, 41_022 + id if runs else None, state, "127.0.0.1", 19_091 + id,
         f"/data/broker-{id}", is_fenced=not runs, incarnation=1, broker_epoch=id,
         rss=(62 - id) << 20 if runs else 0, cpu_ms=60 * second // id, starts=1,
-        since_ms=at_ms - 8_000 if not runs else at_ms - 751_000,
+        since_ms=at_ms - 7_000 if not runs else at_ms - 751_000,
         last_end="" if runs else "SIGKILL by command",
         leads=sum(p.leader == id for p in partitions), replicas=len(own),
         size=sum(r.size or 0 for r in own), segments=sum(len(r.segments) for r in own),
         max_lag=max((r.lag or 0 for r in own), default=None),
         counters=BrokerCounters(traffic, connections=4, bus_clients=3) if runs else None,
         disk_used=420 << 30, disk_free=580 << 30,
+        replicas_outside_isr=sum(r.role not in ("leader", "in-sync") for r in own),
     )  # fmt: skip
 
 

@@ -36,7 +36,7 @@ def test_each_client_has_one_row_with_its_user(width: int, monkeypatch: pytest.M
     [row] = [line.strip("│ ").split() for line in lines if "alice" in line]
     library = ["librdkafka", "2.8.0"] if width == 80 else []
     assert row == ["alice", "billing", *library, "127.0.0.1", "3", "1,3"]
-    assert sum("127.0.0.1" in line for line in lines) == 2
+    assert sum("127.0.0.1" in line for line in lines[1:]) == 2
 
 
 @pytest.mark.parametrize("width", [80, 160])

@@ -1,0 +1,119 @@
+"""Chooses the columns of the matrix of partitions, and their widths."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from kcluster.tui.overview.partition_rows import PartitionRows
+from kcluster.tui.view import View
+
+CURSOR = 2
+NAME_MIN = 10
+LEADER = 7
+ISR_MAX = 18
+BELOW_MIN = " <min"
+"""This follows an ISR that is smaller than `min.insync.replicas`."""
+HIGH_WATERMARK = 10
+RATE = 6
+SIZE = 6
+LAG = 5
+
+BAR_MIN = 4
+BAR_BESIDE_SIZE = 8
+"""A replica's size is shown only if its bar keeps this width."""
+BAR_MAX = 60
+ROLE = 3
+"""The width of the letter for the role of a replica, with the line that separates the cells."""
+WHOLE_CELL = ROLE + BAR_BESIDE_SIZE + SIZE + LAG + 1
+
+WITH_LEADER = 100
+WITH_HIGH_WATERMARK = 70
+"""The widths from which the matrix has these columns."""
+
+
+class MatrixLayout(NamedTuple):
+    """The widths of the columns, from left to right. A column with the width 0 is left out."""
+
+    name: int
+    leader: int
+    isr: int
+    high_watermark: int
+    rate: int
+    """Only an external cluster has the rate of records."""
+    leader_size: int
+    """An external cluster shows the leader's log size if the sizes of all replicas do not fit."""
+    brokers: list[int]
+    """The brokers, if each has a column of cells. If this is empty, a row lists the replicas in the
+    order of their assignment, each with the id of its broker."""
+    cells: int
+    """The number of cells in a row. Each has the following parts."""
+    role: int
+    bar: int
+    size: int
+    lag: int
+    margin: int
+
+
+def choose_layout(
+    view: View, rows: PartitionRows, width: int, *, is_below_min_isr: bool
+) -> MatrixLayout:
+    """Divide the inner width of the matrix. `is_below_min_isr` says whether any row that is shown
+    is below `min.insync.replicas`. The high watermark gives way to the lag of the replicas."""
+    without = _divide_width(view, rows, width, 0, is_below_min_isr=is_below_min_isr)
+    if width < WITH_HIGH_WATERMARK:
+        return without
+    whole = _divide_width(view, rows, width, HIGH_WATERMARK, is_below_min_isr=is_below_min_isr)
+    return whole if whole.lag == without.lag else without
+
+
+def _divide_width(
+    view: View, rows: PartitionRows, width: int, high_watermark: int, *, is_below_min_isr: bool
+) -> MatrixLayout:
+    brokers = view.brokers
+    has_bars = not view.is_external
+    digits = max((len(str(broker.id)) for broker in brokers), default=1)
+    leader = LEADER if width >= WITH_LEADER else 0
+    rate = RATE if view.is_external else 0
+    isr = 1 + max(len(" none"), min(ISR_MAX, rows.most_replicas * (digits + 1)))
+    if is_below_min_isr:
+        isr += len(BELOW_MIN) - digits - 1  # Such an ISR lacks at least one replica.
+    room = width - CURSOR - leader - isr - high_watermark - rate - 1
+    name = max(NAME_MIN, min(rows.longest_name, width * 2 // 7))
+
+    # With more brokers than replicas, a column for each broker would be mostly empty.
+    is_by_broker = has_bars and (
+        len(brokers) <= rows.most_replicas or len(brokers) * WHOLE_CELL <= room - name
+    )
+    cells = max(1, len(brokers) if is_by_broker else rows.most_replicas)
+    role = ROLE if is_by_broker else ROLE + 1 + digits
+    name = max(name, min(rows.longest_name, room - cells * (WHOLE_CELL - ROLE + role)))
+    spare = (room - name) // cells - role
+    lag = 0
+    if spare >= LAG and (has_bars or any(broker.max_lag is not None for broker in brokers)):
+        lag = LAG
+    has_sizes = any(broker.size is not None for broker in brokers)
+    size = 0
+    if has_sizes and spare - lag - SIZE >= (BAR_BESIDE_SIZE if has_bars else 0):
+        size = SIZE
+    spare -= lag + size
+    margin = 1 if spare > (BAR_BESIDE_SIZE if has_bars else 0) else 0
+    bar = 0
+    if has_bars and spare >= BAR_MIN:
+        bar = min(BAR_MAX, spare - margin)
+    left_over = room - name - cells * (role + bar + size + lag + margin)
+    has_leader_size = has_sizes and not has_bars and not size and left_over >= SIZE
+    return MatrixLayout(
+        name=name,
+        leader=leader,
+        isr=isr,
+        high_watermark=high_watermark,
+        rate=rate,
+        leader_size=SIZE if has_leader_size else 0,
+        brokers=[broker.id for broker in brokers] if is_by_broker else [],
+        cells=cells,
+        role=role,
+        bar=bar,
+        size=size,
+        lag=lag,
+        margin=margin,
+    )
