@@ -8,7 +8,7 @@ They are queried once (`request_snapshot`), or push their changes (`watch.py`).
 from __future__ import annotations
 
 import os
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Sequence
 
 import msgspec
@@ -231,6 +231,8 @@ class PartitionStatusCache:
         """For each broker, how many replicas it has."""
         self.lags: dict[int, int] = {}
         """For each broker, the largest lag of a replica."""
+        self.total_lags: dict[int, int] = {}
+        """For each broker, the sum of the lags of its replicas."""
         self.outside_isr: dict[int, int] = {}
         """For each broker, how many of its replicas are not in the ISR."""
         self._image: ClusterImage | None = None
@@ -330,15 +332,12 @@ class PartitionStatusCache:
 
     def _update_totals(self) -> None:
         counts = self.counts = PartitionProblemCounts()
-        leads: Counter[int] = Counter()
-        assigned: Counter[int] = Counter()
+        leads: defaultdict[int, int] = defaultdict(int)
+        assigned: defaultdict[int, int] = defaultdict(int)
         lags: dict[int, int] = {}
-        outside_isr: Counter[int] = Counter()
+        total_lags: defaultdict[int, int] = defaultdict(int)
+        outside_isr: defaultdict[int, int] = defaultdict(int)
         for partition in self.statuses:
-            if len(partition.isr) < len(partition.replicas):
-                outside_isr.update(
-                    {replica.broker for replica in partition.replicas} - {*partition.isr}
-                )
             leads[partition.leader] += 1
             counts.offline += partition.is_offline
             counts.under_replicated += partition.is_under_replicated
@@ -346,11 +345,16 @@ class PartitionStatusCache:
             for replica in partition.replicas:
                 id = replica.broker
                 assigned[id] += 1
-                if replica.lag is not None and replica.lag >= lags.get(id, 0):
-                    lags[id] = replica.lag
+                if id not in partition.isr:
+                    outside_isr[id] += 1
+                lag = replica.lag
+                if lag is not None and (lag or id not in lags):
+                    lags[id] = max(lag, lags.get(id, 0))
+                    total_lags[id] += lag
                 if replica.role == "offline" and replica.problem:
                     counts.failed_logs.append(f"{partition.tp} on broker {id}: {replica.problem}")
         self.leads, self.assigned, self.lags = leads, assigned, lags
+        self.total_lags = total_lags
         self.outside_isr = outside_isr
 
 
@@ -427,6 +431,7 @@ def _broker_status(
         None if info.recovered is None else info.recovered[1] - info.recovered[0],
         info.session_left_ms if registered is not None and not registered.is_fenced else 0,
         replicas_outside_isr=partitions.outside_isr.get(id, 0),
+        total_lag=partitions.total_lags.get(id),
     )
 
 

@@ -77,7 +77,9 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     def is_under_replicated(self) -> bool:
         """Whether an assigned replica is missing from the ISR. As in Kafka, replicas that a
         reassignment is still adding do not count as missing."""
-        return len(self.isr) < len(self.replicas) and any(
+        if not self.adding:
+            return len(self.isr) < len(self.replicas)
+        return any(
             replica.broker not in self.isr and replica.broker not in self.adding
             for replica in self.replicas
         )
@@ -146,6 +148,9 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     notices."""
     replicas_outside_isr: int = 0
     """The number of its replicas that are not in the ISR of their partition."""
+    total_lag: int | None = None
+    """The sum of the known lags of its replicas; None if none is known. Unlike `max_lag`, it falls
+    from the moment that the broker catches up, even with one partition after another."""
 
     @property
     def disk_share(self) -> float | None:

@@ -56,9 +56,10 @@ class Top(App[str]):
     class RunCallback(Message):
         """Asks the event loop to run a function. Threads use it to change the view."""
 
-        def __init__(self, do: Callable[[], object]) -> None:
+        def __init__(self, do: Callable[[], object], *, draws: bool) -> None:
             super().__init__()
             self.do = do
+            self.draws = draws
 
     def __init__(
         self,
@@ -130,9 +131,10 @@ class Top(App[str]):
         for callback in self._at_end:
             callback()
 
-    def call_in_event_loop(self, callback: Callable[[], object]) -> None:
-        """Run `callback` in the event loop and then draw. May be called from any thread."""
-        self.post_message(self.RunCallback(callback))
+    def call_in_event_loop(self, callback: Callable[[], object], *, draws: bool = True) -> None:
+        """Run `callback` in the event loop, and then draw if `draws` is set. May be called from any
+        thread."""
+        self.post_message(self.RunCallback(callback, draws=draws))
 
     def on_top_update_queued(self) -> None:
         while self._watch is not None and not self._watch.found.empty():
@@ -145,14 +147,17 @@ class Top(App[str]):
 
     def apply_cluster_update(self, update: ClusterUpdate) -> None:
         """Show a new state of the cluster."""
+        is_news = self.view.is_changed_by(update)
         self.view.update(update)
         if not self.view.is_frozen:
             self.current_page.on_cluster_update()
-            self.draw()
+            if is_news:
+                self.draw()
 
     def on_top_run_callback(self, message: RunCallback) -> None:
         message.do()
-        self.draw()
+        if message.draws:
+            self.draw()
 
     def draw(self) -> None:
         width, height = self._canvas.size
@@ -207,7 +212,8 @@ class Top(App[str]):
             self._page_feed = None
         self.pages = pages
         if self.current_page.every_s:
-            self._page_feed = PageFetchThread(self.current_page, self.call_in_event_loop)
+            do_soon = partial(self.call_in_event_loop, draws=self.current_page.draws_after_fetch)
+            self._page_feed = PageFetchThread(self.current_page, do_soon)
             self._page_feed.start()
         self.current_page.on_cluster_update()
         self.draw()

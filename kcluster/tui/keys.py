@@ -6,6 +6,7 @@ used by several pages.
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
@@ -93,11 +94,12 @@ def binds_key(entries: Sequence[KeyBinding], key: str) -> bool:
     return any(key in entry.keys.split(",") for entry in entries)
 
 
+@functools.lru_cache(maxsize=64)
 def footer_line(
     width: int,
     digits: str,
-    general: Sequence[KeyBinding],
-    own: Sequence[KeyBinding] = (),
+    general: tuple[KeyBinding, ...],
+    own: tuple[KeyBinding, ...] = (),
     state: str = "running",
     *,
     is_read_only: bool,

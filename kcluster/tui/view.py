@@ -13,6 +13,8 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+import msgspec
+
 from kcluster.basics.model import COORDINATOR, bus_address_of_id, format_address
 from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import (
@@ -162,9 +164,10 @@ class View:
     def partition(self, topic: str, index: int | None) -> PartitionStatus | None:
         return self.snapshot.partition(topic, index) if self.snapshot is not None else None
 
-    def available_keys(self, keys: Iterable[KeyBinding]) -> list[KeyBinding]:
+    def available_keys(self, keys: Iterable[KeyBinding]) -> tuple[KeyBinding, ...]:
         """Return the keys that are offered for this kind of cluster."""
-        return [key for key in keys if key.only in (None, self.cluster_kind)]
+        kinds = (None, self.cluster_kind)
+        return tuple(key for key in keys if key.only in kinds)
 
     @property
     def connection_target(self) -> ConnectionTarget:
@@ -227,6 +230,16 @@ class View:
             self._pending = (self._pending + update.events)[-EVENTS_MAX:]
             return
         self._apply_snapshot(update.snapshot, update.events)
+
+    def is_changed_by(self, update: ClusterUpdate) -> bool:
+        """Whether an update needs a new frame. An idle cluster needs one only once a second, for
+        its clocks. A lesson may go on with any update."""
+        old, new = self.snapshot, update.snapshot
+        if old is None or update.events or self.problem or self.companion is not None:
+            return True
+        if old.at_ms // 1000 != new.at_ms // 1000:
+            return True
+        return msgspec.structs.replace(new, at_ms=old.at_ms, up_ms=old.up_ms) != old
 
     def add_past_events(self, events: Iterable[ClusterEvent]) -> None:
         """Add the events that happened before the first update."""

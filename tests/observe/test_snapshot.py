@@ -59,6 +59,20 @@ def test_a_follower_in_the_isr_lacks_no_record_below_the_high_watermark(isr, lag
     assert _replica_status(2, ("wide", 0), partition, report, leader).lag == lag
 
 
+def test_a_broker_has_the_largest_lag_and_the_sum_of_the_lags_of_its_replicas() -> None:
+    image = ClusterImage()
+    image.replay(TopicCreated("wide", TOPIC_ID))
+    for number, isr in enumerate(([1], [1, 2], [1])):
+        image.replay(PartitionChanged(TOPIC_ID, number, [1, 2], isr, 1, 0, 0))
+    reports = {1: BrokerReport({}), 2: BrokerReport({})}
+    reports[1].update(pushed(1, (0, 10), (1, 10), (2, 10)))
+    reports[2].update(pushed(2, (0, 3), (1, 10), (2, 8)))
+    totals = PartitionStatusCache()
+    totals.update(image, reports, 0, {})
+    assert (totals.lags, totals.total_lags) == ({1: 0, 2: 7}, {1: 0, 2: 9})
+    assert totals.outside_isr == {2: 2}
+
+
 def test_a_snapshot_that_keeps_what_has_not_changed_equals_a_new_one() -> None:
     image = ClusterImage()
     image.replay(TopicCreated("wide", TOPIC_ID))

@@ -62,7 +62,8 @@ def history_of(*steps: tuple[str, int]) -> tuple[BrokerLagHistory, list[str]]:
             broker = replace(broker, incarnation=broker.incarnation + has_started)
             broker = replace(broker, state=state, since_ms=second * 1000)
         outside = int(state != "running" or lag >= 100)
-        history.update(replace(broker, max_lag=lag, replicas_outside_isr=outside), second * 1000)
+        broker = replace(broker, max_lag=lag, total_lag=lag, replicas_outside_isr=outside)
+        history.update(broker, second * 1000)
         trends.append(history.trend)
     return history, trends
 
@@ -95,7 +96,7 @@ def test_a_kill_before_the_tui_was_opened_has_its_mark():
 
 @pytest.mark.parametrize("size", SIZES)
 def test_a_broker_outside_the_isr_is_not_called_in_sync_although_it_lacks_nothing(size):
-    text = "".join(lines_of(view_of(with_broker(examples.snapshot(), 3, max_lag=0)), size))
+    text = "".join(lines_of(view_of(with_broker(examples.snapshot(), 3, total_lag=0)), size))
     assert "not in ISR" in text
 
 

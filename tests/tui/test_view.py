@@ -160,6 +160,17 @@ def test_a_frozen_view_does_not_change_and_catches_up_later() -> None:
     assert list(view.recent_events) == examples.events()
 
 
+def test_an_idle_cluster_needs_one_frame_a_second() -> None:
+    snapshot = examples.snapshot(is_third_down=False)
+    view = updated(snapshot)
+    soon = msgspec.structs.replace(snapshot, at_ms=snapshot.at_ms + 250)
+    later = msgspec.structs.replace(snapshot, at_ms=snapshot.at_ms + 1000)
+    assert not view.is_changed_by(ClusterUpdate(soon, []))
+    assert view.is_changed_by(ClusterUpdate(later, []))
+    assert view.is_changed_by(ClusterUpdate(soon, examples.events()))
+    assert view.is_changed_by(ClusterUpdate(examples.snapshot(is_third_down=True), []))
+
+
 def test_a_problem_with_updates_is_cleared_by_the_next_update() -> None:
     view = updated()
     view.problem = "the supervisor does not answer"

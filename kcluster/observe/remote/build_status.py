@@ -129,6 +129,7 @@ def _broker_statuses(state: ClusterState, partitions: list[PartitionStatus]) -> 
                 replicas=len(replicas[id]), size=sum(sizes) if sizes else None,
                 max_lag=max(lags, default=None), rack=broker.rack, disk_used=broker.disk_used,
                 disk_free=broker.disk_free, replicas_outside_isr=outside_isr,
+                total_lag=sum(lags) if lags else None,
             )
         )  # fmt: skip
     return brokers

@@ -160,7 +160,7 @@ def _lag_lines(view: View, broker: BrokerStatus, graph: LagGraph, width: int) ->
     else:
         rows[-1].add(right(f"last {broker_figures.graph_span_s(columns)} s", columns), "dim")
     lag, style = broker_figures.lag_text(view, broker)
-    if broker.max_lag is not None:
+    if broker.total_lag is not None:
         lag += " rec"
     return [
         _with_figure(rows[0], (lag, style), width),

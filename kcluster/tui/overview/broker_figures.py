@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import itertools
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -78,12 +79,12 @@ def change_mark(word: str, symbols: Symbols) -> Span:
 
 
 def lag_text(view: View, broker: BrokerStatus) -> Span:
-    is_behind = broker.max_lag and view.broker_lags[broker.id].trend != "in sync"
-    return figures.short_count(broker.max_lag), "warn" if is_behind else ""
+    is_behind = broker.total_lag and view.broker_lags[broker.id].trend != "in sync"
+    return figures.short_count(broker.total_lag), "warn" if is_behind else ""
 
 
 def trend_text(view: View, broker: BrokerStatus) -> Span:
-    if broker.replicas_outside_isr and not broker.max_lag:
+    if broker.replicas_outside_isr and not broker.total_lag:
         return "not in ISR", "warn"
     return TRENDS[view.broker_lags[broker.id].trend]
 
@@ -94,6 +95,11 @@ def traffic_graph(
     """Draw the traffic of the last seconds, with bars relative to the highest one. Steady traffic
     gets bars of half the height, so that the graphs of adjacent rows do not look like one block."""
     values = traffic.graph_values(samples, columns, _step_s(columns))
+    return _draw_traffic(tuple(values), columns, symbols)
+
+
+@functools.lru_cache(maxsize=256)  # The values change once a second, and frames come more often.
+def _draw_traffic(values: tuple[float | None, ...], columns: int, symbols: Symbols) -> Line:
     rates = [rate for rate in values if rate] or [0.0]
     [bars] = graph_rows(values, max(*rates, 2 * sum(rates) / len(rates)), symbols)
     return styled_bars(bars.replace(" ", symbols.none).rjust(columns), "bar", symbols)

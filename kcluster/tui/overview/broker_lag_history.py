@@ -33,7 +33,7 @@ class StateChange(NamedTuple):
 
 @dataclass(slots=True)
 class BrokerLagHistory:
-    """The lag of a broker is that of its replica which is furthest behind, in records."""
+    """The lag of a broker is the number of records that all its replicas lack together."""
 
     changes: deque[StateChange] = field(default_factory=lambda: deque(maxlen=CHANGES_MAX))
     trend: LagTrend = ""
@@ -46,14 +46,14 @@ class BrokerLagHistory:
     def update(self, broker: BrokerStatus, at_ms: int) -> None:
         self._second = at_ms // 1000
         self._note_state_change(broker)
-        if broker.max_lag is None:
+        if broker.max_lag is None or broker.total_lag is None:
             self.trend = ""
             return
         is_in_sync = not broker.replicas_outside_isr and broker.max_lag < NOISE
-        self._lags[self._second] = 0 if is_in_sync else broker.max_lag
+        self._lags[self._second] = 0 if is_in_sync else broker.total_lag
         if len(self._lags) > SECONDS_MAX:
             del self._lags[next(iter(self._lags))]
-        self.trend = "in sync" if is_in_sync else self._trend_of(broker.max_lag)
+        self.trend = "in sync" if is_in_sync else self._trend_of(broker.total_lag)
 
     def _note_state_change(self, broker: BrokerStatus) -> None:
         if broker.state == "starting":

@@ -60,9 +60,10 @@ class TrafficHistory:
         first = len(rates) - (self._count - 1) % step - 1 - (columns - 1) * step
         values: list[float | None] = []
         for start in range(first, len(rates), step):
-            if own := rates[max(0, start) : max(0, start + step)]:
-                has_run = any(own) or was_running[max(0, start)]
-                values.append(sum(own) / len(own) if has_run else None)
+            if start >= 0:
+                own = rates[start : start + step]
+                total = sum(own)
+                values.append(total / len(own) if total or was_running[start] else None)
         return values
 
     def add_record_rate(self, per_s: float | None, at_ms: int, *, is_running: bool) -> None:

@@ -14,7 +14,7 @@ TERMS = (
     ("L F f", "leader, follower in the ISR, follower that is not in the ISR", None),
     ("x p !", "the broker of this replica is down, it is paused, its log has failed", None),
     ("ISR", "in-sync replicas; with <min, they are too few, and acks=all is refused", None),
-    ("lag", "records by which a replica is behind its leader; of a broker, the most", None),
+    ("lag", "records by which a replica is behind its leader; of a broker, their sum", None),
     ("HIGH-WM", "high watermark: consumers can read the records below it", None),
     ("URP", "under-replicated partitions: fewer replicas in the ISR than assigned", None),
     ("disk", "size of the broker's logs; the file system is shown when 90% full", None),

@@ -124,6 +124,7 @@ class Overview(Page):
     )  # fmt: skip
     has_brokers = True
     every_s = 1.0
+    draws_after_fetch = False
 
     def __init__(self, host: PageHost) -> None:
         super().__init__(host)

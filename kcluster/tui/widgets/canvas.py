@@ -13,7 +13,7 @@ from textual.strip import Strip
 from textual.widget import Widget
 
 from kcluster.tui.widgets.colours import EITHER, Palette
-from kcluster.tui.widgets.lines import Line
+from kcluster.tui.widgets.lines import Line, Span, plain_text, width_of
 
 
 class Canvas(Widget):
@@ -63,5 +63,20 @@ class Canvas(Widget):
             self._resized()  # the event comes later, and the screen would be empty until then
         if y >= len(self._lines):
             return Strip.blank(self.size.width)
-        segments = [Segment(text, self._style_of(name)) for text, name in self._lines[y]]
-        return Strip(segments).adjust_cell_length(self.size.width)
+        line = self._lines[y]
+        segments = [Segment(text, self._style_of(name)) for text, name in _merge_spans(line)]
+        return Strip(segments, width_of(plain_text(line))).adjust_cell_length(self.size.width)
+
+
+def _merge_spans(line: Line) -> list[Span]:
+    """Join adjacent spans that look alike. Textual's work grows with their number."""
+    spans: list[Span] = []
+    for text, style in line:
+        if spans:
+            previous_text, previous_style = spans[-1]
+            is_invisible = text.isspace() and "reverse" not in (style, previous_style)
+            if style == previous_style or is_invisible:
+                spans[-1] = (previous_text + text, previous_style)
+                continue
+        spans.append((text, style))
+    return spans

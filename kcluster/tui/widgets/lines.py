@@ -80,12 +80,16 @@ def _shorten_middle(text: str, width: int) -> str:
 
 def left(text: str, width: int) -> str:
     """Left-align the text in exactly `width` cells, padding or shortening it."""
+    if text.isascii() and len(text) <= width:
+        return text.ljust(width)
     text = shorten(text, width)
     return text + " " * (width - width_of(text))
 
 
 def right(text: str, width: int) -> str:
     """Right-align the text in exactly `width` cells, padding or shortening it."""
+    if text.isascii() and len(text) <= width:
+        return text.rjust(width)
     text = shorten(text, width)
     return " " * (width - width_of(text)) + text
 

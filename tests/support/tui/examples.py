@@ -49,6 +49,7 @@ def broker(id: int, *, state: str = "running", at_ms: int = NOON_MS, second: int
         size=sum(r.size or 0 for r in own), segments=sum(len(r.segments) for r in own),
         max_lag=max((r.lag or 0 for r in own), default=None),
         counters=BrokerCounters(traffic, connections=4, bus_clients=3) if runs else None,
+        total_lag=sum(r.lag or 0 for r in own) if own else None,
         disk_used=420 << 30, disk_free=580 << 30,
         replicas_outside_isr=sum(r.role not in ("leader", "in-sync") for r in own),
     )  # fmt: skip
