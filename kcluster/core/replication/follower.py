@@ -13,8 +13,10 @@ truncates to the lower of that offset and its own end of the epoch, and asks aga
 
 An `Ack` is sent when the bytes are written (with `flush.messages=1`: synced). Each leader gets one
 message per turn. Lost messages are made up for by sending again: an `Open` without a response is
-repeated with a new stream id. On an idle stream, the follower sends its position from time to time;
-if the leader has closed that stream, it responds with `Refuse`.
+repeated. It keeps its stream id, because the response may only be slow: with a new id, the follower
+would ignore the push that is under way, and the leader would send the same records again, for ever.
+On an idle stream, the follower sends its position from time to time; if the leader has closed that
+stream, it responds with `Refuse`.
 """
 
 from __future__ import annotations
@@ -272,9 +274,11 @@ class IncomingStreams:
                 # (flush.messages=1), and until truncated records cannot reappear after a crash.
                 self.to_open[replica] = None
                 continue
-            self._replicas.pop(state.stream, None)
-            state.stream = self._next_stream
-            self._next_stream += 1
+            is_repeated = state.phase is FollowerPhase.OPENING and state.stream
+            if not is_repeated:
+                self._replicas.pop(state.stream, None)
+                state.stream = self._next_stream
+                self._next_stream += 1
             state.phase = FollowerPhase.OPENING
             state.due_ms = turn.now_ms + OPEN_RETRY_MS
             state.last_push_ms = turn.now_ms

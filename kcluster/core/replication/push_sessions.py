@@ -108,8 +108,15 @@ class OutgoingStreams:
         leader = replica.leader
         assert leader is not None and entry.leader_epoch == leader.leader_epoch
         progress = leader.followers[source]
+        if (incarnation, entry.stream) == progress.newest_stream and progress.stream is None:
+            # The follower still waits, so `Diverge` may be lost. Let it ask with a new stream id.
+            turn.send(
+                source, Refuse([RefusedStream(entry.stream, ErrorCode.NOT_LEADER_OR_FOLLOWER)])
+            )
+            return
         if (incarnation, entry.stream) <= progress.newest_stream:
-            # Late or repeated: stream ids rise within an incarnation (REP-3).
+            # Late or repeated: stream ids rise within an incarnation (REP-3). If the stream is open
+            # and its first push was lost, a probe follows.
             return
         progress.newest_stream = (incarnation, entry.stream)
         if progress.stream is not None:

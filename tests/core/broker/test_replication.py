@@ -92,6 +92,48 @@ def test_a_lost_open_is_repeated() -> None:
     assert produced(stage[1].answer()).error_code == 0
 
 
+@pytest.mark.parametrize("push_ms", [600, 3000])
+def test_a_follower_catches_up_when_the_first_push_takes_longer_than_its_patience(
+    push_ms: int,
+) -> None:
+    stage = Stage(2)
+    stage.create([1, 2], isr=[1])
+    write(stage, 1, b"backlog")
+    stage.deliver_one(0)  # The leader gets the `Open`, and pushes the backlog into a slow link.
+    on_slow_link, stage.wires = stage.wires, []
+    for _ in range(push_ms // 100):
+        stage.wait(100, deliver=False)
+        while stage.wires:
+            wire = stage.wires.pop(0)
+            if wire[1] == 1:
+                stage._pass_on(*wire, None)
+            else:
+                on_slow_link.append(wire)
+    stage._pass_on(*on_slow_link[0], None)
+    assert stage[2].records() == [b"backlog"]
+    assert len([payload for _, _, _, payload in on_slow_link if payload]) == 1
+
+
+def test_a_lost_response_to_open_is_made_up_for() -> None:
+    stage = Stage(2)
+    stage.create([1, 2])
+    stage.deliver(lambda source, target, m: isinstance(m, bus.Push))
+    stage.wait(2000)
+    assert stage[2].replica.follower.phase is FollowerPhase.STREAMING
+
+
+def test_a_follower_truncates_although_the_first_diverge_is_lost() -> None:
+    stage = trio()
+    write(stage, 1, b"only on broker 1")
+    stage.wires.clear()
+    stage.change(leader=2)
+    write(stage, 2, b"a")
+    stage.deliver(lambda source, target, m: isinstance(m, bus.Diverge))
+    assert stage[1].records() == [b"only on broker 1"]
+    stage.wait(3000)
+    assert stage[1].records() == [b"a"]
+
+
 def test_messages_that_come_twice_change_nothing() -> None:
     stage = trio()
     for value in (b"a", b"b", b"c"):
