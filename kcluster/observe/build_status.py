@@ -258,7 +258,9 @@ class PartitionStatusCache:
         sources = [(report, report.is_current) for report in reports.values()]
         changed: set[Key] = set()
         if image is not self._image:
+            before = self._states
             changed = self._apply_image(image, options)
+            self._forget_deleted_logs(before, reports)
         if sources != self._sources:
             self._sources = sources
             changed = set(self._states)
@@ -301,6 +303,19 @@ class PartitionStatusCache:
             self._found.pop(key, None)
         states = self._states.items()
         return {key for key, state in states if key[0] in moved or before.get(key) != state}
+
+    def _forget_deleted_logs(
+        self, before: dict[Key, PartitionChanged], reports: dict[int, BrokerReport]
+    ) -> None:
+        """Remove the partitions of deleted topics from the last reports of brokers that are down.
+        They would be taken for those of a new topic with the same name."""
+        for report in reports.values():
+            if report.is_current:
+                continue
+            for key in before.keys() & report.replicas.keys():
+                state = self._states.get(key)
+                if state is None or state.topic_id != before[key].topic_id:
+                    del report.replicas[key]
 
     def _build_status(
         self,

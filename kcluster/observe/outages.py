@@ -465,7 +465,7 @@ class OutageTracker:
         at, min_isr = event.monotonic_ns, self._min_isr(tp)
         for id in before:
             if id not in isr and (owner := self._causing_outage(id, cause)):
-                if len(isr) < min_isr <= len(before):
+                if min_isr > 1 and len(isr) < min_isr <= len(before):  # With 1, it has no leader.
                     owner.below_min_isr.begin(tp, at)
                 owner.left_ns = owner.left_ns or at
                 owner.shrunk_ns[tp] = at

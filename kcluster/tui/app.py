@@ -375,6 +375,19 @@ class Top(App[str]):
     def action_freeze(self) -> None:
         self.view.toggle_freeze()
 
+    def action_go_to(self) -> None:
+        """Ask for the name of a page. Users of k9s type :topics, whose letters must not be taken as
+        keys that break a broker."""
+        self.show_dialog(Prompt("page", "its name, and enter", on_submit=self._open_page_named))
+
+    def _open_page_named(self, text: str) -> None:
+        typed = text.strip().lower()
+        for key, name in self._bar.items():
+            if typed and name.lower().startswith(typed):
+                self.handle_key(key, key)
+                return
+        self.view.show_note(f"the pages are {', '.join(self._bar.values())}; q quits", "warn")
+
     def action_bootstrap(self) -> None:
         if self.view.snapshot is not None:
             bootstrap = self.view.snapshot.bootstrap

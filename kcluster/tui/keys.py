@@ -67,6 +67,7 @@ KEYS = (
     KeyBinding("l", "log", "l", "log", "show the log of the selected process", only="local"),
     KeyBinding("x", "run", "x", "", "run the command of the open lesson", True, "local"),
     KeyBinding("b", "bootstrap", "b", "", "copy the bootstrap address to the clipboard"),
+    KeyBinding("colon", "go_to", ":", "", "open a page by its name"),
     KeyBinding("S", "save", "S", "",
         "save the TUI as a picture (SVG) in the current directory, or as a download"),
     KeyBinding("space", "freeze", "space", "freeze", "freeze the TUI; again: catch up"),
@@ -112,6 +113,10 @@ def footer_line(
             key._replace(brief="start", action="start") if key.action == "restart" else key
             for key in general
             if key.action not in ("kill", "pause", "stop")
+        )
+    elif state == "paused":
+        general = tuple(
+            key._replace(brief="resume") if key.action == "pause" else key for key in general
         )
     general = tuple(key for key in general if not binds_key(own, key.keys.partition(",")[0]))
     shown = [key for key in (*own, *general) if key.brief and not (is_read_only and key.breaks)]

@@ -191,9 +191,13 @@ class View:
         return broker.state == "running" and (external is None or broker.id not in external.silent)
 
     def role_of(self, replica: ReplicaStatus) -> str:
-        """Return the role of a replica. Unlike the snapshot, which says "down" for every broker
-        that does not run, this returns "paused" if its broker is paused."""
-        return "paused" if replica.broker in self._paused_ids else replica.role
+        """Return the role of a replica, by what the TUI knows of its broker. The snapshot says
+        "down" for a paused broker too, and Kafka calls the replicas of a dead broker offline."""
+        if replica.broker in self._paused_ids:
+            return "paused"
+        if replica.role == "offline" and (external := self.external_status) is not None:
+            return "down" if replica.broker in external.silent else "offline"
+        return replica.role
 
     def bootstrap_addresses(self) -> list[str]:
         """Return the addresses with which clients connect. Those of a local cluster's running

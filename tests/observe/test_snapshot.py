@@ -73,6 +73,21 @@ def test_a_broker_has_the_largest_lag_and_the_sum_of_the_lags_of_its_replicas() 
     assert totals.outside_isr == {2: 2}
 
 
+def test_the_old_log_of_a_dead_broker_is_no_replica_of_a_new_topic_of_that_name() -> None:
+    reports = {2: BrokerReport({})}
+    reports[2].update(pushed(2, (0, 1700)))
+    reports[2].is_current = False
+    kept = PartitionStatusCache()
+    ends = []
+    for topic_id in (TOPIC_ID, bytes(15) + b"2"):
+        image = ClusterImage()
+        image.replay(TopicCreated("wide", topic_id))
+        image.replay(PartitionChanged(topic_id, 0, [1, 2], [1], 1, 0, 0))
+        kept.update(image, reports, 0, {})
+        ends.append(kept.statuses[0].replicas[1].log_end)
+    assert ends == [1700, None]
+
+
 def test_a_snapshot_that_keeps_what_has_not_changed_equals_a_new_one() -> None:
     image = ClusterImage()
     image.replay(TopicCreated("wide", TOPIC_ID))

@@ -217,7 +217,7 @@ def test_only_rows_that_have_changed_are_redrawn() -> None:
             await pilot.pause()
 
     asyncio.run(run())
-    assert sorted(set(drawn)) == [*range(2, 15), 16], "the coordinator, the cards, the heads"
+    assert sorted(set(drawn)) == [*range(2, 15)], "the coordinator and the cards"
 
 
 def test_the_screen_follows_the_size_of_the_terminal() -> None:

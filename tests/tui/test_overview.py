@@ -168,6 +168,20 @@ def test_the_header_says_that_writes_are_refused_below_min_isr(size):
     assert "1,2 <min" in row_of(lines, "orders-2")
 
 
+def test_refused_writes_keep_their_place_beside_partitions_without_a_leader():
+    snapshot = examples.snapshot()
+    first, *others = [replace(partition, min_isr=3) for partition in snapshot.partitions]
+    view = view_of(replace(snapshot, partitions=[replace(first, leader=-1), *others]))
+    assert "without a leader  writes refused" in lines_of(view, (80, 24))[1]
+
+
+def test_a_dead_leader_that_nobody_has_replaced_makes_the_cluster_unavailable():
+    snapshot = with_broker(examples.snapshot(is_third_down=False), 1, state="killed", pid=None)
+    lines = lines_of(view_of(replace(snapshot, health="degraded")), (100, 24))
+    assert "UNAVAILABLE  2/3 brokers up  the leader of 4 partitions does not run" in lines[1]
+    assert "in sync" not in row_of(lines, "KILLED")
+
+
 def with_offsets_topic(user_partitions: int) -> View:
     snapshot = examples.large(3, 100)
     first = replace(snapshot.partitions[0], topic="__consumer_offsets", isr=[1], min_isr=2)
@@ -182,7 +196,7 @@ def test_internal_topics_have_one_row_that_is_always_visible_with_their_problems
     assert "50 partitions  50 below min ISR" in row_of(lines, "+ internal topics")
 
 
-@pytest.mark.parametrize("keys", [["i"], [*"jjj", "enter"], [*"/offs", "enter"]])
+@pytest.mark.parametrize("keys", [["I"], [*"jjj", "enter"], [*"/offs", "enter"]])
 def test_internal_topics_open_on_request(keys):
     assert "__consumer_offsets-1 " in picture(with_offsets_topic(3), (120, 36), keys)
 
@@ -219,7 +233,9 @@ def test_a_key_copies_the_address_and_ends_the_notices_of_the_start():
     assert "a port was in use" not in "".join(lines_of(view))
 
 
-@pytest.mark.parametrize("keys", [["k", "k"], ["k", "enter"], [*"kkk", "enter"]])
+@pytest.mark.parametrize(
+    "keys", [["k", "k"], ["k", "enter"], [*"kkk", "enter"], ["k", "I"], [*":topics", "enter"]]
+)
 def test_the_keys_of_vi_for_moving_up_kill_nothing(keys, monkeypatch):
     started = []
     monkeypatch.setattr("kcluster.tui.app.start_action", lambda action, _: started.append(action))

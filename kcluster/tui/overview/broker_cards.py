@@ -156,7 +156,9 @@ def _lag_lines(view: View, broker: BrokerStatus, graph: LagGraph, width: int) ->
         row.add(bars, "warn")
     rows[-2].extend(broker_figures.styled_bars(graph.rows[-1], "warn", view.symbols))
     if graph.changes:
-        rows[-1].extend(_changes_line(graph.changes, columns, view.symbols))
+        has_figure = len(graph.rows) == 1
+        room = columns if has_figure else width - LABEL
+        rows[-1].extend(_changes_line(graph.changes, room, view.symbols))
     else:
         rows[-1].add(right(f"last {broker_figures.graph_span_s(columns)} s", columns), "dim")
     lag, style = broker_figures.lag_text(view, broker)
@@ -169,11 +171,11 @@ def _lag_lines(view: View, broker: BrokerStatus, graph: LagGraph, width: int) ->
     ]
 
 
-def _changes_line(changes: dict[int, str], columns: int, symbols: Symbols) -> Line:
+def _changes_line(changes: dict[int, str], width: int, symbols: Symbols) -> Line:
     """Draw a mark in the column of each change. Its word follows it, or else precedes it, if there
     is room."""
     row = Row()
-    ends = [*list(changes)[1:], columns]
+    ends = [*list(changes)[1:], width]
     for (column, word), end in zip(changes.items(), ends, strict=True):
         mark = broker_figures.change_mark(word, symbols)
         if column + len(word) + 2 < end:

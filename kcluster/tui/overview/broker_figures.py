@@ -86,7 +86,10 @@ def lag_text(view: View, broker: BrokerStatus) -> Span:
 def trend_text(view: View, broker: BrokerStatus) -> Span:
     if broker.replicas_outside_isr and not broker.total_lag:
         return "not in ISR", "warn"
-    return TRENDS[view.broker_lags[broker.id].trend]
+    trend = view.broker_lags[broker.id].trend
+    if trend == "in sync" and not view.is_reachable(broker):
+        return "", ""  # Only the coordinator can remove it from the ISRs, and has not done so.
+    return TRENDS[trend]
 
 
 def traffic_graph(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from kcluster.basics.model import COORDINATOR, format_address
@@ -104,7 +104,7 @@ def draw_table(view: View, width: int, height: int, *, with_coordinator: bool) -
     for broker in brokers:
         is_selected = broker.id == view.selected
         row = Row().add(symbols.cursor if is_selected else " ", "focus")
-        rows.append(row.add(f"{broker.id:<{digits}}", "title" if is_selected else ""))
+        rows.append(row.add(f"{broker.id:<{digits}}", "reverse" if is_selected else ""))
     for column in columns:
         if column.heading == "LAG" and lag_graphs:
             span = f"  LAG, last {broker_figures.graph_span_s(lag_width)} s"
@@ -123,7 +123,6 @@ def draw_table(view: View, width: int, height: int, *, with_coordinator: bool) -
             row.add(column.align(text), style)
 
     hidden = len(view.brokers) - len(brokers)
-    words = [word for graph in lag_graphs.values() for word in graph.changes.values()]
     return draw_box(
         "brokers",
         [heading_row.line(base="dim"), *(row.line() for row in rows)],
@@ -131,11 +130,17 @@ def draw_table(view: View, width: int, height: int, *, with_coordinator: bool) -
         height,
         symbols,
         hint=_title_hint(view, hidden, with_coordinator=with_coordinator),
-        legend=[
-            (broker_figures.change_mark(word, symbols), (f" {word}", "dim"))
-            for word in dict.fromkeys(words)
-        ],
+        legend=_legend(lag_graphs.values(), symbols),
     )
+
+
+def _legend(graphs: Iterable[LagGraph], symbols: Symbols) -> list[Line]:
+    """Explain the marks that these graphs have."""
+    words: dict[Span, set[str]] = {}
+    for graph in graphs:
+        for word in graph.changes.values():
+            words.setdefault(broker_figures.change_mark(word, symbols), set()).add(word)
+    return [(mark, (f" {' or '.join(sorted(own))}", "dim")) for mark, own in words.items()]
 
 
 def _title_hint(view: View, hidden: int, *, with_coordinator: bool) -> Line:

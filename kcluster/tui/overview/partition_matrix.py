@@ -120,8 +120,7 @@ def _heading_line(view: View, layout: MatrixLayout) -> Line:
     if layout.brokers:
         for id in layout.brokers:
             name = f" broker {id}" if room >= len(f" broker {id}") else f"{id:>2}"
-            row.add(*separator).add(left(name, room), "title" if id == view.selected else "")
-            row.add(end)
+            row.add(*separator).add(left(name, room) + end)
     elif layout.lag or layout.size:
         name = " broker" if room >= len(" broker") else "  on"
         row.extend([separator, (left(name, room) + end, "")] * layout.cells)
@@ -135,7 +134,7 @@ def _add_internal_topics(
 ) -> None:
     problems = count_problems(internal.partitions)
     sign = "-" if internal.is_open else "+"
-    line.add(f"{sign} internal topics", "cursor" if is_cursor else "dim")
+    line.add(f"{sign} internal topics", "reverse" if is_cursor else "dim")
     parts = [
         (problems.offline, f"  {problems.offline} without a leader", "bad"),
         (problems.below_min_isr, f"  {problems.below_min_isr} below min ISR", "bad"),
@@ -147,7 +146,7 @@ def _add_internal_topics(
             line.add(text, style)
     action = " hides them" if internal.is_open else " shows them"
     if line.width + 3 + len(action) <= width:
-        line.add("  i", "key").add(action, "dim")
+        line.add("  I", "key").add(action, "dim")
 
 
 def _add_partition_columns(
@@ -159,7 +158,7 @@ def _add_partition_columns(
     elif partition.is_under_replicated:
         style = "warn"
     name = shorten_partition(partition.topic, partition.partition, layout.name, view.symbols.more)
-    line.add(left(name, layout.name), "cursor" if is_cursor else "")
+    line.add(left(name, layout.name), "reverse" if is_cursor else "")
     line.add(right("none" if partition.is_offline else str(partition.leader), layout.leader))
     isr = ",".join(map(str, partition.isr)) or "none"
     if partition.is_below_min_isr:

@@ -153,6 +153,7 @@ def max_replica_lag(partition: PartitionStatus) -> int:
 _ORDERS: dict[str, Callable[[PartitionStatus], tuple[object, ...]]] = {
     "lag": lambda partition: (
         not partition.is_offline,
+        len(partition.isr) >= partition.min_isr,
         -max_replica_lag(partition),
         not partition.is_under_replicated,
         -largest_replica_bytes(partition).bit_length(),

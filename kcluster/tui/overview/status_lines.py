@@ -27,6 +27,9 @@ HEALTH = {
     "unavailable": ("UNAVAILABLE", "bad"),
 }
 
+DOWN = ("stopped", "killed", "failed", "paused")
+"""The states in which a broker serves no client. One that is starting may serve some already."""
+
 PART_MIN = 12
 """The minimum width to which the description of a problem is shortened."""
 
@@ -40,7 +43,7 @@ def health_line(view: View, width: int) -> Line:
     row = Row().add(f" {name}  ", "title")
     if snapshot is None:
         return row.add(view.problem or "connecting to the cluster…", "warn").line(width)
-    word, style = HEALTH[snapshot.health]
+    word, style = HEALTH["unavailable" if _count_led_by_down_brokers(snapshot) else snapshot.health]
     symbols = view.symbols
     symbol = {"good": symbols.up, "warn": symbols.warns, "bad": symbols.ended}[style]
     if view.problem:
@@ -56,9 +59,15 @@ def health_line(view: View, width: int) -> Line:
     reserved = len("  read-only") if view.is_read_only else 0
     reserved += len("  every 2s ") if view.is_external else 0
     reserved += len("  2 faults") if snapshot.faults else 0
-    for texts, problem_style in _problem_texts(view, snapshot):
-        fitting = (text for text in texts if row.width + 2 + width_of(text) <= width - reserved)
-        if text := next(fitting, ""):
+    problems = list(_problem_texts(view, snapshot))
+    room = width - reserved
+    for at, (texts, problem_style) in enumerate(problems):
+        # A long text must leave room for the shortest texts of the serious problems that follow.
+        needed = sum(2 + len(later[-1]) for later, how in problems[at + 1 :] if how == "bad")
+        text = next(
+            (text for text in texts if row.width + 2 + len(text) <= room - needed), texts[-1]
+        )
+        if row.width + 2 + len(text) <= room:
             row.add(f"  {text}", problem_style)
     if view.is_read_only:
         row.add("  ").add("read-only", "dim")
@@ -73,6 +82,13 @@ def health_line(view: View, width: int) -> Line:
     return row.line(width)
 
 
+def _count_led_by_down_brokers(snapshot: ClusterSnapshot) -> int:
+    """Count the partitions whose leader does not run and has not been replaced."""
+    if snapshot.external is not None:
+        return 0
+    return sum(broker.leads for broker in snapshot.brokers if broker.state in DOWN)
+
+
 def _problem_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[list[str], str]]:
     """Yield the problems for the header, the worst first. Each has its style, and texts of which
     the later ones are shorter."""
@@ -82,6 +98,9 @@ def _problem_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[list
     if problems.offline:
         partitions = pluralize(problems.offline, "partition")
         yield [f"{partitions} without a leader", f"{problems.offline} offline"], "bad"
+    if count := _count_led_by_down_brokers(snapshot):
+        partitions = pluralize(count, "partition")
+        yield [f"the leader of {partitions} does not run", f"{count} with leader down"], "bad"
     if count := problems.below_min_isr:
         texts = [
             f"acks=all writes refused: {pluralize(count, 'partition')} below min ISR",

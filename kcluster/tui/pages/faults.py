@@ -122,11 +122,11 @@ def _facts_box(view: View, title: str, texts: Sequence[str], width: int, height:
 
 def outage_line(view: View, outage: Outage, width: int, *, has_time: bool = True) -> Line:
     """Draw an outage in one line: when it began, whether it is over, and as many details as fit."""
-    symbols, row = view.symbols, Row()
+    row = Row()
     if has_time:
         row.add(f"{figures.clock(outage.begun.at_ms, with_ms=False)} ", "dim")
     if outage.is_over:
-        row.add(f"{symbols.up} ", "good")
+        row.add("over: ", "good")
     else:
-        row.add(f"{symbols.ended} ", "bad")
+        row.add(f"{view.symbols.warns} ", "bad")
     return row.add(clean(describe_outage(outage, width - row.width))).line()

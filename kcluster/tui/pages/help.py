@@ -18,6 +18,7 @@ TERMS = (
     ("HIGH-WM", "high watermark: consumers can read the records below it", None),
     ("URP", "under-replicated partitions: fewer replicas in the ISR than assigned", None),
     ("disk", "size of the broker's logs; the file system is shown when 90% full", None),
+    ("in out", "bytes from producers and to consumers, without replication", "local"),
     ("clients", "open connections, and kcluster's own clients of the last ten seconds", "local"),
     ("REC/S", "records written in a second; of a broker, to the partitions it leads", "external"),
     ("polls", "a change that is undone between two polls is not seen", "external"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from kcluster.basics.model import COORDINATOR
+from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tools.chaos.load.status_files import PublishedLoad, list_loads
 from kcluster.tui import keys
@@ -95,16 +96,24 @@ def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeight
     )
 
 
+def _shown_outage(view: View) -> Outage:
+    """Return the newest outage that goes on, or else the newest of all. There has to be one."""
+    outages = view.outages.found
+    return next((outage for outage in reversed(outages) if not outage.is_over), outages[-1])
+
+
 def _newest_outage_line(view: View, width: int, *, is_active: bool) -> Line:
-    newest = view.outages.found[-1]
+    newest = _shown_outage(view)
     row = Row().add(view.symbols.cursor if is_active else " ", "focus")
     if width < WIDE:
         return row.extend(outage_line(view, newest, width - 2, has_time=False)).line(width)
-    row.extend(outage_line(view, newest, width - 11))
+    row.extend(outage_line(view, newest, width - 13))
     return row.pad_to(width - 10).add("F", "key").add(" faults ", "dim").line(width)
 
 
 def _load_panel_title(view: View) -> str:
+    if view.shown_load.phase == "over":
+        return "last load"
     if view.shown_load is view.load:
         return "load"
     count = view.other_loads.count
@@ -116,7 +125,7 @@ class Overview(Page):
     keys = (
         keys.FILTER._replace(brief=""),
         KeyBinding("o", "order", "o", "", "order partitions by lag, name or size"),
-        KeyBinding("i", "internal", "i", "", "show or hide the partitions of internal topics"),
+        KeyBinding("I", "internal", "I", "", "show or hide the partitions of internal topics"),
         KeyBinding("tab,shift+tab", "panel", "tab", "",
             "switch between partitions, the newest outage, and events", only="local"),
         KeyBinding("tab,shift+tab", "panel", "tab", "", "switch between partitions and events",
@@ -163,8 +172,8 @@ class Overview(Page):
             load = [status_lines.load_line(view, view.shown_load, width - 2)]
             lines += draw_box(_load_panel_title(view), load, width, 3, view.symbols, hint=hint)
         elif room.load:
-            is_own = view.shown_load is view.load
-            label = " load " if is_own or width < WIDE else f" {_load_panel_title(view)} "
+            is_short = width < WIDE and view.shown_load.is_running
+            label = " load " if is_short else f" {_load_panel_title(view)} "
             figures = status_lines.load_line(view, view.shown_load, width - len(label))
             lines.append(((label, "label"), *figures))
         return lines + status_lines.missing_info_lines(view, width, room.unknown)
@@ -194,7 +203,7 @@ class Overview(Page):
         if self.panel == "events":
             self.host.switch_to(Events)
         elif self.panel == "outage":
-            self.host.open(OutageEvents(self.host, self.view.outages.found[-1]))
+            self.host.open(OutageEvents(self.host, _shown_outage(self.view)))
         elif isinstance(row, InternalTopicsRow):
             self.partitions.toggle_internal()
         elif row is not None:
@@ -240,7 +249,7 @@ class Overview(Page):
                     self.open_selected()
                 self.partitions.cursor = row.tp
         elif y < matrix_top + room.partitions + room.outage:
-            self.host.open(OutageEvents(self.host, self.view.outages.found[-1]))
+            self.host.open(OutageEvents(self.host, _shown_outage(self.view)))
         elif y < matrix_top + room.partitions + room.outage + room.events:
             self.panel = "events"
 

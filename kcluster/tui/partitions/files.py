@@ -58,7 +58,8 @@ class PartitionFiles:
             id, log_end = replica.broker, replica.log_end
             if id not in places:
                 continue
-            if replica.role == "down":
+            # Without known segments, the files may be those of a deleted topic of this name.
+            if replica.role == "down" and replica.segments:
                 stopped[id] = status_from_files(replica, places[id], self._tp)
                 log_end = stopped[id].log_end
             compacted = logs.compacted.get(id)

@@ -253,7 +253,7 @@ def test_members_join_read_and_leave_a_group_by_keys(cluster: LiveCluster) -> No
         await screen.press("escape")
         for left in (2, 1, 0):
             await screen.press("home", "x", "x")
-            await screen.until_seen(f"   {pluralize(left, 'member')}   coordinator")
+            await screen.until_seen(f"   {pluralize(left, 'member')}   group coordinator")
         await screen.press("home", "m", "s")
         await screen.until_seen(": 300 → 0", "300 records will be read again")
         await screen.press("y")
