@@ -157,13 +157,14 @@ def test_a_click_beside_the_terminal_leaves_it_the_keyboard(
     browser: BrowserContext, server: WebServer
 ) -> None:
     screen = Screen(browser, server.address)
-    size = screen.page.viewport_size
-    assert size is not None
-    corner = size["width"] - 1, size["height"] - 1
+    # The terminal has whole rows, so a strip of the page is left below it.
+    screen.page.set_viewport_size({"width": 1000, "height": 507})
+    screen.until(lambda: screen.page.locator(".xterm").bounding_box()["height"] < 507)
+    below = 500, 506
     assert not screen.page.evaluate(
-        "([x, y]) => document.elementFromPoint(x, y).closest('.xterm')", corner
+        "([x, y]) => document.elementFromPoint(x, y).closest('.xterm')", below
     )
-    screen.page.mouse.click(*corner)
+    screen.page.mouse.click(*below)
     screen.press("?")
     screen.until_seen("everywhere")
 
