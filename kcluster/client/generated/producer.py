@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from kcluster.client.producer_base import CLOSE_S, ProducerBase
+from kcluster.client.producer_base import (
+    CLOSE_S,
+    ProducerBase,
+)
 from kcluster.client.runners.interrupts import (
     checked_and_shielded,
 )
