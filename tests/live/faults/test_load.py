@@ -188,9 +188,11 @@ def test_by_address_replicas_are_read_from_their_own_brokers(
 def test_a_share_group_accepts_each_record_or_archives_it(
     cluster: LiveCluster, topic: str, more: tuple[str, ...]
 ) -> None:
+    # The first transaction of a cluster waits until the topic of transaction states is created.
+    duration = "5s" if more else "500ms"
     code, text = kcluster(
-        "load", "-c", cluster.name, "-t", topic, "--share", "--duration", "500ms", "-p", "1", *more,
-        "-o", "json",
+        "load", "-c", cluster.name, "-t", topic, "--share", "--duration", duration, "-p", "1",
+        *more, "-o", "json",
     )  # fmt: skip
     report = json.loads(text)
     share = report["share"]

@@ -49,8 +49,10 @@ class History(DeliveryTracker):
     ) -> LoadReport:
         verdict = CheckResult()
         share = check_deliveries(verdict, "jobs", self, [log, FinalLog([], 0, 0)], 3)
+        metrics = LoadMetrics(2)
+        metrics.count_sent(len(TOKENS))
         return make_report(
-            small().load, LoadMetrics(2), verdict, [], [], 0, is_settled=True, share=share,
+            small().load, metrics, verdict, [], [], 0, is_settled=True, share=share,
             has_lost_share_state=is_unclean,
         )  # fmt: skip
 

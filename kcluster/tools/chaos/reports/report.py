@@ -264,12 +264,13 @@ def make_report(
     notes += [f"{pluralize(count, 'replica')}: {why}" for why, count in sorted(unread.items())]
     scanned = {replica.partition for replica in replicas if replica.end_offset >= 0}
     is_led = scanned >= {replica.partition for replica in replicas if replica.is_leader}
+    is_checked = is_settled and is_led and metrics.sent > 0
     word = "ok"
     if any(anomaly.is_promised for anomaly in anomalies.values()):
         word = "violated"
     elif verdict.lost and is_acknowledging:
         word = "lost"
-    elif not is_settled or not is_led or (share is not None and not share.is_complete):
+    elif not is_checked or (share is not None and not share.is_complete):
         word = "incomplete"
     count = metrics.acknowledged
     return LoadReport(

@@ -84,6 +84,8 @@ def verdict_sentence(report: LoadReport) -> str:
         case "incomplete" if report.failed_steps:
             steps = "; ".join(report.failed_steps[:SHOWN_MAX])
             return f"the run is incomplete, because steps of the scenario failed: {steps}"
+        case "incomplete" if not report.sent:
+            return "the load ended before it had sent a record, so nothing was checked"
         case "incomplete" if report.share is not None and not report.share.is_complete:
             return "not every record is known to be accepted, or archived at the delivery limit"
         case "incomplete" if report.expired:

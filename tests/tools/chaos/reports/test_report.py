@@ -6,6 +6,7 @@ from kcluster.cli.reports.verdict import exit_code
 from kcluster.tools.chaos.checkers.records import CheckResult
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.reports.report import LoadReport, LoadSettings, ReplicaReport, make_report
+from kcluster.tools.chaos.reports.wording import verdict_sentence
 
 
 def report(
@@ -43,6 +44,15 @@ def test_the_exit_code_says_whether_something_acknowledged_is_missing(
     made: LoadReport, verdict: str, code: int
 ) -> None:
     assert (made.verdict, exit_code(made)) == (verdict, code)
+
+
+def test_a_load_that_has_sent_nothing_is_incomplete() -> None:
+    other = report()
+    made = make_report(
+        other.load, LoadMetrics(1), CheckResult(), other.replicas, [], 0, is_settled=True
+    )
+    assert exit_code(made) == 10
+    assert "before it had sent a record" in verdict_sentence(made)
 
 
 def test_rate_and_latencies_are_those_of_acknowledged_records() -> None:
