@@ -256,6 +256,13 @@ def test_no_type_of_event_runs_into_the_next_column(type):
     assert line.split()[1] == type.upper()
 
 
+@pytest.mark.parametrize(("kind", "style"), [("IsrShrunk", "warn"), ("IsrExpanded", "good")])
+def test_an_event_that_ends_a_problem_is_no_warning(kind, style):
+    event = examples.event(1, 0, "isr", kind, "text", broker=1)
+    spans = event_line(View("dev"), event, 80)
+    assert [how for text, how in spans if "ISR" in text] == [style]
+
+
 def test_a_summary_of_events_is_named_after_a_topic_of_the_user():
     topics = ["__consumer_offsets", "orders", "__consumer_offsets"]
     events = [

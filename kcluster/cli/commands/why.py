@@ -105,8 +105,11 @@ def why(
                 output.print_line("")
             _print_history(history, since_ms)
             _print_unaccepted_records(returned[history.tp])
-        led = [history.tp for history in histories if _may_have_leader(history)]
-        if led and lock_holder_pid(directory) is not None:
+        if lock_holder_pid(directory) is None:
+            return
+        down = _explain_leaders_that_do_not_run(histories, cluster)
+        led = [each.tp for each in histories if _may_have_leader(each) and each.tp not in down]
+        if led:
             _explain_open_transactions(led, cluster)
             if any(directory.glob(f"broker-*/{SHARE_STATE_TOPIC}-*")):
                 _explain_share_in_flight(cluster, None, led)
@@ -147,6 +150,35 @@ def _may_have_leader(history: PartitionHistory) -> bool:
     return last is None or (
         last.kind != "deleted" and (last.leader != NO_LEADER or last.leader_epoch < 0)
     )
+
+
+def _explain_leaders_that_do_not_run(
+    histories: Sequence[PartitionHistory], cluster: str
+) -> set[TopicPartition]:
+    """Print and return the partitions whose leader does not run. Their events still name it until
+    the coordinator elects another."""
+    from kcluster.supervisor_client.find import connect
+
+    try:
+        with connect(cluster) as control:
+            processes = control.describe().processes
+    except KclusterError as error:
+        output.note(f"whether the leaders run is unknown: {error}")
+        return set()
+    states = {process.state.id: process.state.state for process in processes}
+    partitions = set()
+    for history in histories:
+        if not history.changes or not _may_have_leader(history):
+            continue
+        leader = history.changes[-1].leader
+        state = states.get(leader, "running")
+        if state != "running":
+            partitions.add(history.tp)
+            output.print_line(
+                f"now the leader of {history.tp} does not run (broker {leader}: {state}),"
+                " and no other has been elected"
+            )
+    return partitions
 
 
 def _unaccepted_records_since(

@@ -48,6 +48,9 @@ STYLES = {
     "reassign": "label", "group": "label", "topic": "label", "warning": "bad", COMMAND: "focus",
 }  # fmt: skip
 
+RECOVERY_EVENTS = frozenset({"Ready", "BrokerUnfenced", "IsrExpanded", "FaultHealed", "FaultEnded"})
+"""Events that end a problem. They do not have the warning colour of their type."""
+
 
 def collapse_events(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[ClusterEvent, int]]:
     """Merge similar events that are close in time, and return the last `wanted` lines, oldest
@@ -87,7 +90,7 @@ def event_panel(view: View, width: int, height: int, *, is_active: bool) -> list
 
 def event_line(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     is_wide = width >= 90
-    style = STYLES.get(event.type, "")
+    style = "good" if event.event in RECOVERY_EVENTS else STYLES.get(event.type, "")
     row = Row().add(f" {figures.clock(event.at_ms, with_ms=True)} ", "dim")
     row.add(f"{event.type.upper():<{TYPE}} ", style)
     subject = "this TUI" if event.type == COMMAND and event.broker == NO_BROKER else event.subject

@@ -49,7 +49,7 @@ def health_line(view: View, width: int) -> Line:
     if view.problem:
         row.add(f"{symbols.ended} NO RESPONSE  ", "bad").add(clean(view.problem), "warn")
         return row.line(width)
-    running = sum(broker.state == "running" for broker in snapshot.brokers)
+    running = sum(view.is_reachable(broker) for broker in snapshot.brokers)
     is_wide = width >= 110
     row.add(f"{symbol} {word}", style)
     row.add(f"  {running}/{len(snapshot.brokers)} brokers up")

@@ -219,6 +219,17 @@ def test_a_partition_that_never_was_is_unknown(cluster: LiveCluster, topic: str)
     assert ok("why", f"{topic}-0", "-c", "live", "--since", "0").splitlines()[1:] == []
 
 
+def test_why_says_that_a_dead_leader_has_not_been_replaced(
+    cluster: LiveCluster, topic: str
+) -> None:
+    leader = cluster.leader(topic)
+    assert "does not run" not in ok("why", topic, "-c", "live")
+    kill("--coordinator")
+    kill(str(leader))
+    last = ok("why", topic, "-c", "live").splitlines()[-1]
+    assert last.startswith(f"now the leader of {topic}-0 does not run (broker {leader}: killed)")
+
+
 def test_why_explains_a_partition_while_no_broker_runs(cluster: LiveCluster, topic: str) -> None:
     cluster.kill(1, 2, 3)
     cluster.wait(lambda status: status.partition(topic, 0).is_offline, "no leader")
