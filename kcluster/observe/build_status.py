@@ -362,10 +362,9 @@ class PartitionStatusCache:
                 assigned[id] += 1
                 if id not in partition.isr:
                     outside_isr[id] += 1
-                lag = replica.lag
-                if lag is not None and (lag or id not in lags):
-                    lags[id] = max(lag, lags.get(id, 0))
-                    total_lags[id] += lag
+                if replica.lag is not None:
+                    lags[id] = max(replica.lag, lags.get(id, 0))
+                    total_lags[id] += replica.lag
                 if replica.role == "offline" and replica.problem:
                     counts.failed_logs.append(f"{partition.tp} on broker {id}: {replica.problem}")
         self.leads, self.assigned, self.lags = leads, assigned, lags

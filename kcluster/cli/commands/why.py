@@ -107,8 +107,9 @@ def why(
             _print_unaccepted_records(returned[history.tp])
         if lock_holder_pid(directory) is None:
             return
-        down = _explain_leaders_that_do_not_run(histories, cluster)
-        led = [each.tp for each in histories if _may_have_leader(each) and each.tp not in down]
+        with_leader = [history for history in histories if _may_have_leader(history)]
+        down = _explain_leaders_that_do_not_run(with_leader, cluster)
+        led = [history.tp for history in with_leader if history.tp not in down]
         if led:
             _explain_open_transactions(led, cluster)
             if any(directory.glob(f"broker-*/{SHARE_STATE_TOPIC}-*")):
@@ -168,7 +169,7 @@ def _explain_leaders_that_do_not_run(
     states = {process.state.id: process.state.state for process in processes}
     partitions = set()
     for history in histories:
-        if not history.changes or not _may_have_leader(history):
+        if not history.changes:
             continue
         leader = history.changes[-1].leader
         state = states.get(leader, "running")
