@@ -19,7 +19,7 @@ from kcluster.cluster.connections import PerThreadConnections
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.clients import connected_clients, producer_connections
+from kcluster.observe.clients import client_requests, connected_clients, producer_connections
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
@@ -31,7 +31,7 @@ from kcluster.supervisor_client.find import (
     security_dir,
 )
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.wire.bus.monitoring import ClientConnection
+from kcluster.wire.bus.monitoring import ClientConnection, ClientRequests
 from kcluster.wire.security import Security
 
 
@@ -180,6 +180,11 @@ class RunningCluster(ProcessBound):
         running broker; by the broker's id, and the `number` and `first_write_ms` of the
         connection."""
         return producer_connections(self._control_client, self._bus_client)
+
+    def _client_requests(self) -> ClientRequests:
+        """Return the requests of TCP clients that the running brokers have refused for good, and
+        the APIs that they have served. A broker forgets both when it restarts."""
+        return client_requests(self._control_client, self._bus_client)
 
     def events(self) -> list[ClusterEvent]:
         """Return all events of the cluster, as `kcluster events -o jsonl` has them."""

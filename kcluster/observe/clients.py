@@ -8,8 +8,8 @@ from kcluster.supervisor_client.control import BusClient, ControlClient, running
 from kcluster.wire.bus import monitoring
 from kcluster.wire.security import ANONYMOUS
 
-PRODUCERS_MS: Final = 1_000
-"""How long `producer_connections` waits for a broker."""
+POLL_TIMEOUT_MS: Final = 1_000
+"""How long `producer_connections` and `client_requests` wait for a broker."""
 
 
 class ClientRow(NamedTuple):
@@ -50,12 +50,26 @@ def producer_connections(
     connection."""
     running = running_brokers(control.process_states())
     connections: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
-    responses = servers.request_all(running, monitoring.DescribeConnections, PRODUCERS_MS)
+    responses = servers.request_all(running, monitoring.DescribeConnections, POLL_TIMEOUT_MS)
     for id, (response, _) in responses.items():
         assert isinstance(response, monitoring.Connections)
         writers = (conn for conn in response.connections + response.closed if conn.writes_to)
         connections |= {(id, conn.number, conn.first_write_ms): conn for conn in writers}
     return connections
+
+
+def client_requests(control: ControlClient, servers: BusClient) -> monitoring.ClientRequests:
+    """Return what the running brokers have served and refused, without repetitions. A broker that
+    does not respond in time is left out."""
+    running = running_brokers(control.process_states())
+    refused: dict[monitoring.RefusedRequest, None] = {}
+    served: set[tuple[str, str]] = set()
+    responses = servers.request_all(running, monitoring.DescribeRequests, POLL_TIMEOUT_MS)
+    for _, (response, _) in sorted(responses.items()):
+        assert isinstance(response, monitoring.Requests)
+        refused |= dict.fromkeys(response.requests.refused)
+        served.update(response.requests.served)
+    return monitoring.ClientRequests(refused=list(refused), served=sorted(served))
 
 
 def client_rows(

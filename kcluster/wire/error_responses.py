@@ -17,8 +17,9 @@ import functools
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
+from kcluster.wire.acl import Resource
 from kcluster.wire.apis import ADD_PARTITIONS_TO_TXN, APIS, FETCH, METADATA
-from kcluster.wire.codec.fields import fields_of
+from kcluster.wire.codec.fields import ERROR_FIELDS, fields_of
 from kcluster.wire.codec.message import Message, Struct
 from kcluster.wire.codec.types import HIGHEST
 
@@ -32,8 +33,6 @@ _NAMES: Final = (
     "name", "topic", "topic_name", "group_id", "transactional_id", "resource_name", "key",
 )  # fmt: skip
 """The fields with the name of a topic, a group or whatever an element of a list is about."""
-
-_ERRORS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
 
 _SAME: Final = {
     "partition_index": "partition", "partition_id": "partition", "index": "partition",
@@ -84,7 +83,7 @@ def _build_error_struct(
     for field in fields_of(cls):
         name = field.name
         value: Any
-        if name in _ERRORS:
+        if name in ERROR_FIELDS:
             value = error
         elif field.is_array and _has_error_field(field.type):
             named = _request_entries_for(field.type, request_part)
@@ -156,10 +155,28 @@ def _set_error(response: Struct, error: int, is_selected: IsSelected | None) -> 
                 for entry in getattr(response, field.name) or ():
                     _set_error(entry, error, is_selected)
         elif is_selected is None:
-            if field.name in _ERRORS:
+            if field.name in ERROR_FIELDS:
                 setattr(response, field.name, error)
             elif field.name in _BESIDE_AN_ERROR:
                 setattr(response, field.name, _BESIDE_AN_ERROR[field.name])
+
+
+def errors_in(
+    response: Struct, topic_names: Mapping[bytes, str], topic: str = ""
+) -> Iterator[tuple[int, str]]:
+    """Yield each error code in a response, or in a part of it, with the name of the topic that it
+    is about. That is `topic` outside the entries of topics, and empty for an unknown topic id."""
+    # Settings and ACLs have the same resource type for topics.
+    is_topic_resource = getattr(response, "resource_type", None) == Resource.TOPIC
+    if is_topic_resource or _is_topic_struct(type(response)):
+        topic = name_of(response) or topic_names.get(getattr(response, "topic_id", b""), "")
+    for field in fields_of(type(response)):
+        value = getattr(response, field.name)
+        if field.name in ERROR_FIELDS and value:
+            yield value, topic
+        elif field.is_array and _has_error_field(field.type):
+            for entry in value or ():
+                yield from errors_in(entry, topic_names, topic)
 
 
 def topics_of(request: Struct) -> Iterator[Struct]:
@@ -340,6 +357,6 @@ def _is_topic_struct(cls: type[Struct]) -> bool:
 def _has_error_field(cls: Any) -> bool:
     """Whether structs of this class, or those in them, have an error code."""
     return isinstance(cls, type) and any(
-        field.name in _ERRORS or (field.is_array and _has_error_field(field.type))
+        field.name in ERROR_FIELDS or (field.is_array and _has_error_field(field.type))
         for field in fields_of(cls)
     )

@@ -68,6 +68,12 @@ def first_release(api: str, version: int) -> str:
     return next((f"{major}.{minor}" for major, minor in releases), "")
 
 
+def is_removed_in_kafka_4(api: Api, version: int) -> bool:
+    """Whether Kafka 4.0 has removed this version (KIP-896). Version 0 of the APIs of share groups
+    was still in 4.0, as their early access (KIP-932)."""
+    return 0 <= version < api.versions.low and not api.name.startswith("Share")
+
+
 @functools.cache
 def offered_apis(release: Release | None) -> Mapping[int, Api]:
     """Return the APIs that a release of Kafka offers, by key, without the versions that later

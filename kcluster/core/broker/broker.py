@@ -45,6 +45,7 @@ from kcluster.core.broker.producer_ids import ProducerIds
 from kcluster.core.broker.quotas.quotas import ClientQuotas, Stopwatch
 from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
 from kcluster.core.broker.replicas import LocalReplicas
+from kcluster.core.broker.request_outcomes import RequestOutcomes
 from kcluster.core.broker.roles import MetadataApplyDue, ReplicaRoles
 from kcluster.core.broker.shutdown import Shutdown, ShutdownOverdue
 from kcluster.core.broker.state import BrokerState
@@ -145,7 +146,7 @@ class BrokerCore:
         forwards = RequestForwarder(state, deadlines)
         bus_requests = InterBrokerClient(state, self.peers, deadlines)
         producer_ids = ProducerIds(state, deadlines)
-        self.connections = ClientConnections(files)
+        self.connections = ClientConnections(files, RequestOutcomes(state))
         self.groups = GroupCoordinator(
             state, pending_work, forwards, random, lambda: self.context.shares
         )
@@ -239,6 +240,7 @@ class BrokerCore:
             monitoring.DescribeShares: self._describe_shares,
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
+            monitoring.DescribeRequests: self.status.describe_requests,
             monitoring.DescribeImage: self.status.describe_image,
             monitoring.Watch: self.status.add_watcher,
             bus.CompactionEnded: self.upkeep.compactions.on_compactor_exit,

@@ -42,6 +42,7 @@ from kcluster.wire.messages.api_versions import ApiVersionsResponse
 if TYPE_CHECKING:
     from kcluster.config import Settings
     from kcluster.core.broker.quotas.quotas import QuotaMeter
+    from kcluster.core.broker.request_outcomes import RequestOutcomes
 
 BUS_CLIENT_MS: Final = 10_000
 """How long a client on ZeroMQ counts as connected after its last request."""
@@ -79,6 +80,8 @@ class Call(msgspec.Struct, eq=False):
     client."""
     faulty_response: FaultyResponse | None = None
     """The injected fault that will change its response."""
+    injected_error: int = 0
+    """The error of the injected fault that this request has triggered; 0 for none."""
     restriction: AclResponseFilter | None = None
     """The filter that applies the ACLs to its response."""
     metered: QuotaMeter | None = None
@@ -141,7 +144,16 @@ class Call(msgspec.Struct, eq=False):
             version = 0
         if self.metered is not None:
             response = self.metered.throttle(self, response, turn.now_ms)
-        self.respond_encoded(turn, encode_parts(response, version))
+        error_codes: list[int] = []
+        body = encode_parts(response, version, error_codes)
+        if error_codes:
+            self.record_errors(response)
+        self.respond_encoded(turn, body)
+
+    def record_errors(self, response: Message) -> None:
+        """Let the broker remember the permanent errors in the response to a TCP client."""
+        if self.connection.number >= 0:
+            self._connections.outcomes.record_errors(self.header, response, self.injected_error)
 
     def respond_encoded(self, turn: Turn, body: list[ResponsePart]) -> None:
         """Respond with an encoded body."""
@@ -152,13 +164,21 @@ class Call(msgspec.Struct, eq=False):
     def end_without_response(self, turn: Turn) -> None:
         """End this request without a response (Produce with acks=0)."""
         if self.restriction is not None:
-            # ACLs have refused a part of the request. Only the end of the connection can say so.
-            self.close_connection(turn)
+            # ACLs have refused a part of the request. Their filter adds the errors.
+            self.fail_without_response(turn, self.header.api.response_class())
             return
         if self.metered is not None:
             self.metered.throttle_without_response(self, turn.now_ms)
         self.parts = []
         self._connections.send_ready_responses(turn, self)
+
+    def fail_without_response(self, turn: Turn, response: Message) -> None:
+        """End a request that has the errors in `response`, but expects no response (Produce with
+        acks=0). Only the end of the connection can tell the client."""
+        if self.restriction is not None:
+            response = self.restriction.apply(response)
+        self.record_errors(response)
+        self.close_connection(turn)
 
     def close_connection(self, turn: Turn) -> None:
         """Close the connection instead of responding."""
@@ -182,8 +202,9 @@ class FaultyResponse(Protocol):
 class ClientConnections:
     """The connections of all clients that have sent a request."""
 
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: Files, outcomes: RequestOutcomes) -> None:
         self._files = files
+        self.outcomes = outcomes
         self.by_number: dict[int, Connection] = {}
         self.gate_of: Callable[[Connection], AuthenticationGate] | None = None
         """Makes the gate of a new TCP connection. None when clients need not authenticate."""

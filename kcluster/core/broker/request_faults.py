@@ -166,6 +166,7 @@ class RequestFaults(msgspec.Struct, eq=False):
             if not fault.delay_ms:
                 self.count_towards_limit(number)
         fault = fault.resolve_partition(self._state.image.topics)
+        call.injected_error = fault.error
         is_before = _is_read_only(call) or not fault.after
         if fault.delay_ms and is_before and not is_late:
             connection.postponed = number

@@ -19,7 +19,7 @@ from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.broker.fast_path import repeated_fetch, repeated_produce
 from kcluster.errors import RemoteProtocolError, TooManyElementsError
 from kcluster.wire.apis import APIS, SHARE_ACKNOWLEDGE, SHARE_FETCH
-from kcluster.wire.codec.frame import parse_request_header
+from kcluster.wire.codec.frame import UnsupportedRequestError, parse_request_header
 from kcluster.wire.codec.message import decode
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.produce import ProduceRequest
@@ -57,6 +57,7 @@ def serve(
     elements and tagged fields. If it also has more than any request may have, the connection is
     closed instead, and the result is True.
     """
+    is_tcp = connection.number >= 0
     try:
         # Other brokers use the latest versions, also in a cluster that is like an earlier Kafka.
         apis = APIS if connection.number == OTHER_BROKER else broker.state.apis
@@ -85,11 +86,14 @@ def serve(
             return False
         broker.connections.close(turn, connection)
         return True
-    except RemoteProtocolError:
+    except RemoteProtocolError as error:
+        if is_tcp and isinstance(error, UnsupportedRequestError):
+            broker.connections.outcomes.record_unsupported(error.header, frame)
         broker.connections.close(turn, connection)
         return True
     connection.calls.append(call)
-    is_tcp = connection.number >= 0
+    if is_tcp:
+        broker.connections.outcomes.record_served(header)
     if is_tcp and header.api_key in client_usage.NOTED_APIS:
         client_usage.record_request(
             connection, header.api_key, message, broker.state.image, turn.now_ms

@@ -73,6 +73,12 @@ class StatusReporter(msgspec.Struct, eq=False):
         closed = list(self._connections.closed)
         turn.send(received.source, monitoring.Connections(message.request, described, closed))
 
+    def describe_requests(
+        self, message: monitoring.DescribeRequests, received: MessageReceived, turn: Turn
+    ) -> None:
+        requests = self._connections.outcomes.describe()
+        turn.send(received.source, monitoring.Requests(message.request, requests))
+
     def describe_image(
         self, message: monitoring.DescribeImage, received: MessageReceived, turn: Turn
     ) -> None:

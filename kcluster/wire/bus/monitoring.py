@@ -196,6 +196,47 @@ class Connections(msgspec.Struct, frozen=True, tag=True):
     """The last connections that have ended after a Produce request."""
 
 
+class DescribeRequests(msgspec.Struct, frozen=True, tag=True):
+    """Client to broker: requests what it has served and refused, as `Requests`."""
+
+    request: int
+
+
+class RefusedRequest(msgspec.Struct, frozen=True):
+    """A request of a TCP client that a broker has refused for good, and not because of an injected
+    fault."""
+
+    client_id: str
+    api: str
+    """The name of the API, such as "OffsetCommit", or "API key 99" for an unknown key."""
+    version: int
+    error: str
+    """The name of Kafka's error; empty if the broker does not have the API or the version."""
+    topic: str
+    """Empty if the error is not about a topic."""
+    description: str
+    """The request and the reason, such as "OffsetCommit v1, which Kafka 4.0 removed" or "Produce to
+    orders, with MESSAGE_TOO_LARGE"."""
+
+
+class ClientRequests(msgspec.Struct, frozen=True):
+    """What TCP clients have requested, also on connections that are closed. Each entry appears
+    once, however often it has happened."""
+
+    refused: list[RefusedRequest] = []
+    served: list[tuple[str, str]] = []
+    """(client id, API name) of the requests in a version that the broker has, whatever their
+    responses were."""
+
+
+class Requests(msgspec.Struct, frozen=True, tag=True):
+    """Broker to client: what it has served and refused since this incarnation started. When that is
+    very much, only the last entries."""
+
+    request: int
+    requests: ClientRequests
+
+
 class DescribeShares(msgspec.Struct, frozen=True, tag=True):
     """Client to broker: requests the records that share groups have in flight, as `Shares`."""
 
@@ -263,12 +304,12 @@ class Image(msgspec.Struct, frozen=True, tag=True):
 
 
 Message = (
-    DescribeReplicas | Replicas | Watch | DescribeConnections | Connections | DescribeShares
-    | Shares | DescribeImage | Image
+    DescribeReplicas | Replicas | Watch | DescribeConnections | Connections | DescribeRequests
+    | Requests | DescribeShares | Shares | DescribeImage | Image
 )  # fmt: skip
 
 CLIENT_REQUESTS: Final = frozenset(
-    {DescribeReplicas, Watch, DescribeConnections, DescribeShares, DescribeImage}
+    {DescribeReplicas, Watch, DescribeConnections, DescribeRequests, DescribeShares, DescribeImage}
 )
 """The messages that clients may send."""
 

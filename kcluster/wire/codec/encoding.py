@@ -1,9 +1,10 @@
 """Generates a function that encodes messages of one class and version.
 
-    encode(message) -> list of parts
+    encode(message, error_codes) -> list of parts
 
 A part is bytes, or the value of a `records` field. Large `records` are not copied, and an object
-with a `size`, such as a span of a file, is returned as it is.
+with a `size`, such as a span of a file, is returned as it is. Each error code other than 0 is
+appended to the list `error_codes`, unless that is None.
 
 Fields that the version does not have are ignored. A value that cannot be encoded, such as None
 where null is not allowed, is a bug of the caller.
@@ -17,11 +18,18 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kcluster.wire.codec import varint
-from kcluster.wire.codec.fields import Message, MessageField, Struct, fields_of, flexible_versions
+from kcluster.wire.codec.fields import (
+    ERROR_FIELDS,
+    Message,
+    MessageField,
+    Struct,
+    fields_of,
+    flexible_versions,
+)
 from kcluster.wire.codec.source_builder import FunctionSource
 from kcluster.wire.codec.types import WireType
 
-Encoder = Callable[[Any], list[Any]]
+Encoder = Callable[[Any, list[int] | None], list[Any]]
 
 JOINED_RECORDS_BYTES: Final = 4096
 """The records of a message are a buffer of their own. Up to this size, they are copied into the
@@ -105,7 +113,7 @@ def build_encoder(cls: type[Message], version: int) -> Encoder:
     generator.emit_fixed_fields("w")
     source.add_line("if out: parts.append(join(out))")
     source.add_line("return parts")
-    return source.compile_function("def encode(m):", f"<{cls.__name__} {version}>")
+    return source.compile_function("def encode(m, error_codes):", f"<{cls.__name__} {version}>")
 
 
 class _EncoderGenerator:
@@ -158,6 +166,10 @@ class _EncoderGenerator:
         for field in fields_of(cls):
             if self.version not in field.versions:
                 continue
+            if field.name in ERROR_FIELDS:
+                code = f"{value}.{field.name}"
+                with self.source.indented_block(f"if {code} and error_codes is not None:"):
+                    self.source.add_line(f"error_codes.append({code})")
             if field.is_tagged(self.version):
                 tagged.append(field)
             else:

@@ -9,11 +9,14 @@ from __future__ import annotations
 import functools
 import types
 import typing
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 import msgspec
 
 from kcluster.wire.codec.types import FieldVersions, VersionRange, WireType, version_range
+
+ERROR_FIELDS: Final = ("error_code", "partition_error_code", "acknowledge_error_code")
+"""The names of the fields that say why a request, or a part of it, has failed."""
 
 
 class Struct(msgspec.Struct, gc=False):

@@ -54,23 +54,27 @@ class RequestHeader(msgspec.Struct, frozen=True, gc=False):
         return APIS[self.api_key]
 
 
+class UnsupportedRequestError(RemoteProtocolError):
+    """A request has a valid header, but an API or a version that is not supported."""
+
+    def __init__(self, what: str, header: RequestHeader) -> None:
+        super().__init__(what)
+        self.header = header
+
+
 def parse_request_header(
     frame: memoryview, apis: Mapping[int, Api] = APIS
 ) -> tuple[RequestHeader, int]:
     """Parse the header of a request, given without its length prefix. Return the header and the
     position of the body.
 
-    Raises RemoteProtocolError for a damaged header, and for an API or version that is not in `apis`
-    (Kafka then closes the connection). ApiVersions is accepted in any version, because the client
-    learns the supported ones from the response. Its caller has to check the version.
+    Raises RemoteProtocolError for a damaged header, and UnsupportedRequestError for an API or
+    version that is not in `apis` (Kafka then closes the connection). ApiVersions is accepted in any
+    version, because the client learns the supported ones from the response. Its caller has to check
+    the version.
     """
     try:
         key, version, correlation_id, length = _REQUEST.unpack_from(frame)
-        api = apis.get(key)
-        if api is None:
-            raise RemoteProtocolError(f"no API has key {key}")
-        if not api.supports_version(version) and not (key == API_VERSIONS and version >= 0):
-            raise RemoteProtocolError(f"{api.name} v{version} is not supported")
         position = _REQUEST.size
         client_id = None
         if length >= 0:
@@ -81,11 +85,17 @@ def parse_request_header(
             position = end
         elif length != -1:
             raise RemoteProtocolError(f"a client id of length {length}")
+        header = RequestHeader(key, version, correlation_id, client_id)
+        api = apis.get(key)
+        if api is None:
+            raise UnsupportedRequestError(f"no API has key {key}", header)
+        if not api.supports_version(version) and not (key == API_VERSIONS and version >= 0):
+            raise UnsupportedRequestError(f"{api.name} v{version} is not supported", header)
         if version >= api.flexible_from:
             position = _skip_header_tags(frame, position)
     except (struct.error, IndexError):
         raise RemoteProtocolError("a request header is cut short") from None
-    return RequestHeader(key, version, correlation_id, client_id), position
+    return header, position
 
 
 def parse_response_header(

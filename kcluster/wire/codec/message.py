@@ -87,12 +87,13 @@ def decode_with_end(
     return message, end
 
 
-def encode_parts(message: Message, version: int) -> list[Any]:
+def encode_parts(message: Message, version: int, error_codes: list[int] | None = None) -> list[Any]:
     """Encode a message as a list of parts. Large `records` are not copied: they are parts of their
-    own. The other parts are bytes."""
+    own. The other parts are bytes. The message's error codes other than 0 are appended to
+    `error_codes`."""
     encoder = _encoder(type(message), version)
     try:
-        return encoder(message)
+        return encoder(message, error_codes)
     except Exception as error:
         error.add_note(describe_bad_field(message, version))
         raise

@@ -173,7 +173,7 @@ def handle(
                 first_batches.on_batch_refused(topic, data, error.code, turn.now_ms)
     if delayed is None:
         if any(part.error_code for topic in topics for part in topic.partition_responses):
-            call.close_connection(turn)
+            call.fail_without_response(turn, response)
         else:
             call.end_without_response(turn)
         return None

@@ -316,8 +316,7 @@ def _merge_nested_errors(response: Message, result: Message, name: str, inner: s
 
 def _send_denial(call: Call, request: Message, response: Message, turn: Turn) -> None:
     if isinstance(request, ProduceRequest) and not request.acks:
-        # The client expects no response. The end of the connection tells it that there is an error.
-        call.close_connection(turn)
+        call.fail_without_response(turn, response)
     else:
         call.respond(turn, response)
 

@@ -1,0 +1,168 @@
+"""Remembers which APIs the broker has served for each TCP client, and what it has refused for good.
+
+A request is refused for good when the broker does not have its API or its version, or when its
+response has one of the `PERMANENT_ERRORS`. Successful responses are not searched for errors: the
+encoder reads every error code anyway, and tells `Call.respond` when one is set. The fast path only
+repeats requests that were served, and leaves their refusals to the handlers.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from kcluster.core.broker.connection import NAME_CHARACTERS
+from kcluster.errors import DENIALS, ErrorCode
+from kcluster.wire.apis import API_VERSIONS, APIS, PRODUCE, SASL_AUTHENTICATE, SASL_HANDSHAKE
+from kcluster.wire.bus.monitoring import ClientRequests, RefusedRequest
+from kcluster.wire.error_responses import errors_in
+from kcluster.wire.offered_apis import is_removed_in_kafka_4
+
+if TYPE_CHECKING:
+    from kcluster.core.broker.state import BrokerState
+    from kcluster.wire.codec.frame import RequestHeader
+    from kcluster.wire.codec.message import Message
+
+T = TypeVar("T")
+
+PERMANENT_ERRORS: Final = DENIALS | {
+    # Records
+    ErrorCode.MESSAGE_TOO_LARGE,
+    ErrorCode.RECORD_LIST_TOO_LARGE,
+    ErrorCode.INVALID_RECORD,
+    ErrorCode.INVALID_TIMESTAMP,
+    ErrorCode.INVALID_REQUIRED_ACKS,
+    ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
+    # Transactions and groups
+    ErrorCode.INVALID_TRANSACTION_TIMEOUT,
+    ErrorCode.INVALID_SESSION_TIMEOUT,
+    ErrorCode.INVALID_GROUP_ID,
+    ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
+    ErrorCode.UNSUPPORTED_ASSIGNOR,
+    ErrorCode.INVALID_REGULAR_EXPRESSION,
+    ErrorCode.STREAMS_INVALID_TOPOLOGY,
+    ErrorCode.OFFSET_METADATA_TOO_LARGE,
+    ErrorCode.INVALID_COMMIT_OFFSET_SIZE,
+    # Topics and settings
+    ErrorCode.INVALID_TOPIC_EXCEPTION,
+    ErrorCode.INVALID_REPLICATION_FACTOR,
+    ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+    ErrorCode.INVALID_CONFIG,
+    ErrorCode.POLICY_VIOLATION,
+    ErrorCode.TOPIC_DELETION_DISABLED,
+    # Any request
+    ErrorCode.INVALID_REQUEST,
+    ErrorCode.UNSUPPORTED_VERSION,
+}
+"""The errors that follow from a request or from the settings of its client, so that the same
+request gets them again. None is a `RetriableException` in `Errors` of Apache Kafka.
+
+Errors that correct clients meet are not among them: those after kills, rebalances and fencing, and
+those that say that something is done already. That includes GROUP_MAX_SIZE_REACHED, because a
+killed member keeps its place for a while, and INVALID_PARTITIONS, which CreatePartitions gets when
+the topic has its partitions."""
+
+OPTIONAL_APIS: Final = frozenset(
+    {
+        API_VERSIONS,
+        SASL_HANDSHAKE,
+        SASL_AUTHENTICATE,
+        71,  # GetTelemetrySubscriptions (KIP-714)
+        72,  # PushTelemetry
+        93,  # StreamsGroupTopologyDescriptionUpdate
+    }
+)
+"""The keys of handshakes and of telemetry, whose refusals clients expect."""
+
+VERSION_PROBE: Final = b"\x00\x1akafka-python-default-group\x00\x00\x00\x00"
+"""The body of the OffsetFetch v0 request with which kafka-python tests for Kafka 0.8.1 (its
+`VERSION_CHECKS`). The broker serves its other probes."""
+
+REFUSED_MAX: Final = 200
+"""How many different refusals are remembered. The oldest is forgotten first."""
+
+SERVED_MAX: Final = 1_000
+"""How many pairs of a client id and an API are remembered. The oldest is forgotten first, until its
+client uses the API again."""
+
+TOPIC_CHARACTERS: Final = 250
+"""How much of a topic's name is kept. A valid name is shorter."""
+
+
+class RequestOutcomes:
+    """The requests of TCP clients since this incarnation started, without repetitions."""
+
+    def __init__(self, state: BrokerState) -> None:
+        self._state = state
+        self._served: dict[tuple[str, int], None] = {}
+        """Pairs of a client id and an API key, the oldest first."""
+        self._refused: dict[RefusedRequest, None] = {}
+
+    def record_served(self, header: RequestHeader) -> None:
+        """Record a request in a version that the broker has."""
+        pair = _client_id(header), header.api_key
+        if pair not in self._served:
+            _add_bounded(self._served, pair, SERVED_MAX)
+
+    def record_unsupported(self, header: RequestHeader, frame: memoryview) -> None:
+        """Record a request whose API or version the broker does not have."""
+        key = header.api_key
+        version = header.api_version
+        if key in OPTIONAL_APIS or bytes(frame[-len(VERSION_PROBE) :]) == VERSION_PROBE:
+            return
+        api = APIS.get(key)
+        release = self._state.settings.like_kafka
+        name = f"API key {key}" if api is None else api.name
+        if api is None:
+            description = f"{name}, which kcluster does not have"
+        elif is_removed_in_kafka_4(api, version):
+            description = f"{name} v{version}, which Kafka 4.0 removed"
+        elif release is not None and api.supports_version(version):
+            major, minor = release
+            description = f"{name} v{version}, which Kafka {major}.{minor} does not have"
+        else:
+            description = f"{name} v{version}, which kcluster does not have"
+        refused = RefusedRequest(
+            client_id=_client_id(header),
+            api=name,
+            version=version,
+            error="",
+            topic="",
+            description=description,
+        )
+        _add_bounded(self._refused, refused, REFUSED_MAX)
+
+    def record_errors(self, header: RequestHeader, response: Message, injected_error: int) -> None:
+        """Record the permanent errors in a response, except for the one that a fault injects."""
+        if header.api_key in OPTIONAL_APIS:
+            return
+        name = header.api.name
+        preposition = "to" if header.api_key == PRODUCE else "for"
+        for code, topic in dict.fromkeys(errors_in(response, self._state.image.topic_names)):
+            if code not in PERMANENT_ERRORS or code == injected_error:
+                continue
+            error = ErrorCode(code).name
+            topic = topic[:TOPIC_CHARACTERS]
+            subject = f"{name} {preposition} {topic}" if topic else name
+            refused = RefusedRequest(
+                client_id=_client_id(header),
+                api=name,
+                version=header.api_version,
+                error=error,
+                topic=topic,
+                description=f"{subject}, with {error}",
+            )
+            _add_bounded(self._refused, refused, REFUSED_MAX)
+
+    def describe(self) -> ClientRequests:
+        served = [(client_id, APIS[key].name) for client_id, key in self._served]
+        return ClientRequests(refused=list(self._refused), served=served)
+
+
+def _client_id(header: RequestHeader) -> str:
+    return (header.client_id or "")[:NAME_CHARACTERS]
+
+
+def _add_bounded(entries: dict[T, None], entry: T, limit: int) -> None:
+    entries[entry] = None
+    if len(entries) > limit:
+        del entries[next(iter(entries))]
