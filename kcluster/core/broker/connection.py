@@ -83,6 +83,8 @@ class Connection(msgspec.Struct, eq=False):
     """The number of the injected fault that delays the first request in `held`; 0 for none."""
     client_id: str | None = None
     """The client id in the first request. Clients send the same one in all others."""
+    served_apis: set[int] = set()
+    """The keys of the APIs that `RequestOutcomes` has recorded for this connection."""
     user: str = ""
     """The client's user name, which follows `User:` in an ACL."""
     gate: AuthenticationGate | None = None

@@ -81,8 +81,7 @@ REFUSED_MAX: Final = 200
 """How many different refusals are remembered. The oldest is forgotten first."""
 
 SERVED_MAX: Final = 1_000
-"""How many pairs of a client id and an API are remembered. The oldest is forgotten first, until its
-client uses the API again."""
+"""How many pairs of a client id and an API are remembered. The oldest is forgotten first."""
 
 TOPIC_CHARACTERS: Final = 250
 """How much of a topic's name is kept. A valid name is shorter."""
@@ -99,9 +98,7 @@ class RequestOutcomes:
 
     def record_served(self, header: RequestHeader) -> None:
         """Record a request in a version that the broker has."""
-        pair = _client_id(header), header.api_key
-        if pair not in self._served:
-            _add_bounded(self._served, pair, SERVED_MAX)
+        _add_bounded(self._served, (_client_id(header), header.api_key), SERVED_MAX)
 
     def record_unsupported(self, header: RequestHeader, frame: memoryview) -> None:
         """Record a request whose API or version the broker does not have."""

@@ -92,7 +92,8 @@ def serve(
         broker.connections.close(turn, connection)
         return True
     connection.calls.append(call)
-    if is_tcp:
+    if is_tcp and header.api_key not in connection.served_apis:
+        connection.served_apis.add(header.api_key)
         broker.connections.outcomes.record_served(header)
     if is_tcp and header.api_key in client_usage.NOTED_APIS:
         client_usage.record_request(

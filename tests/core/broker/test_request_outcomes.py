@@ -320,8 +320,15 @@ def test_clients_on_zeromq_are_not_counted(broker: Member) -> None:
 def test_served_apis_are_remembered_for_each_client_after_it_has_left(broker: Member) -> None:
     for client_id in ("a", None, "a"):
         send(broker, b"".join(request_frame(ApiVersionsRequest(), 0, 7, client_id))[4:])
-    send(broker, b"".join(request_frame(commit(), 9, 7, "a"))[4:])
-    served = [("a", "ApiVersions"), ("", "ApiVersions"), ("a", "OffsetCommit")]
+    broker.asks(produce(b"value"), 9)
+    broker.asks(commit(), 9)
+    broker.hangs_up()
+    served = [
+        ("a", "ApiVersions"),
+        ("", "ApiVersions"),
+        ("test", "Produce"),
+        ("test", "OffsetCommit"),
+    ]
     assert outcomes(broker).served == served
 
 
