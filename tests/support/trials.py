@@ -1,27 +1,31 @@
-"""A program that needs no process: a test says what each trial of `test-app` leaves."""
+"""`kcluster test-app` on a program that needs no process: a test says what each trial leaves."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+import threading
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
-from kcluster.basics.model import TopicPartition
 from kcluster.cli import main
 from kcluster.tools.trials import dependencies, engine
-from kcluster.tools.trials.causes import ClientProfile
-from kcluster.tools.trials.plan import Line, TrialPlan
-from kcluster.tools.trials.recovery import RawTrialResult
-from kcluster.tools.trials.reference_runs import ReferenceRun
-from kcluster.tools.trials.report import Step
-from kcluster.tools.trials.result_comparison import ResultRecord
-from kcluster.tools.trials.run import SharedSetup
+from kcluster.tools.trials.checker.check import find_reference
+from kcluster.tools.trials.checker.history import Histories, History
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.checker.scenarios import Target
+from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.trial_planning import InputPhases
+from kcluster.wire.bus.monitoring import RefusedRequest
+from tests.support import histories
+from tests.support.histories import COUNT, LIBRDKAFKA, At, finishes, forever
 
-COUNT = 20
+__all__ = ["COUNT"]
 
 
 def results(numbers: Iterable[int] = range(COUNT), **more: object) -> list[ResultRecord]:
@@ -31,7 +35,15 @@ def results(numbers: Iterable[int] = range(COUNT), **more: object) -> list[Resul
 def setup_of(**options: Any) -> SharedSetup:
     plan = TrialPlan(program=["app"], inputs={}, **options)
     return SharedSetup(
-        plan, [], [], None, None, None, 0, dependencies.parse_dependencies(plan), bool
+        plan=plan,
+        inputs=[],
+        lookups=[],
+        cluster_spec=None,
+        dependencies=dependencies.parse_dependencies(plan),
+        histories=Histories(options=plan.check_options([])),
+        begun_ms=0,
+        on_progress=print,
+        starts=threading.Semaphore(),
     )
 
 
@@ -41,60 +53,78 @@ class Scripted:
     def __init__(self, capsys: pytest.CaptureFixture[str]) -> None:
         self._capsys = capsys
         self.references: list[list[ResultRecord] | Exception] = [results()] * 3
-        self.acks, self.isolation_level = -1, "read_committed"
+        self.acks = -1
+        self.isolation_level = "read_committed"
         self.has_group = True
-        self.dependencies: dict[str, dependencies.DependencyFaultMethod] = {}
+        self.dependencies: list[Target] = []
+        self.refused: set[RefusedRequest] = set()
+        """The requests that the brokers refuse in each run without faults."""
         self.tries: dict[str, Iterator[dict[str, Any] | Exception]] = {}
-        """By the title of a trial, for each try: the fields of `RawTrialResult`, or an error to
+        """By the title of a trial, for each try: arguments of `histories.run_trial`, or an error to
         raise."""
         self.started: list[str] = []
         """The names of all runs with the whole input."""
+        self.phases: list[tuple[str, bool, InputPhases]] = []
+        """For each run of a trial: its name, whether it has a single record, and its input."""
 
-    def leaves(self, trial: str, found: list[ResultRecord], **fields: Any) -> None:
-        """The next run of the trial leaves these results, and these other fields of
-        `RawTrialResult`."""
-        self.tries[trial] = iter([{"results": {"out": found}, **fields}])
+    def leaves(self, trial: str, found: list[ResultRecord], **more: Any) -> None:
+        """In the next run of the trial, the program commits its input, and has these results."""
+        self.lives(trial, finishes({"out": found}), **more)
+
+    def lives(self, trial: str, *lives: Sequence[At], **more: Any) -> None:
+        self.tries[trial] = iter([{"lives": lives, **more}])
+
+    def crashes(self, trial: str, prints: str = "") -> None:
+        self.lives(trial, *forever([At(1, exits=1, prints=prints)]))
 
     def raises(self, trial: str, error: Exception, times: int = 2) -> None:
         self.tries[trial] = iter([error] * times)
 
-    @property
-    def usages(self) -> set[ClientProfile]:
-        return {
-            ClientProfile(
-                "librdkafka", "librdkafka 2.0", self.acks, False, False, self.isolation_level
-            )
-        }
-
-    def observe(self, setup: object, number: int, only: list[Line] | None = None) -> ReferenceRun:
+    def run_reference(
+        self, setup: SharedSetup, pace: object, number: int = 0, lines: list[Line] | None = None
+    ) -> History:
         """Each line of the input has the result at its position."""
-        if isinstance(found := self.references[number], Exception):
+        found = self.references[number]
+        if isinstance(found, Exception):
+            setup.histories.discarded.append(History(refused_requests=self.refused))
             raise found
-        if only is None:
-            self.started.append("reference")
-        else:
-            found = [one for line, one in enumerate(found, 1) if ("in", line) in only]
-        ends, early = {TopicPartition("out", 0): len(found)}, {"out": found[: COUNT // 5]}
-        return ReferenceRun(
-            {"out": found}, ends, ["app"], False, 1, self.usages, 0, early_results=early,
-            written=["audit", "out"] if setup.plan.outputs else ["out"],
-            dependencies=self.dependencies, has_group=self.has_group,
-        )  # fmt: skip
+        all_lines = setup.input_slice(0, 1)
 
-    def run_trial(self, experiment: Any, portions: object, tried: RawTrialResult, **_: object):
-        trial = tried.trial
-        self.started.append(trial.name)
+        def results_of(given: Sequence[Line]) -> dict[str, list[ResultRecord]]:
+            if given is all_lines:
+                return {"out": found}
+            return {"out": [one for line, one in enumerate(found, 1) if ("in", line) in given]}
+
+        if lines is None:
+            self.started.append("reference")
+            history = histories.reference_history(all_lines, results_of, first_portion=COUNT // 5)
+        else:
+            history = histories.reference_history(lines, results_of)
+        if setup.plan.outputs:
+            history.written["audit"] = COUNT
+        history.clients = {
+            replace(LIBRDKAFKA, acks=self.acks, isolation_level=self.isolation_level)
+        }
+        history.dependencies = self.dependencies
+        history.has_group = self.has_group
+        history.refused_requests = self.refused
+        return history
+
+    def run_scenario(self, setup, profile, history, phases, *, is_second_try) -> None:
+        trial = history.trial
+        self.started.append(trial.scenario.name)
+        self.phases.append((trial.scenario.name, trial.is_single, phases))
         # Unless the results are equal, the run with a single record has no script of its own.
-        is_scripted = not trial.is_single or experiment.reference.covering
-        fields = next(self.tries.get(tried.report.title, iter(())), {}) if is_scripted else {}
-        if isinstance(fields, Exception):
-            raise fields
-        tried.report = replace(tried.report, steps=[Step(1, "it is killed")])
-        tried.usages, tried.results = self.usages, tried.expected or {"out": self.references[0]}
-        for name, value in fields.items():
-            if name != "refused":
-                setattr(tried, name, value)
-        return {("in", number + 1) for number in fields.get("refused", ())}
+        is_scripted = not trial.is_single or profile.covering
+        script = next(self.tries.get(trial.title, iter(())), {}) if is_scripted else {}
+        if isinstance(script, Exception):
+            raise script
+        references = setup.histories.references
+        under = [] if trial.scenario.aborts_input else phases.under
+        expected = find_reference(references, phases.before + under + phases.after).results
+        arguments = {"lives": [finishes(expected)], **script}
+        history.refused_requests = arguments.pop("refused_requests", set())
+        histories.run_trial(history, profile, references, phases, **arguments)
 
     def command(self, *options: str, program: str = "true") -> tuple[int, str, str]:
         """The exit code, the output and the notes of `kcluster test-app`."""
@@ -116,6 +146,6 @@ def app(
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     Path("in.jsonl").write_text("".join(f'{{"id": {n}}}\n' for n in range(COUNT)))
-    monkeypatch.setattr(engine, "run_reference", scripted.observe)
-    monkeypatch.setattr(engine, "_run_on_cluster", scripted.run_trial)
+    monkeypatch.setattr(engine, "run_reference", scripted.run_reference)
+    monkeypatch.setattr(engine, "run_scenario", scripted.run_scenario)
     return scripted

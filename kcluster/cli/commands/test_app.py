@@ -58,7 +58,7 @@ def test_app(
     keep: bool = flag(
         "--keep",
         "Leave the cluster of --trial running, for kcluster top. The program's output is in"
-        " logs/program-1.log in the cluster's directory.",
+        " logs/program-1.log in the cluster's directory. The histories of all runs are kept too.",
     ),
     lookup: list[str] | None = option(
         "--lookup TOPIC=FILE",
@@ -118,7 +118,9 @@ def test_app(
         "",
     ),
     timeout: str = option(
-        "--timeout TIME", "Longest time for the program to start, or to commit again.", "75s"
+        "--timeout TIME",
+        "Longest time for the program to start, to commit again, or to bring a new result.",
+        "75s",
     ),
     settle: str = option(
         "--settle TIME",
@@ -216,6 +218,8 @@ def test_app(
     with handle_signals(ENDING_SIGNALS, signal.default_int_handler):
         report = run_test_plan(plan, output.note)
     _print_report(report, output_format)
+    if report.histories_file:
+        output.note(f"for a bug report, the histories of all runs are in {report.histories_file}")
     for result in report.trials:
         if result.cluster:
             _restart_kept_cluster(result.cluster)

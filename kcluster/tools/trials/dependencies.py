@@ -7,7 +7,6 @@ through a relay, while the commands of the user get the real address.
 from __future__ import annotations
 
 import contextlib
-import enum
 import os
 import re
 import urllib.parse
@@ -18,25 +17,12 @@ import msgspec
 
 from kcluster.errors import InvalidInput, Unhealthy
 from kcluster.tools.trials import dependency_addresses
+from kcluster.tools.trials.checker.scenarios import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.http_sink import BYTES_MAX, HttpSink
 from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
 from kcluster.tools.trials.relay import TcpRelay
 
-REGISTRY: Final = "$SCHEMA_REGISTRY_URL"
-BREAK: Final = "--break"
-"""The name of the dependency that the command of `--break` makes fail."""
-
 _LOCAL: Final = ("localhost", *dependency_addresses.LOOPBACK)
-
-
-class DependencyFaultMethod(enum.Enum):
-    """The way in which a trial makes a dependency fail: through a TCP or HTTP relay, or with
-    commands."""
-
-    TCP = enum.auto()
-    HTTP = enum.auto()
-    """Through a relay that sees plain HTTP."""
-    COMMANDS = enum.auto()
 
 
 class Dependency(msgspec.Struct, frozen=True):
@@ -143,15 +129,12 @@ class DependencyRelays(contextlib.ExitStack[None]):
                 what = f"the requests to {name} are larger than {BYTES_MAX >> 20} MiB"
                 raise Unhealthy(what, "", "fewer records in the input")
 
-    def used_dependencies(self) -> Iterator[tuple[str, DependencyFaultMethod]]:
-        """Yield the name and the kind of relay of each dependency that the program has used. Raises
-        Unhealthy if it has not used one that the user has named."""
+    def used_dependencies(self) -> Iterator[Target]:
+        """Yield each dependency that the program has used. Raises Unhealthy if it has not used one
+        that the user has named."""
         for name, relay in self.relays.items():
             if relay.requests:
-                yield (
-                    name,
-                    DependencyFaultMethod.HTTP if relay.is_http else DependencyFaultMethod.TCP,
-                )
+                yield Target(TargetKind.HTTP if relay.is_http else TargetKind.TCP, name)
             elif name in self._named:
                 raise Unhealthy(
                     f"the program has sent nothing to {name} without a fault",

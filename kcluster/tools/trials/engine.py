@@ -1,15 +1,14 @@
-"""Runs a program without faults (the references) and with faults (the trials), and comes to a
-verdict.
+"""Runs a program without faults (the references) and with faults (the trials), and lets the checker
+judge the histories of these runs.
 
-    two references --> all trials, in parallel --> a third reference, if a trial has new values
+    two references --> the profile --> all trials --> a third reference, if a trial has new values
 
 Each run has a thread, a cluster and a directory of its own. A trial that gives the program only a
-part of the input, or that demands only a part, gets a further reference for that part.
+part of the input, or that requires only a part, gets a further reference for that part.
 """
 
 from __future__ import annotations
 
-import bisect
 import os
 import threading
 import time
@@ -19,37 +18,42 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-import msgspec
 import psutil
 from msgspec.structs import replace
 
-from kcluster.basics.model import join_with_and, printable, similar_names
+from kcluster.basics.model import printable, similar_names
 from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import Cluster
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
-from kcluster.errors import CheckFailed, InvalidInput, KclusterError, TimedOut, Unhealthy
+from kcluster.errors import CheckFailed, InvalidInput, TimedOut, Unhealthy, UsageError
 from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.supervisor.waiting import wall_ms
-from kcluster.tools.trials import dead_letters, dependencies, report_formats, verdict
-from kcluster.tools.trials.catalog import NAMES, ROWS, TrialSpec
+from kcluster.tools.trials import dependencies, report_formats
+from kcluster.tools.trials.checker import refusals, verdict
+from kcluster.tools.trials.checker.check import check, find_reference, needed_references
+from kcluster.tools.trials.checker.history import Abandoned, Histories, History
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.profile import Profile, initial_pace, learn_profile
+from kcluster.tools.trials.checker.results import Results
+from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS, TargetKind, Trial
 from kcluster.tools.trials.dependency_addresses import without_passwords
-from kcluster.tools.trials.feeders import CommandFeeder
-from kcluster.tools.trials.plan import Line, TrialPlan, read_input_file
-from kcluster.tools.trials.recovery import ProgramRecovery, RawTrialResult
-from kcluster.tools.trials.reference_runs import (
-    FAULT_BEGINS,
-    FAULT_ENDS,
-    Baseline,
+from kcluster.tools.trials.history_file import save_histories
+from kcluster.tools.trials.plan import TrialPlan, read_input_file
+from kcluster.tools.trials.reference_runs import run_reference
+from kcluster.tools.trials.report import Report
+from kcluster.tools.trials.run import POLL_S, ProgramExited, run_title
+from kcluster.tools.trials.scenario_steps import run_scenario
+from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.trial_planning import (
     InputPhases,
-    ReferenceRun,
-    build_baseline,
-    run_reference,
+    TrialInconclusive,
+    TrialNotApplicable,
+    check_applies,
+    split_input,
+    trials_of,
 )
-from kcluster.tools.trials.report import Report, TrialReport
-from kcluster.tools.trials.result_comparison import ResultRecord
-from kcluster.tools.trials.run import CONFIG, POLL_S, ProgramExited, SharedSetup, open_run
-from kcluster.tools.trials.trial_context import FaultNotTriggered, TrialContext, TrialNotApplicable
 from kcluster.world import platform
 
 T = TypeVar("T")
@@ -62,165 +66,11 @@ STARTS_PER_TIMEOUT: Final = 4
 DATABASES_MAX: Final = 15
 """The most runs with a database of their own. Redis has the databases 0 to 15 by default."""
 
-ABORTED_FROM: Final = 0.6
-"""From this share on, the input is left to a transaction that is never committed."""
-
-
-class TrialInconclusive(KclusterError):
-    """A trial cannot decide, because a lost record would not change the compared results. The
-    message says why."""
-
-
-class TrialRunner(msgspec.Struct):
-    """Runs the trials of one program, in several threads."""
-
-    setup: SharedSetup
-    reference: Baseline
-    _partial_results: dict[tuple[Line, ...], dict[str, list[ResultRecord]]] = {}
-    _locks: dict[tuple[Line, ...], threading.Lock] = {}
-
-    def fault_free_results(self, lines: Sequence[Line]) -> dict[str, list[ResultRecord]]:
-        """Return the results that a part of the input has without faults. Trials share these
-        runs."""
-        key = (*lines,)
-        with self._locks.setdefault(key, threading.Lock()):
-            if key not in self._partial_results:
-                self._partial_results[key] = run_reference(self.setup, 0, lines).results
-        return self._partial_results[key]
-
-    def run_all(self, trials: Sequence[TrialSpec], jobs: int) -> list[RawTrialResult]:
-        """Run the trials, up to `jobs` in parallel. Trials of `--break` run one at a time, because
-        that command may break something for all runs."""
-        alone = [trial for trial in trials if trial.output == dependencies.BREAK]
-        others = [trial for trial in trials if trial not in alone]
-        tried = []
-        for part, at_once in ((others, min(jobs, len(others))), (alone, 1)):
-            if part:
-                what = "trials of --break" if part is alone else "trials"
-                self.setup.on_progress(f"running the {what}, {at_once} at a time")
-                calls = [partial(self.run_trial, trial) for trial in part]
-                tried += _run_in_parallel(self.setup, calls, at_once)
-        return sorted(tried, key=lambda one: trials.index(one.trial))
-
-    def run_trial(self, trial: TrialSpec) -> RawTrialResult:
-        report = TrialReport(
-            trial.name, trial.about, "same", topic=trial.output, variant=trial.variant
-        )
-        try:
-            trial.check_applies(self.setup, self.reference)
-            portions = self._split_input_around_fault(trial)
-            try:
-                tried = self._run_attempt(trial, report, portions, is_second_try=False)
-            except (FaultNotTriggered, ProgramExited):
-                tried = self._run_attempt(trial, report, portions, is_second_try=True)
-        except TrialNotApplicable as error:
-            return RawTrialResult(
-                trial, replace(report, outcome="not-applicable", reason=str(error))
-            )
-        except TrialInconclusive as error:
-            tried = RawTrialResult(
-                trial, replace(report, outcome="inconclusive", reason=str(error))
-            )
-        except (FaultNotTriggered, ProgramExited) as error:
-            tried = RawTrialResult(
-                trial, replace(report, outcome="not-provoked", reason=str(error))
-            )
-        report = verdict.make_trial_report(self.setup, self.reference, tried)
-        self.setup.on_progress(f"{tried.title}: {report_formats.describe_outcome(report)}")
-        return tried
-
-    def _split_input_around_fault(self, trial: TrialSpec) -> InputPhases:
-        """Divide the input into the records before, during and after the fault, so that losing
-        those during the fault would change the results. Raises TrialInconclusive if this input
-        cannot be divided like that."""
-        portion, reference = self.setup.input_slice, self.reference
-        watched, before = trial.watched_outputs(reference), portion(0, FAULT_BEGINS)
-        blind = f"would not change {join_with_and(sorted(watched))}, so give it more varied input"
-        if trial.surplus:
-            aborted, after = portion(ABORTED_FROM, 1), portion(FAULT_BEGINS, ABORTED_FROM)
-            if not reference.differs(self.fault_free_results(before + after), watched):
-                raise TrialInconclusive(f"the aborted records {blind}")
-            return InputPhases(before, aborted, after)
-        if not reference.differs(reference.first.early_results, watched):
-            raise TrialInconclusive(f"a loss of all but the first fifth of the records {blind}")
-        if not trial.is_single:
-            # Input after the repair would cover a loss, but --feed needs it to see a recovery.
-            needs_later_input = trial.needs_later_input or self.setup.plan.feed
-            can_cover = reference.covering or trial.routes
-            end = 1 if can_cover and not needs_later_input else FAULT_ENDS
-            return InputPhases(before, portion(FAULT_BEGINS, end), portion(end, 1))
-        # Find the last record that changes the results: look back in growing steps, and bisect.
-        lines = before + portion(FAULT_BEGINS, 1)
-
-        def prefix_gives_all_results(count: int) -> bool:
-            return not reference.differs(self.fault_free_results(lines[:count]), watched)
-
-        low, high, step = len(lines) - 1, len(lines), 1
-        while prefix_gives_all_results(low):
-            if low == len(before):
-                raise TrialInconclusive(f"a loss of all but the first fifth of the records {blind}")
-            low, high, step = max(low - step, len(before)), low, 2 * step
-        last = bisect.bisect_left(range(high), True, low + 1, key=prefix_gives_all_results) - 1
-        return InputPhases(lines[:last], [lines[last]], [], is_single=True)
-
-    def _run_attempt(
-        self, trial: TrialSpec, report: TrialReport, portions: InputPhases, *, is_second_try: bool
-    ) -> RawTrialResult:
-        tried, given = (
-            RawTrialResult(trial, report),
-            portions.before + portions.under + portions.after,
-        )
-        if trial.surplus:
-            given = portions.before + portions.after
-        if len(given) < self.setup.input_record_count:
-            tried.expected = self.fault_free_results(given)
-        if portions.is_single:
-            tried.before = self.fault_free_results(portions.before)
-        excused = _run_on_cluster(self, portions, tried, is_second_try=is_second_try)
-        excused |= dead_letters.match_dead_letters(tried.diverted, self.setup.inputs).inputs
-        if excused:
-            required = [line for line in given if line not in excused]
-            tried.demanded = self.fault_free_results(required)
-        elif tried.results_under_fault is not None:
-            so_far = portions.before + portions.under
-            is_all = len(so_far) == self.setup.input_record_count
-            expected = self.reference.first.results if is_all else self.fault_free_results(so_far)
-            if self.reference.has_expected_results(tried.results_under_fault, expected):
-                raise TrialInconclusive(
-                    "all results came in spite of the failure, so nothing that is compared depends"
-                    " on it; --state has to print what the program stores there"
-                )
-        return tried
-
-
-def _run_on_cluster(
-    runner: TrialRunner, portions: InputPhases, tried: RawTrialResult, *, is_second_try: bool
-) -> set[Line]:
-    """Run a trial on a new cluster, and fill in `tried`. Returns the inputs of `--feed` that the
-    program has not acknowledged."""
-    setup, reference, trial = runner.setup, runner.reference, tried.trial
-    is_kept = setup.plan.keep
-    with open_run(setup, trial.name, tried.title, is_kept=is_kept) as run:
-        output = trial.output or reference.main_output
-        stage = TrialContext(run, reference, portions, output, is_second_try)
-        trial.trigger(stage)
-        if stage.input_after_fault and not stage.is_rest_sent:
-            run.send_input(stage.input_after_fault, is_last=True)
-        ProgramRecovery(stage, tried).finish_and_collect()
-        run.log_step_with_offsets("the trial ends")
-        kept = run.cluster.name if is_kept else ""
-        tried.report = replace(
-            tried.report,
-            steps=run.steps,
-            exits=run.exits,
-            cluster=kept,
-            outlasted_s=stage.outlasted_s,
-        )
-        tried.usages = run.usages | reference.first.usages
-        tried.had_confirmed_all = {*run.confirmed_at_restarts} == {True} and len(run.instances) == 1
-        tried.diverted = stage.dead_letter_records()
-        tried.results_under_fault = stage.results_under_fault
-    return run.feeder.refused if isinstance(run.feeder, CommandFeeder) else set()
+CONFIG: Final = {
+    "num.partitions": 2,  # One partition would hide the bugs that need two.
+    "log.retention.ms": -1,  # The input may have old timestamps.
+    "replica.lag.time.max.ms": 600_000,  # The trial `leader` needs its follower in the ISR.
+}
 
 
 def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **options: Any) -> Report:
@@ -241,6 +91,67 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
     raise kind(printable(report_formats.verdict_sentence(report)), why)
 
 
+def run_test_plan(
+    plan: TrialPlan, on_progress: Callable[[str], object] = lambda message: None
+) -> Report:
+    """Run the program without faults and in all chosen trials, and return the report. Raises
+    UsageError for an invalid plan. KeyboardInterrupt ends all runs first."""
+    begun_s = time.monotonic()
+    plan.check()
+    names = dict.fromkeys(map(_parse_trial_name, plan.trials or NAMES))
+    scenario_ids = [key for name in names for key in SCENARIOS if SCENARIOS[key].name == name]
+    setup = _prepare(plan, on_progress)
+    histories = setup.histories
+    profile = None
+    try:
+        on_progress("running the program twice without faults")
+        is_alone = _run_first_references(setup)
+        profile = learn_profile(histories.options, histories.references)
+        jobs = 1 if is_alone else _max_parallel_runs(setup, profile.first)
+        trials = [trial for key in scenario_ids for trial in trials_of(key, profile)]
+        TrialRunner(setup, profile).run_all(trials, jobs)
+        if verdict.needs_third_reference(histories, profile):
+            on_progress("some values are new; running the program once more without faults")
+            histories.references.append(run_reference(setup, profile.pace, number=2))
+        report = verdict.judge(histories)
+    except (Unhealthy, TimedOut) as error:
+        report = _report_without_verdict(histories, profile, error)
+    # Of two runs of a trial, only the one that is reported keeps its cluster.
+    reported = {trial.cluster for trial in report.trials}
+    for name in {history.kept_cluster for history in histories.trials} - reported - {""}:
+        Workdir.lock_and_load(name).purge()
+    return replace(
+        report,
+        program=[without_passwords(word, setup.passwords) for word in plan.program],
+        histories_file=_keep_histories(setup) if plan.keep or report.verdict != "ok" else "",
+        seconds=round(time.monotonic() - begun_s, 1),
+    )
+
+
+def _prepare(plan: TrialPlan, on_progress: Callable[[str], object]) -> SharedSetup:
+    """Read the files and the addresses that the plan names. Raises UsageError."""
+    cluster_spec = _make_cluster_spec(plan, on_progress)
+    inputs = [
+        read_input_file("" if plan.feed else topic, file) for topic, file in plan.inputs.items()
+    ]
+    lookups = [read_input_file(topic, file, 1) for topic, file in plan.lookups.items()]
+    setup = SharedSetup(
+        plan=plan,
+        inputs=inputs,
+        lookups=lookups,
+        cluster_spec=cluster_spec,
+        dependencies=dependencies.parse_dependencies(plan),
+        histories=Histories(options=plan.check_options(inputs)),
+        begun_ms=wall_ms(),
+        on_progress=on_progress,
+        starts=threading.Semaphore(platform.usable_cpu_count() + 1),
+    )
+    for file in (*inputs, *lookups):
+        if warning := file_format_warning(file.path, file.records):
+            on_progress(f"warning: {warning}")
+    return setup
+
+
 def _make_cluster_spec(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:
     """Describe the cluster of each run. The inputs replace the file's records of their topics."""
     checker = ArgumentChecker(Cluster.__init__, "Cluster", has_self=True)
@@ -248,56 +159,9 @@ def _make_cluster_spec(plan: TrialPlan, warn: Callable[[str], object]) -> Cluste
     options |= {"topics": [*map(parse_topic_option, options.get("topics", ())), *plan.topics]}
     options |= {"name": f"test-app-{os.getpid()}", "directory": None, "warn": warn}
     options.pop("metrics", None)
-    description = ClusterSpec(reader="run", **options).with_min_isr_and_defaults(**CONFIG)
-    description.seed_records.update({topic: [] for topic in (*plan.inputs, *plan.lookups)})
-    return description
-
-
-def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) -> Report:
-    """Run the program without faults and in all chosen trials, and return the report. Raises
-    UsageError for an invalid plan. KeyboardInterrupt ends all runs first."""
-    begun_s = time.monotonic()
-    plan.check()
-    names = dict.fromkeys(map(_parse_trial_name, plan.trials or NAMES))
-    chosen = [row for name in names for row in ROWS if row.name == name]
-    description = _make_cluster_spec(plan, on_progress)
-    setup = SharedSetup(
-        plan,
-        [read_input_file("" if plan.feed else topic, file) for topic, file in plan.inputs.items()],
-        [read_input_file(topic, file, 1) for topic, file in plan.lookups.items()],
-        description,
-        threading.Event(),
-        threading.Semaphore(platform.usable_cpu_count() + 1),
-        wall_ms(),
-        dependencies.parse_dependencies(plan),
-        on_progress,
-    )
-    for file in (*setup.inputs, *setup.lookups):
-        if warning := file_format_warning(file.path, file.records):
-            on_progress(f"warning: {warning}")
-    program = [without_passwords(word, setup.passwords) for word in plan.program]
-    report = Report(verdict="incomplete", expect=plan.expect, program=program)
-    try:
-        on_progress("running the program twice without faults")
-        runs, is_alone = _run_without_faults(setup)
-        reference = build_baseline(setup, runs)
-        report = verdict.with_baseline(report, setup, reference)
-        jobs = 1 if is_alone else _max_parallel_runs(setup, reference.first)
-        trials = [run for trial in chosen for run in trial.expand_per_target(reference)]
-        tried = TrialRunner(setup, reference).run_all(trials, jobs)
-        if any(verdict.needs_third_reference(reference, result) for result in tried):
-            on_progress("some values are new; running the program once more without faults")
-            reference = build_baseline(setup, [*runs, run_reference(setup, 2)])
-        report = verdict.with_baseline(report, setup, reference)
-        report = verdict.with_verdict(report, setup, reference, tried)
-        # Of two runs of a trial, only the one that is reported keeps its cluster.
-        kept = {trial.cluster for trial in report.trials}
-        for name in {result.report.cluster for result in tried} - kept - {""}:
-            Workdir.lock_and_load(name).purge()
-    except (Unhealthy, TimedOut) as error:
-        problem = "\n".join(filter(None, (error.what, error.why)))
-        report = replace(report, problem=problem, hint=error.hint)
-    return replace(report, seconds=round(time.monotonic() - begun_s, 1))
+    spec = ClusterSpec(reader="run", **options).with_min_isr_and_defaults(**CONFIG)
+    spec.seed_records.update({topic: [] for topic in (*plan.inputs, *plan.lookups)})
+    return spec
 
 
 def _parse_trial_name(name: str) -> str:
@@ -308,21 +172,141 @@ def _parse_trial_name(name: str) -> str:
     return normalized
 
 
-def _max_parallel_runs(setup: SharedSetup, observed: ReferenceRun | None = None) -> int:
+def _report_without_verdict(
+    histories: Histories, profile: Profile | None, error: UsageError | TimedOut
+) -> Report:
+    """Return the report for an error that has ended all runs. If the brokers have refused a request
+    that a run without faults needs, that is the problem, and the error only follows from it."""
+    lines = [error.what, error.why]
+    hint = error.hint
+    failed = [history for history in histories.discarded if history.trial is None]
+    if needed := [one for history in failed for one in refusals.refusals_that_hide_losses(history)]:
+        lines.insert(0, refusals.refusal_text(needed))
+        hint = refusals.refusal_hint(needed)
+    problem = "\n".join(dict.fromkeys(filter(None, lines)))
+    return replace(verdict.describe_program(histories, profile), problem=problem, hint=hint)
+
+
+def _keep_histories(setup: SharedSetup) -> str:
+    """Save the histories, and return the path of their file; empty if it cannot be written."""
+    try:
+        return str(save_histories(setup.histories, setup.passwords))
+    except OSError as error:
+        setup.on_progress(f"warning: the histories cannot be kept: {error}")
+        return ""
+
+
+def _run_first_references(setup: SharedSetup) -> bool:
+    """Run the program twice without faults. Return whether the runs could only go one after the
+    other, for example because the program listens on a fixed port."""
+    references = setup.histories.references
+    is_alone = _max_parallel_runs(setup) == 1
+    is_job = False
+    while True:
+        pace = initial_pace(setup.histories.options, is_job=is_job)
+        calls = [partial(run_reference, setup, pace, number) for number in (0, 1)]
+        try:
+            for batch in ([calls[0]], [calls[1]]) if is_alone else (calls,):
+                references += _run_in_parallel(setup, batch, len(batch))
+        except ProgramExited as error:
+            if error.is_success and not (is_job or setup.plan.feed):
+                is_job = True
+            elif is_alone:
+                raise
+            else:
+                is_alone = True
+            references.clear()
+            setup.stops.clear()
+        else:
+            return is_alone
+
+
+class TrialRunner:
+    """Runs the trials of one program in several threads, and adds their histories to the setup."""
+
+    def __init__(self, setup: SharedSetup, profile: Profile) -> None:
+        self._setup = setup
+        self._profile = profile
+        self._references = setup.histories.references
+        self._locks: dict[frozenset[Line], threading.Lock] = {}
+
+    def run_all(self, trials: Sequence[Trial], jobs: int) -> None:
+        """Run the trials, up to `jobs` in parallel. Trials of `--break` run one at a time, because
+        that command may break something for all runs."""
+        alone = [trial for trial in trials if trial.target.kind is TargetKind.COMMANDS]
+        others = [trial for trial in trials if trial not in alone]
+        for part, what, at_once in (
+            (others, "trials", min(jobs, len(others))),
+            (alone, "trials of --break", 1),
+        ):
+            if part:
+                self._setup.on_progress(f"running the {what}, {at_once} at a time")
+                calls = [partial(self._run_trial, trial) for trial in part]
+                _run_in_parallel(self._setup, calls, at_once)
+        positions: dict[Trial | None, int] = {trial: index for index, trial in enumerate(trials)}
+        self._setup.histories.trials.sort(key=lambda history: positions[history.trial])
+
+    def _results_without_faults(self, lines: Sequence[Line]) -> Results:
+        """Return the results of a part of the input. Trials share the reference that has them."""
+        with self._locks.setdefault(frozenset(lines), threading.Lock()):
+            reference = find_reference(self._references, lines)
+            if reference is None:
+                reference = run_reference(self._setup, self._profile.pace, lines=lines)
+                self._references.append(reference)
+        return reference.results
+
+    def _run_trial(self, trial: Trial) -> None:
+        setup = self._setup
+        try:
+            check_applies(trial, self._profile, setup)
+            phases = split_input(trial, self._profile, setup, self._results_without_faults)
+            history = self._try(trial, phases, is_second_try=False)
+            if history.abandoned:
+                setup.histories.discarded.append(history)
+                history = self._try(trial, phases, is_second_try=True)
+        except TrialNotApplicable as error:
+            history = History(trial=trial, abandoned=Abandoned("not-applicable", str(error)))
+        except TrialInconclusive as error:
+            history = History(trial=trial, abandoned=Abandoned("inconclusive", str(error)))
+        except ProgramExited as error:  # in a reference that `split_input` needed
+            history = History(trial=trial, abandoned=Abandoned("not-provoked", str(error)))
+        setup.histories.trials.append(history)
+        report = check(history, self._profile, self._references)
+        setup.on_progress(f"{run_title(history)}: {report_formats.describe_outcome(report)}")
+
+    def _try(self, trial: Trial, phases: InputPhases, *, is_second_try: bool) -> History:
+        """Run a trial once, with the references that the checker needs for it. They run before and
+        after the trial, because the program may be unable to run twice at once."""
+        history = History(trial=trial)
+        under = [] if trial.scenario.aborts_input else phases.under
+        try:
+            self._results_without_faults(phases.before + under + phases.after)
+            if trial.is_single:
+                self._results_without_faults(phases.before)
+            run_scenario(self._setup, self._profile, history, phases, is_second_try=is_second_try)
+            for lines in needed_references(history, self._profile):
+                self._results_without_faults(lines)
+        except (FaultNotTriggered, ProgramExited) as error:
+            history.abandoned = Abandoned("not-provoked", str(error))
+        return history
+
+
+def _max_parallel_runs(setup: SharedSetup, reference: History | None = None) -> int:
     """Return how many runs of the program can go on in parallel, given the memory and processor
     time that a run without faults has needed. With `--jobs`, the user says that dependencies
     without the placeholder {run} keep nothing that `--reset` deletes."""
-    plan, services = setup.plan, setup.dependencies
+    plan = setup.plan
+    services = setup.dependencies
     is_shared = any(service.address and not service.is_per_run for service in services)
     are_apart = setup.has_database_per_run and (plan.jobs or not is_shared)
     has_fixed_port = plan.cluster.get("port") or any(service.port for service in services)
     if (plan.reset and not are_apart) or has_fixed_port:
         return 1
-    rss_bytes, processor_s = (observed.rss_bytes, observed.processor_s) if observed else (0, 0)
-    fitting = psutil.virtual_memory().available * 2 // 3 // (rss_bytes + CLUSTER_BYTES)
+    reference = reference or History()
+    fitting = psutil.virtual_memory().available * 2 // 3 // (reference.rss_bytes + CLUSTER_BYTES)
     if setup.has_database_per_run:
         fitting = min(fitting, DATABASES_MAX)
-    starts = plan.timeout / STARTS_PER_TIMEOUT / max(processor_s, 0.1)
+    starts = plan.timeout / STARTS_PER_TIMEOUT / max(reference.processor_s, 0.1)
     per_processor = min(max(starts, 1), RUNS_PER_PROCESSOR)
     return plan.jobs or max(min(fitting, int(per_processor * platform.usable_cpu_count())), 1)
 
@@ -344,21 +328,3 @@ def _run_in_parallel(setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs:
             setup.stops.set()
             raise
     return [future.result() for future in futures]
-
-
-def _run_without_faults(setup: SharedSetup) -> tuple[list[ReferenceRun], bool]:
-    """Run the program twice without faults. Return both runs, and whether they could only run one
-    after the other, for example because the program listens on a fixed port."""
-    is_alone = _max_parallel_runs(setup) == 1
-    while True:
-        try:
-            calls = [partial(run_reference, setup, number) for number in (0, 1)]
-            return _run_in_parallel(setup, calls, 1 if is_alone else 2), is_alone
-        except ProgramExited as error:
-            if error.is_success and not (setup.is_job or setup.plan.feed):
-                setup.is_job = True
-            elif is_alone:
-                raise
-            else:
-                is_alone = True
-            setup.stops.clear()

@@ -7,10 +7,11 @@ offer the input again, so its results must not be lost.
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import sys
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
@@ -20,7 +21,9 @@ from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError, Unhealthy, UsageError
 from kcluster.observe.files.jsonl import InputRecord
-from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
+from kcluster.tools.trials.checker.history import CommitExtent
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.plan import InputFile, TrialPlan
 from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.wire.bus.monitoring import ClientConnection
 
@@ -61,8 +64,6 @@ class TopicFeeder:
             for index in range(count)
         }
         """The offsets that the feeder has used. The program has written all others itself."""
-        self.expects_commits = True
-        """If False, the input counts as nearly confirmed as soon as it is written."""
         self.has_group = False
         """Whether a group has assigned some of the input to the program."""
         self.skips_partitions = False
@@ -80,7 +81,7 @@ class TopicFeeder:
             self.offsets[tp].update(range(SKIPPED))
         self._cluster.own_admin.delete_records(dict.fromkeys(partitions, SKIPPED))
 
-    def send(self, items: Iterable[Item], *, is_last: bool = False) -> None:
+    def send(self, items: Iterable[Item], *, is_after_fault: bool = False) -> None:
         written = self._write_records(self._cluster.own_producer, items)
         self._firsts |= dict(reversed(written))
         self._ends |= {tp: offset + 1 for tp, offset in written}
@@ -162,7 +163,8 @@ class TopicFeeder:
 
     @property
     def has_commits(self) -> bool:
-        return any(offset > 0 for offset in self.position.values())
+        """Whether the program has committed an offset, and has been given input."""
+        return bool(self._ends) and any(offset > 0 for offset in self.position.values())
 
     @property
     def progress_text(self) -> str:
@@ -176,30 +178,27 @@ class TopicFeeder:
             at >= min_offsets[tp] for tp, at in own
         )
 
-    @property
-    def is_all_consumed(self) -> bool:
-        """Whether all input is committed, and so is what the program has written for itself, as to
-        a repartition topic or to its own input."""
-        for group in self.groups:
-            for part in group.partitions:
-                fed = self.offsets.get(TopicPartition(part.topic, part.partition), ())
-                has_own_records = (part.log_end or 0) > len(fed)
-                if has_own_records and part.committed is not None and part.lag:
-                    return False
-        return self._has_committed(self._ends)
+    def commit_extent(self, *, has_markers: bool) -> CommitExtent:
+        """Return how much of its input the program has committed. All of it includes what the
+        program has written for itself, as to a repartition topic or to its own input. With
+        `has_markers`, the end of a transaction may follow these records."""
+        has_own_lag = any(
+            partition.committed is not None and (partition.lag or 0) > has_markers
+            for group in self.groups
+            for partition in group.partitions
+            for fed in [self.offsets.get(TopicPartition(partition.topic, partition.partition), ())]
+            if (partition.log_end or 0) > len(fed)
+        )
+        if self._has_committed(self._ends) and not has_own_lag:
+            return CommitExtent.ALL
+        past_firsts = {tp: first + 1 for tp, first in self._firsts.items()}
+        return CommitExtent.PART if self._has_committed(past_firsts) else CommitExtent.NONE
 
     @property
     def has_no_lag(self) -> bool:
         """Whether the program has committed all records, also aborted ones. A marker may follow."""
         lags = [part.lag for group in self.groups for part in group.partitions]
         return all(lag is None or lag <= 1 for lag in lags)
-
-    @property
-    def is_nearly_consumed(self) -> bool:
-        """Whether the program has committed at least one of the most recently sent records in each
-        partition, or no commits are expected. Some programs never commit the very last records."""
-        least = {tp: first + 1 for tp, first in self._firsts.items()}
-        return not self.expects_commits or self._has_committed(least)
 
     def close(self) -> None:
         """Do nothing, because this feeder runs nothing in the background."""
@@ -210,8 +209,7 @@ class CommandFeeder:
 
     groups: Sequence[Group] = ()
     offsets: Mapping[TopicPartition, set[int]] = {}
-    is_share_group = has_group = expects_commits = skips_partitions = False
-    has_commits = True
+    is_share_group = has_group = skips_partitions = False
 
     def __init__(self, plan: TrialPlan, instance: ProgramInstance) -> None:
         self._plan = plan
@@ -221,16 +219,22 @@ class CommandFeeder:
         self._is_closed = False
         self.is_starting = True
         """Whether the program has just been started."""
-        self.acknowledged: list[Item] = []
-        self.refused: set[Line] = set()
+        self._acknowledged_count = 0
+        self._rejected: collections.deque[Line] = collections.deque()
         self.refusal = ""
         """Why the last input that was not acknowledged has failed."""
         self.position = 0
         """How many inputs were offered."""
 
-    def send(self, items: Iterable[Item], *, is_last: bool = False) -> None:
+    def send(self, items: Iterable[Item], *, is_after_fault: bool = False) -> None:
         for index, item in enumerate(items):
-            self._queued.append(self._thread.submit(self._feed_record, item, is_last and not index))
+            is_first_after_fault = is_after_fault and not index
+            self._queued.append(self._thread.submit(self._feed_record, item, is_first_after_fault))
+
+    def take_rejected(self) -> Iterator[Line]:
+        """Yield the inputs that the program has not acknowledged, each only once."""
+        while self._rejected:
+            yield self._rejected.popleft()
 
     def _feed_record(self, item: Item, is_after_fault: bool) -> None:
         """Run the command of `--feed` for one record. The first input after a start or a fault is
@@ -248,9 +252,9 @@ class CommandFeeder:
                 if is_patient and not self._is_closed:
                     time.sleep(RETRY_S)
                     continue
-                self.refused.add((item[0], record.number))
+                self._rejected.append((item[0], record.number))
             else:
-                self.acknowledged.append(item)
+                self._acknowledged_count += 1
             self.position += 1
             return
 
@@ -262,19 +266,24 @@ class CommandFeeder:
 
     @property
     def progress_text(self) -> str:
-        return f"{len(self.acknowledged)} of {len(self._queued)} inputs"
+        return f"{self._acknowledged_count} of {len(self._queued)} inputs"
 
     @property
-    def is_all_consumed(self) -> bool:
-        """Whether the command of `--feed` has finished for all queued inputs, with or without
-        success."""
-        return not self._queued or self._queued[-1].done()
+    def has_commits(self) -> bool:
+        return self.position > 0
 
     @property
-    def is_nearly_consumed(self) -> bool:
-        return self.is_all_consumed
+    def has_acknowledged(self) -> bool:
+        return self._acknowledged_count > 0
+
+    def commit_extent(self, *, has_markers: bool) -> CommitExtent:
+        """An input counts when its command has finished, with or without success."""
+        return CommitExtent.ALL if self.position == len(self._queued) else CommitExtent.NONE
 
     def close(self) -> None:
         """Stop feeding. A command that still runs is ended together with the programs."""
         self._is_closed = True
         self._thread.shutdown(wait=False, cancel_futures=True)
+
+
+Feeder = TopicFeeder | CommandFeeder

@@ -13,8 +13,8 @@ from email.message import Message
 from http import HTTPStatus
 from typing import Any, Final
 
+from kcluster.tools.trials.checker.results import ResultRecord
 from kcluster.tools.trials.dependency_addresses import LOOPBACK
-from kcluster.tools.trials.result_comparison import ResultRecord
 
 BYTES_MAX: Final = 64 << 20
 """The limit for all requests of one run together."""

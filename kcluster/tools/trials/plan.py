@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 import msgspec
 
@@ -13,9 +13,8 @@ from kcluster.errors import InvalidInput
 from kcluster.observe.files import jsonl
 from kcluster.observe.files.record_checks import parse_json_object
 from kcluster.observe.files.record_file import read_records
-from kcluster.tools.trials.result_comparison import FindingKind
-
-Expectation = Literal["at-least-once", "exactly-once"]
+from kcluster.tools.trials.checker.options import CheckOptions, Expectation, InputText
+from kcluster.tools.trials.checker.results import FindingKind, decode_text
 
 BREAKS: Final = {
     "at-least-once": {FindingKind.LOST},
@@ -27,9 +26,6 @@ BREAKS: Final = {
     },
 }
 """The findings that break each expectation. The others are warnings."""
-
-Line = tuple[str, int]
-"""Identifies an input record by its topic, and by the number of its line in the file."""
 
 RECORDS_MIN: Final = 10
 """Fewer records do not fill the three phases of a trial."""
@@ -77,7 +73,7 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
     cluster: Mapping[str, Any] = {}
     """Arguments of `Cluster`."""
     timeout: float = 75
-    """How long the program may take to start, or to commit again."""
+    """How long the program may take to start, to commit again, or to bring a new result."""
     settle: float = 2
     """For how long the program must write nothing before its results count as complete."""
     refuse_for: float = 40
@@ -85,7 +81,7 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
     jobs: int | None = None
     """How many runs there are at once; None for as many as the machine allows."""
     keep: bool = False
-    """Whether the data of the one trial's cluster is kept."""
+    """Whether the data of the one trial's cluster is kept, and the histories of all runs."""
 
     def check(self) -> None:
         """Raises InvalidInput for options that do not fit together."""
@@ -127,9 +123,22 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
         names = [name.strip().lower() for text in texts for name in text.split(",")]
         return {name.replace("_", "-").replace(" ", "-") for name in names} | BREAKS[self.expect]
 
-    def is_failing_kind(self, kind: FindingKind) -> bool:
-        """Whether a finding of this kind breaks the expectation."""
-        return self.strict or kind in self._failing_kinds
+    def check_options(self, inputs: Sequence[InputFile]) -> CheckOptions:
+        """Return what the checker needs to know of this plan and its input."""
+        failing_kinds = FindingKind if self.strict else map(FindingKind, self._failing_kinds)
+        return CheckOptions(
+            inputs=[text for file in inputs for text in file.as_text()],
+            expect=self.expect,
+            failing_kinds=frozenset(failing_kinds),
+            outputs=list(self.outputs),
+            last_value=list(self.last_value),
+            ignore=list(self.ignore),
+            lookups=list(self.lookups),
+            is_fed=bool(self.feed),
+            has_state=bool(self.state),
+            timeout_s=self.timeout,
+            settle_s=self.settle,
+        )
 
 
 class InputFile(msgspec.Struct, frozen=True):
@@ -144,6 +153,17 @@ class InputFile(msgspec.Struct, frozen=True):
             record.value is None or parse_json_object(record.value) is not None
             for record in self.records
         )
+
+    def as_text(self) -> list[InputText]:
+        return [
+            InputText(
+                line=(self.topic, record.number),
+                key=decode_text(record.key),
+                value=decode_text(record.value),
+                headers=tuple((name, decode_text(value) or "") for name, value in record.headers),
+            )
+            for record in self.records
+        ]
 
 
 def read_input_file(topic: str, file: str | Path, min_records: int = RECORDS_MIN) -> InputFile:

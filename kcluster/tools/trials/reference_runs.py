@@ -1,205 +1,126 @@
-"""Runs the program without faults, and learns what it reads and writes.
+"""Runs the program without faults. Such a run is a *reference*.
 
 The references differ in what must not matter: in their offsets, and in the portions in which the
-input comes. What differs in their results then is left out of the comparison
-(`result_comparison.py`).
+input comes. What differs in their results then is left out of the comparison.
 """
 
 from __future__ import annotations
 
-import time
-from collections import Counter
-from collections.abc import Callable, Container, Mapping, Sequence
-from itertools import chain
+from collections.abc import Sequence
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from kcluster.basics import clock
-from kcluster.basics.model import TopicPartition, join_truncated
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.causes import ClientProfile
-from kcluster.tools.trials.dependencies import BREAK, DependencyFaultMethod
+from kcluster.tools.trials.checker import refusals
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    Ended,
+    History,
+    InputRejected,
+    ResultsRead,
+)
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.profile import (
+    COMMIT_PROBE_S,
+    commit_interval_s,
+    result_topics,
+)
+from kcluster.tools.trials.checker.results import STATE
+from kcluster.tools.trials.checker.scenarios import BREAK, Target, TargetKind
+from kcluster.tools.trials.checker.waiting import Pace
 from kcluster.tools.trials.feeders import CommandFeeder, TopicFeeder
-from kcluster.tools.trials.plan import Line, TrialPlan
-from kcluster.tools.trials.result_comparison import (
-    FIELDS_NAMED,
-    ExpectedOutput,
-    ResultRecord,
-    infer_expected_output,
-    with_row_trends,
-)
-from kcluster.tools.trials.run import (
-    QUIET_S,
-    STATE,
-    ProgramRun,
-    SharedSetup,
-    dirty_database_error,
-    open_run,
-)
+from kcluster.tools.trials.run import QUIET_S, ProgramRun, never, open_run
+from kcluster.tools.trials.shared_setup import SharedSetup
 
 BORDERS: Final = (0.2, 0.55, 0.35)
-"""The share of the input in the first portion of each reference."""
-
-FAULT_BEGINS, FAULT_ENDS = 0.2, 0.8
-"""The part of the input that comes under a fault, as shares of its records."""
-
-COMMIT_PROBE_S: Final = 10
-"""A program without a group that has committed nothing for this long counts as one that never does.
-Clients commit automatically every 5 s."""
-
-
-class InputPhases(msgspec.Struct, frozen=True):
-    """The input of a trial: what comes before its fault, under it, and after the repair."""
-
-    before: list[Line]
-    under: list[Line]
-    after: list[Line]
-    is_single: bool = False
-    """Whether one record comes under the fault, so that no other record can hide its loss."""
-
-
-class ReferenceRun(msgspec.Struct, frozen=True):
-    """What one run of the program without faults has shown."""
-
-    results: dict[str, list[ResultRecord]]
-    """The results, by the name of their output."""
-    ends: dict[TopicPartition, int]
-    groups: list[str]
-    is_share_group: bool
-    commit_s: float
-    usages: set[ClientProfile]
-    rss_bytes: int
-    processor_s: float = 0
-    has_group: bool = True
-    """False if the program assigns its partitions itself."""
-    early_results: dict[str, list[ResultRecord]] = {}
-    """The results of the first portion."""
-    written: list[str] = []
-    """All topics with results, also those that are not compared."""
-    commits: bool = True
-    dependencies: dict[str, DependencyFaultMethod] = {}
-    """The dependencies that the program uses."""
-
-
-class Baseline(msgspec.Struct, frozen=True):
-    """What the runs without faults have shown together. Trials are compared with it."""
-
-    first: ReferenceRun
-    outputs: list[ExpectedOutput]
-    covering: frozenset[str] = frozenset()
-    """The outputs in which one record can hide the loss of another, because it overwrites a row, or
-    because its duplicate equals the lost result."""
-
-    @property
-    def output_topics(self) -> list[str]:
-        """The output topics, those with the most results first."""
-        topics = {tp.topic for tp in self.first.ends}
-        names = [output.name for output in self.outputs if output.name in topics]
-        return sorted(names, key=lambda name: -len(self.first.results.get(name, ())))
-
-    @property
-    def main_output(self) -> str:
-        """The topic with the most results, or else the state, or else an HTTP sink."""
-        return next(iter(self.output_topics), self.outputs[-1].name)
-
-    def differs(self, results: Mapping[str, list[ResultRecord]], names: Container[str]) -> bool:
-        """Whether `results` differ from the fault-free results of the whole input, in one of the
-        outputs in `names`."""
-        return any(
-            output.count_run_by_fields(results) != output.count_by_fields(output.results)
-            for output in self.outputs
-            if output.name in names
-        )
-
-    def has_expected_results(
-        self, results: Mapping[str, list[ResultRecord]], expected: Mapping[str, list[ResultRecord]]
-    ) -> bool:
-        """Whether these results are the expected ones, apart from repetitions."""
-        for output in self.outputs:
-            actual, wanted = map(output.count_run_by_fields, (results, expected))
-            if wanted - actual or actual.keys() - wanted.keys():
-                return False
-        return True
-
-    def busiest_partition(self, topic: str) -> TopicPartition:
-        """The partition of an output topic that has the most results."""
-        counts = Counter(result.partition for result in self.first.results[topic])
-        return TopicPartition(topic, max(sorted(counts), key=counts.__getitem__))
+"""The share of the input in the first portion of each reference that has the whole input."""
 
 
 def run_reference(
-    setup: SharedSetup, number: int, input_lines: Sequence[Line] | None = None
-) -> ReferenceRun:
-    """Run the program without faults, as the reference with this number (from 0). `input_lines` has
-    the input to use, if not all. Raises Unhealthy when the program does not do its work."""
-    with open_run(setup, "reference", "without faults") as run:
-        feeder = run.feeder
-        if number and isinstance(feeder, TopicFeeder):
-            feeder.shift_start_offsets()
-        run.start_first_time()
-        run.check_database_is_clean()
-        early_results, commit_s = {}, 0.0
-        if input_lines is None:
-            run.send_input(run.encoded_records(setup.input_slice(0, BORDERS[number])))
-            _await_first_commit(run)
-            # The program has just committed, so the next commit shows its interval.
-            committed_s, position = time.monotonic(), feeder.position
-            early_results = {name: run.results_so_far(name) for name in _output_names(run)}
-            run.send_input(run.encoded_records(setup.input_slice(BORDERS[number], 1)))
-            if feeder.has_commits:
-                _wait_or_fail(run, lambda: feeder.position != position or feeder.is_all_consumed)
-            commit_s = time.monotonic() - committed_s
-            setup.commit_s = max(setup.commit_s, commit_s)
-        else:
-            run.send_input(run.encoded_records(input_lines))
-        _wait_or_fail(run, lambda: run.is_done(setup.plan.settle))
-        if run.plan.state and run.dependencies.request_count:
-            _await_stable_database(run)
-        if isinstance(feeder, CommandFeeder) and len(feeder.acknowledged) < feeder.position:
-            what = "the program does not acknowledge each input without a fault"
-            raise Unhealthy(what, feeder.refusal)
-        dependencies = dict(run.dependencies.used_dependencies()) if input_lines is None else {}
-        return ReferenceRun(
-            {name: run.read_results(name) for name in _output_names(run)},
-            run.ends,
-            [group.group for group in feeder.groups],
-            feeder.is_share_group,
-            commit_s,
-            run.usages,
-            run.programs.rss_bytes(),
-            run.programs.cpu_time_s(),
-            feeder.has_group,
-            early_results,
-            _written_topics(run),
-            run.commits or feeder.is_all_consumed,  # Its first commit may have come late.
-            dependencies
-            | ({BREAK: DependencyFaultMethod.COMMANDS} if run.plan.break_command else {}),
-        )
+    setup: SharedSetup, pace: Pace, number: int = 0, lines: Sequence[Line] | None = None
+) -> History:
+    """Run the program without faults, as the reference with this number (from 0). `lines` has the
+    input to use, if not all. Raises Unhealthy when the program does not do its work."""
+    history = History()
+    try:
+        with open_run(setup, history, pace) as run:
+            if number and isinstance(run.feeder, TopicFeeder):
+                run.feeder.shift_start_offsets()
+            run.start_first_time()
+            if lines is None:
+                _send_in_two_portions(run, BORDERS[number])
+            else:
+                run.send_input(lines)
+            _finish(run)
+            if lines is None:
+                history.dependencies = [*run.dependencies.used_dependencies()]
+                if run.plan.break_command:
+                    history.dependencies.append(Target(TargetKind.COMMANDS, BREAK))
+    except BaseException:
+        setup.histories.discarded.append(history)
+        raise
+    return history
+
+
+def _send_in_two_portions(run: ProgramRun, border: float) -> None:
+    """Send the second portion just after a commit, so that the next commit shows the interval."""
+    run.send_input(run.setup.input_slice(0, border))
+    if run.pace.commits is CommitExtent.NONE:
+        run.await_processed(QUIET_S)
+    else:
+        _await_first_commit(run)
+    run.record(ResultsRead, results={name: run.results_so_far(name) for name in _outputs(run)})
+    position = run.feeder.position
+    run.send_input(run.setup.input_slice(border, 1))
+    if run.progress.has_committed and not run.wait(lambda: run.feeder.position != position):
+        raise run.unfinished_input_error()
+    commit_s = commit_interval_s(run.setup.histories.options, run.history)
+    run.pace = replace(run.pace, commit_s=max(run.pace.commit_s, commit_s))
 
 
 def _await_first_commit(run: ProgramRun) -> None:
-    """Wait until the program has committed the first part of its input, or has shown that it never
-    commits. A member of a group gets the whole timeout, because Kafka Streams commits every 30
-    s."""
-    setup, feeder = run.setup, run.feeder
-    probe_s = max(COMMIT_PROBE_S, setup.plan.settle)
+    """Wait until the program has committed the first portion, or has shown that it never commits. A
+    member of a group gets the whole timeout, because Kafka Streams commits every 30 s."""
+    progress = run.progress
+    probe_s = max(COMMIT_PROBE_S, run.plan.settle)
 
     def has_committed_or_never_will() -> bool:
-        if setup.is_job:
-            return (run.instance.exit_code == 0 and not feeder.has_commits) or run.is_done(QUIET_S)
-        never_commits = not (feeder.has_group or feeder.has_commits) and run.idle_s >= probe_s
-        return never_commits or (feeder.has_commits and feeder.is_nearly_consumed)
+        if run.pace.is_job:
+            return run.has_exited_orderly
+        is_quiet = progress.quiet_s(run.recorder.now_s) >= probe_s
+        may_commit = run.feeder.has_group or progress.has_committed or run.pace.is_fed
+        return progress.extent is not CommitExtent.NONE or (is_quiet and not may_commit)
 
-    is_confirmed = run.wait(has_committed_or_never_will)
-    run.refresh_progress()
-    is_working = run.instance.exit_code == (0 if setup.is_job else None)
-    has_results = _written_topics(run) or run.plan.state or run.plan.http_sinks
-    if is_working and not feeder.has_commits and has_results:
-        run.commits = feeder.expects_commits = False
-        setup.commit_s = max(setup.commit_s, 0 if setup.is_job else probe_s)
-    elif not (is_confirmed and is_working and feeder.has_commits):
-        raise _stalled_error(run)
+    is_over = run.wait(has_committed_or_never_will)
+    run.recorder.observe_clients()
+    is_working = run.has_exited_orderly if run.pace.is_job else progress.exit is None
+    if is_working and is_over and progress.has_committed:
+        return
+    has_results = run.plan.state or run.plan.http_sinks or _written_topics(run)
+    may_not_commit = not (progress.has_committed or run.pace.is_fed)
+    if not (is_working and has_results and may_not_commit):
+        raise run.unfinished_input_error()
+    refusals.raise_if_losses_are_hidden(run.history)
+    run.pace = replace(run.pace, commits=CommitExtent.NONE)
+
+
+def _finish(run: ProgramRun) -> None:
+    """Wait until the program has processed its input, and read the results."""
+    history = run.history
+    if not run.await_processed(run.plan.settle):
+        raise run.unfinished_input_error()
+    if run.plan.state and run.dependencies.request_count:
+        _await_stable_database(run)
+    if isinstance(run.feeder, CommandFeeder) and history.events_of(InputRejected):
+        what = "the program does not acknowledge each input without a fault"
+        raise Unhealthy(what, run.feeder.refusal)
+    run.recorder.observe_clients()
+    history.results = {name: run.read_results(name) for name in _outputs(run)}
+    history.rss_bytes = run.programs.rss_bytes()
+    history.processor_s = run.programs.cpu_time_s()
+    run.record(Ended)
 
 
 def _await_stable_database(run: ProgramRun) -> None:
@@ -207,113 +128,18 @@ def _await_stable_database(run: ProgramRun) -> None:
     has committed their input. Its requests alone do not show that, because they may be health
     checks."""
     for _ in clock.attempts_within(run.plan.timeout):
-        requests, state = run.dependencies.request_count, run.read_results(STATE)
-        run.sleep_until(bool, run.plan.settle / 2, "the last results")
-        if run.dependencies.request_count == requests or run.read_results(STATE) == state:
+        request_count = run.dependencies.request_count
+        state = run.read_results(STATE)
+        run.sleep_until(never, run.plan.settle / 2, "the last results")
+        if run.dependencies.request_count == request_count or run.read_results(STATE) == state:
             return
 
 
-def _wait_or_fail(run: ProgramRun, is_over: Callable[[], object]) -> None:
-    if not run.wait(is_over):
-        raise _stalled_error(run)
-
-
-def _stalled_error(run: ProgramRun) -> Unhealthy:
-    feeder = run.feeder
-    if isinstance(feeder, CommandFeeder) and not feeder.acknowledged:
-        return run.failure_error(feeder.refusal)
-    if not feeder.is_nearly_consumed:
-        return run.unfinished_input_error()
-    if run.setup.is_job:
-        return run.failure_error("the job has not exited")
-    return run.failure_error("the program keeps writing; name its result topics with --results")
-
-
 def _written_topics(run: ProgramRun) -> list[str]:
-    """The topics to which the program has written results."""
-    counts = Counter(
-        {topic: -len(given) for topic, given in run.setup.description.seed_records.items()}
-    )
-    for tp, end in run.ends.items():
-        counts[tp.topic] += end
-    return sorted(topic for topic in +counts if not run.is_library_topic(topic))
+    return result_topics(run.setup.histories.options, run.history)
 
 
-def _output_names(run: ProgramRun) -> list[str]:
-    """The topics that are compared, the HTTP sinks, and the state."""
+def _outputs(run: ProgramRun) -> list[str]:
+    """Return the names of the topics that are compared, of the HTTP sinks, and of the state."""
     topics = sorted(run.plan.outputs or _written_topics(run))
     return [*topics, *run.dependencies.sinks, *([STATE] if run.plan.state else [])]
-
-
-def build_baseline(setup: SharedSetup, runs: Sequence[ReferenceRun]) -> Baseline:
-    """Combine the runs without faults into what trials are compared with. Raises Unhealthy if they
-    give nothing to compare."""
-    plan, first = setup.plan, runs[0]
-    names = sorted({name for run in runs for name in run.results if run.results[name]})
-    others = first.results.keys() & {STATE, *first.dependencies}
-    if empty := {*plan.outputs, *plan.last_value, *others} - {*names}:
-        if written := sorted({tp.topic for tp, end in first.ends.items() if end} - empty):
-            what = f"the program has no results in {min(empty)} without a fault"
-            raise Unhealthy(what, f"it writes to {join_truncated(written, FIELDS_NAMED)}")
-        raise _no_results_error(plan, f" in {min(empty)}")
-    if not names:
-        raise _no_results_error(plan, "")
-    fields = {field for result in chain(*first.results.values()) for field in result.fields}
-    ignored = {field for name in plan.ignore for field in _ignored_fields(name, fields)}
-    outputs = [
-        infer_expected_output(
-            name,
-            [run.results.get(name, []) for run in runs],
-            by_last_value=name in plan.last_value,
-            may_have_order=not first.is_share_group,
-            ignored=ignored,
-        )
-        for name in names
-    ]
-    for output in outputs:
-        before = output.count_by_fields(setup.first_state or ())
-        if output.name == STATE and before == output.count_by_fields(output.results):
-            raise dirty_database_error()
-    setup.commits = any(run.commits for run in runs)
-    if not setup.commits and names == [STATE] and not first.dependencies:
-        raise Unhealthy(
-            "the program commits no offsets and writes no topic",
-            "so the brokers cannot see when it stores a result, which is when a fault has to come",
-            "--dependency NAME, with which kcluster sees the requests to the database",
-        )
-    outputs = [_with_learned_row_trends(output, runs) for output in outputs]
-    covering = {
-        output.name
-        for output in outputs
-        if output.by_last_value or output.trends or not output.has_distinct_results
-        or (output.name == STATE and len(output.results) < setup.input_record_count)
-    }  # fmt: skip
-    return Baseline(first, outputs, frozenset(covering))
-
-
-def _with_learned_row_trends(
-    output: ExpectedOutput, runs: Sequence[ReferenceRun]
-) -> ExpectedOutput:
-    if output.by_last_value:
-        return with_row_trends(output, [runs[0].results[output.name]])
-    if output.name != STATE:
-        return output
-    by_border = sorted(zip(BORDERS, runs, strict=False), key=lambda pair: pair[0])
-    return with_row_trends(output, [run.early_results.get(STATE, []) for _, run in by_border])
-
-
-def _ignored_fields(name: str, fields: set[str]) -> set[str]:
-    """The field that `--ignore` names, or the fields inside it. Raises Unhealthy for none."""
-    if named := {field for field in fields if f"{field}.".startswith((f"{name}.", f"{name}["))}:
-        return named
-    why = f"they have {join_truncated(sorted(fields), 3 * FIELDS_NAMED)}"
-    raise Unhealthy(f"the results have no field {name!r} to ignore", why)
-
-
-def _no_results_error(plan: TrialPlan, where: str) -> Unhealthy:
-    return Unhealthy(
-        f"the program has no results{where} without a fault",
-        "it has processed its input without writing anything, so there is nothing to compare",
-        "--settle 30s if results come late"
-        + ("" if plan.state else ", or --state COMMAND if they are in a database"),
-    )

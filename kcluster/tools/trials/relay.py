@@ -62,7 +62,7 @@ class TcpRelay:
         """Why the relay cannot connect to the address, if it never could."""
         self._has_connected = False
         self._failure: RelayFailure | None = None
-        self._is_due: Callable[[], bool] = bool
+        self._is_due: Callable[[], bool] | None = None
         self._deciding = asyncio.Lock()
         self._held: dict[asyncio.Task[Any], asyncio.Event] = {}
         """The connections whose request waits, each with the event that releases it."""
@@ -78,10 +78,10 @@ class TcpRelay:
 
     @contextlib.contextmanager
     def inject_failure(
-        self, failure: RelayFailure, is_due: Callable[[], bool] = bool
+        self, failure: RelayFailure, is_due: Callable[[], bool] | None = None
     ) -> Iterator[None]:
         """Apply a failure during the `with` block. For LOSE_RESPONSE, each response waits until
-        `is_due` has said whether it is lost."""
+        `is_due` has said whether it is lost. Without that function, the first one is."""
         self.hit_count, self._is_due, self._failure = 0, is_due, failure
         try:
             yield
@@ -197,7 +197,7 @@ class TcpRelay:
         while chunk := await responses.read(CHUNK_BYTES):
             async with self._deciding:
                 may_lose = self._failure is RelayFailure.LOSE_RESPONSE
-                if may_lose and await asyncio.to_thread(self._is_due):
+                if may_lose and (self._is_due is None or await asyncio.to_thread(self._is_due)):
                     # The response to the write may be that of another connection.
                     self._failure, self.hit_count = None, 1
                     for connection in self._connections:

@@ -6,8 +6,8 @@ from typing import Literal
 
 import msgspec
 
-from kcluster.tools.trials.plan import Expectation
-from kcluster.tools.trials.result_comparison import FindingKind
+from kcluster.tools.trials.checker.options import Expectation
+from kcluster.tools.trials.checker.results import FindingKind
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -81,6 +81,15 @@ class DependencyReport(msgspec.Struct, frozen=True):
     """The trials that made it fail, and compared the results."""
 
 
+class UncomparedTopic(msgspec.Struct, frozen=True):
+    """A topic to which the program has written, and whose records are not compared."""
+
+    name: str
+    reason: Literal["left-out", "library", "lookup", "no-reference"]
+    """`--results` leaves it out, a library such as Kafka Streams keeps it for itself, `--lookup`
+    fills it, or it has no results without faults, as a dead-letter topic."""
+
+
 class Report(msgspec.Struct, frozen=True, kw_only=True):
     schema: int = 1
     verdict: Literal["ok", "broken", "incomplete"]
@@ -100,10 +109,16 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     dependencies: list[DependencyReport] = []
     uncompared_topics: list[str] = []
     """The topics to which the program writes, and which `--results` leaves out."""
+    uncompared: list[UncomparedTopic] = []
+    """All topics to which the program writes, and which are not compared."""
+    refused_requests: list[str] = []
+    """The requests that the brokers have refused for good, although no fault was injected."""
     trials: list[TrialReport] = []
     omitted_trials: list[str] = []
     """The trials that `--trial` leaves out."""
     seconds: float = 0
+    histories_file: str = ""
+    """The file with the histories of all runs, if they were kept."""
 
 
 # Old names; see client_core/old_names.py.

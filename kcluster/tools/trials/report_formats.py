@@ -9,10 +9,10 @@ from typing import Final
 from kcluster.basics.model import join_truncated, join_with_and, pluralize
 from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.escaping import escape_text
-from kcluster.tools.trials.dependencies import BREAK, REGISTRY
+from kcluster.tools.trials.checker.expected_output import FIELDS_NAMED
+from kcluster.tools.trials.checker.results import STATE, FindingKind
+from kcluster.tools.trials.checker.scenarios import BREAK, REGISTRY
 from kcluster.tools.trials.report import OutputReport, Report, TrialFinding, TrialReport
-from kcluster.tools.trials.result_comparison import FIELDS_NAMED, FindingKind
-from kcluster.tools.trials.run import STATE
 
 WORDS: Final = {
     FindingKind.LOST: "lost",
@@ -32,6 +32,14 @@ UNDECIDED: Final = {
     "not-applicable": "does not apply",
 }
 """The words for the outcomes that have a reason."""
+
+UNCOMPARED: Final = {
+    "left-out": "--results leaves out {}",
+    "library": "the library's own {} was not compared",
+    "lookup": "the program's writes to the lookup {} were not compared",
+    "no-reference": "the program writes to {} only under faults, so that was not compared",
+}
+"""The words for each reason why a topic is not compared."""
 
 MARKS: Final = {"failure": "✗", "error": "?", "system-out": "!", "skipped": "-", "": "✓"}
 STYLES: Final = {"ok": "ok", "broken": "violated", "incomplete": "incomplete"}
@@ -131,8 +139,9 @@ def describe_coverage(report: Report) -> Iterator[str]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
     if seconds := max(trial.outlasted_s for trial in report.trials):
         gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
-    if uncompared := join_truncated(report.uncompared_topics, FIELDS_NAMED):
-        gaps.append(f"--results leaves out {uncompared}")
+    for reason, sentence in UNCOMPARED.items():
+        if names := [topic.name for topic in report.uncompared if topic.reason == reason]:
+            gaps.append(sentence.format(join_truncated(names, FIELDS_NAMED)))
     if report.omitted_trials:
         gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
     yield f"NOT covered: {'; '.join(gaps)}"
@@ -157,6 +166,9 @@ def _describe_program(report: Report) -> Iterator[str]:
         groups = join_truncated(report.groups, FIELDS_NAMED)
         yield f"group {groups} commits within {report.commit_s:g} s"
     yield from report.clients
+    for request in report.refused_requests:
+        if request not in report.problem:
+            yield f"without a fault, the brokers have refused {request}"
     yield from map(_describe_output, report.outputs)
     yield from report.problem.splitlines()[1:]
     if report.hint:

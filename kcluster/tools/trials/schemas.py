@@ -9,7 +9,7 @@ from kcluster.errors import UsageError
 from kcluster.registry.client import local_registry_client
 from kcluster.registry.record_serde import topic_encoder
 from kcluster.registry.values import Undecodable, ValueDecoder
-from kcluster.tools.trials.result_comparison import ResultRecord
+from kcluster.tools.trials.checker.results import ResultRecord, decode_text
 
 if TYPE_CHECKING:
     from kcluster.client import ConsumerRecord
@@ -41,7 +41,7 @@ class SchemaCodec:
         return [(file.topic, record) for record in records]
 
     def to_result(self, record: ConsumerRecord) -> ResultRecord:
-        headers = {name: _decode_utf8(value) or "" for name, value in record.headers}
+        headers = {name: decode_text(value) or "" for name, value in record.headers}
         key, value = self._decode_part(record, is_key=True), self._decode_part(record, is_key=False)
         return ResultRecord.parse(record.partition, key, value, headers)
 
@@ -51,8 +51,4 @@ class SchemaCodec:
             decoded = self._values and self._values.decode(content, record.headers, is_key=is_key)
             if decoded:
                 content = decoded.json()
-        return _decode_utf8(content)
-
-
-def _decode_utf8(content: bytes | None) -> str | None:
-    return None if content is None else content.decode(errors="backslashreplace")
+        return decode_text(content)

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.trials import causes
-from kcluster.tools.trials.causes import SPRING, FindingCause
+from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.causes import SPRING, FindingCause
+from kcluster.tools.trials.checker.results import FindingKind
 from kcluster.tools.trials.report import Report, TrialFinding
-from kcluster.tools.trials.result_comparison import FindingKind
 from tests.compat.clients import install
 from tests.compat.clients.services import AMOUNTS, tried, write_records
 

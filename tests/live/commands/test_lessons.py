@@ -14,15 +14,15 @@ import pytest
 from kcluster.basics import interpreter
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
-from kcluster.tools.trials.recovery import LATE_S
+from kcluster.tools.trials.checker.waiting import LATE_S
 from tests.support.commands import program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.learner import Learner
 
-pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
 # `test-app` waits for late results before it reports a loss.
-NOTICED_S = 45 + LATE_S
+NOTICED_S = 45 + 2 * LATE_S
 QUICK = ("01-", "07-", "08-")
 """The lessons that CI carries out."""
 

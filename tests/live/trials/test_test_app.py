@@ -20,7 +20,7 @@ import pytest
 
 from kcluster.basics import interpreter
 from kcluster.tools.learn.commands import BILLING
-from kcluster.tools.trials.causes import IGNORED_FAILURE
+from kcluster.tools.trials.checker.causes import IGNORED_FAILURE
 from tests.support.commands import kcluster
 from tests.support.live import tried_programs
 from tests.support.live.servers import PASSWORD, free_port

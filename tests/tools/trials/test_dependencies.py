@@ -8,9 +8,11 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import InvalidInput
-from kcluster.tools.trials import causes, engine
-from kcluster.tools.trials.dependencies import REGISTRY, DependencyFaultMethod, DependencyRelays
-from kcluster.tools.trials.trial_context import FaultNotTriggered
+from kcluster.tools.trials import engine
+from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.scenarios import REGISTRY, Target, TargetKind
+from kcluster.tools.trials.dependencies import DependencyRelays
+from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
 MISSED = FaultNotTriggered("no request has gone through the relay")
@@ -25,28 +27,28 @@ def variables(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("name", "route", "trials"),
+    ("name", "kind", "trials"),
     [
         (
             "$DB",
-            DependencyFaultMethod.TCP,
+            TargetKind.TCP,
             "hold-one refuse refusetimeout lost-answer deploy deploySIGTERM",
         ),
         (
             "$API",
-            DependencyFaultMethod.HTTP,
+            TargetKind.HTTP,
             "hold-one refuse refuse503 refusetimeout lost-answer deploy deploySIGTERM",
         ),
         (
             REGISTRY,
-            DependencyFaultMethod.HTTP,
+            TargetKind.HTTP,
             "hold-one refuse refuse503 refusetimeout lost-answer",
         ),
-        ("--break", DependencyFaultMethod.COMMANDS, "hold-one refuse deploySIGTERM"),
+        ("--break", TargetKind.COMMANDS, "hold-one refuse deploySIGTERM"),
     ],
 )
-def test_each_dependency_has_its_trials(app: Scripted, name, route, trials) -> None:
-    app.dependencies = {name: route}
+def test_each_dependency_has_its_trials(app: Scripted, name, kind, trials) -> None:
+    app.dependencies = [Target(kind, name)]
     code, report = app.report()
     own = [each["name"] + each["variant"] for each in report["trials"] if each["topic"] == name]
     assert (code, own) == (0, trials.split())
@@ -54,7 +56,7 @@ def test_each_dependency_has_its_trials(app: Scripted, name, route, trials) -> N
 
 @pytest.mark.parametrize(("name", "code"), [("$DB", 10), (REGISTRY, 0)])
 def test_a_dependency_has_to_fail_if_the_user_has_named_it(app: Scripted, name, code) -> None:
-    app.dependencies = {name: DependencyFaultMethod.TCP}
+    app.dependencies = [Target(TargetKind.TCP, name)]
     app.raises(f"refuse ({name})", MISSED)
     found, printed, _ = app.command()
     assert (found, f"refuse ({name}) could not be tried" in printed) == (code, True)
@@ -62,7 +64,7 @@ def test_a_dependency_has_to_fail_if_the_user_has_named_it(app: Scripted, name, 
 
 @pytest.mark.parametrize(("count", "code"), [(COUNT, 10), (COUNT - 1, 0)])
 def test_a_failure_that_has_held_up_no_result_proves_nothing(app: Scripted, count, code) -> None:
-    app.dependencies = {"$DB": DependencyFaultMethod.TCP}
+    app.dependencies = [Target(TargetKind.TCP, "$DB")]
     app.leaves("refuse ($DB)", results(), results_under_fault={"out": results(range(count))})
     assert app.command()[0] == code
 
@@ -78,14 +80,14 @@ def test_a_failure_that_has_held_up_no_result_proves_nothing(app: Scripted, coun
     ],
 )
 def test_a_loss_has_the_cause_of_its_trial_and_not_that_of_the_producer(app, title, cause) -> None:
-    app.dependencies, app.acks = {"$API": DependencyFaultMethod.HTTP}, 0
+    app.dependencies, app.acks = [Target(TargetKind.HTTP, "$API")], 0
     app.leaves(title, results(range(1, COUNT)))
     code, printed, _ = app.command()
     assert (code, cause.text in printed, "; made $API fail" in printed) == (11, True, True)
 
 
 def test_a_fallback_value_is_shown_beside_the_right_one_and_is_not_called_a_replay(app) -> None:
-    app.dependencies, app.references = {"$DB": DependencyFaultMethod.TCP}, [results(price=5)] * 3
+    app.dependencies, app.references = [Target(TargetKind.TCP, "$DB")], [results(price=5)] * 3
     app.leaves("refuse ($DB)", results(reversed(range(COUNT)), price=None))
     printed = app.command()[1]
     assert "k0: value.price=None in place of value.price=5" in printed

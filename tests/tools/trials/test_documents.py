@@ -10,8 +10,10 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
-from kcluster.tools.trials.result_comparison import FindingKind, ResultDifference, ResultRecord
-from kcluster.tools.trials.trial_context import FaultNotTriggered
+from kcluster.tools.trials.checker.history import CommitExtent
+from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from tests.support.histories import At
 from tests.support.trials import COUNT, Scripted, results
 
 MARKUP = '<script>&"]]>'
@@ -34,7 +36,7 @@ def with_odd_text(app: Scripted, place: str) -> None:
         ]
         app.leaves("hold-one", results())
     elif place == "crash":
-        app.leaves("garbage", [], unfinished=ResultDifference(FindingKind.CRASH_LOOP, "", 0, [ODD]))
+        app.crashes("garbage", prints=ODD)
     else:
         app.references = [Unhealthy("the program does not read", f"it printed:\n{ODD}")] * 2
 
@@ -52,8 +54,9 @@ def test_the_text_explains_what_fails_first_and_has_a_line_for_each_trial(app: S
         'k1: {"id": 1}',
         "timeline 1.0 s it is killed",
     ]
-    assert lines[begin + 4].startswith("cause offsets are committed while")
-    assert lines[begin + 5].startswith("fix set enable.auto.commit=false")
+    assert lines[begin + 4].endswith("has made no progress for 30 s, and is stopped")
+    assert lines[begin + 5].startswith("cause offsets are committed while")
+    assert lines[begin + 6].startswith("fix set enable.auto.commit=false")
     assert lines.index("warning from no-commit: duplicates: 1 in out") > begin
     assert "".join(line[0] for line in lines[-18:-4]) == "✗!✓✓✓-?✓✓✓✓✓✓✓"
     assert lines[-1] == "at-least-once failed in hold-one: lost"
@@ -82,6 +85,13 @@ def test_the_verdict_says_what_it_covers(app: Scripted, form: str) -> None:
     assert "made the writes" not in printed
     assert "NOT covered: writes to out never failed; no database" in printed
     assert "--results leaves out audit; --trial leaves out 12 trials" in printed
+
+
+def test_a_topic_that_is_written_only_under_a_fault_is_named(app: Scripted) -> None:
+    life = At(1, commits=CommitExtent.ALL, results={"out": results(), "alerts": results([1])})
+    app.lives("refuse", [life])
+    code, printed, _ = app.command()
+    assert (code, "the program writes to alerts only under faults" in printed) == (0, True)
 
 
 def test_junit_has_a_case_for_each_trial(app: Scripted) -> None:

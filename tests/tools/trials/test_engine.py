@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import sys
 import threading
+from collections.abc import Iterable
 from concurrent import futures
 from pathlib import Path
 from traceback import walk_stack
@@ -15,41 +16,44 @@ import pytest
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.catalog import NAMES
-from kcluster.tools.trials.reference_runs import ReferenceRun
-from kcluster.tools.trials.result_comparison import FindingKind, ResultDifference, ResultRecord
+from kcluster.tools.trials.checker.history import CommitExtent, History
+from kcluster.tools.trials.checker.results import FindingKind, ResultRecord
+from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.run import ProgramExited
-from kcluster.tools.trials.trial_context import FaultNotTriggered
+from kcluster.tools.trials.scenario_steps import STEPS
+from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from tests.support.histories import At, finishes
 from tests.support.trials import COUNT, Scripted, results, setup_of
 from tests.support.waiting import wait_until
 
 ALL = range(COUNT)
 OPTIONAL = ("deploy", "outage", "evict")
 MISSED = FaultNotTriggered("the program wrote nothing in time")
-STUCK = ResultDifference(FindingKind.STUCK, "", 0, [])
 
-FINDINGS: dict[FindingKind, tuple[str, list[int], dict[str, Any]]] = {
-    FindingKind.LOST: ("hold-one", [*ALL[1:]], {}),
-    FindingKind.ABORTED: ("aborted", [0, *ALL], {}),
-    FindingKind.WRONG_TOTALS: ("no-commit", [400, *ALL[1:]], {}),
-    FindingKind.DUPLICATES: ("no-commit", [0, *ALL], {}),
-    FindingKind.REORDERED: ("overtake", [4, 0, 1, 2, 3, *ALL[5:]], {}),
-    FindingKind.STALE: ("zombie", [*ALL, 0], {}),
-    FindingKind.DEAD_LETTERS: ("refuse", [*ALL[2:]], {"diverted": results(ALL[:2])}),
-    FindingKind.STUCK: ("refuse", [*ALL], {"stall": STUCK}),
-    FindingKind.CRASH_LOOP: (
-        "garbage",
-        [],
-        {"unfinished": ResultDifference(FindingKind.CRASH_LOOP, "", 0, [])},
-    ),
+
+def leaving(numbers: Iterable[int], dead_letters: list[ResultRecord] | None = None) -> list[At]:
+    """Return the life of a program that commits its input, and has the results of these records."""
+    found = {"out": results(numbers)}
+    return [At(1, commits=CommitExtent.ALL, results=found, dead_letters=dead_letters)]
+
+
+FINDINGS: dict[FindingKind, tuple[str, list[list[At]]]] = {
+    FindingKind.LOST: ("hold-one", [leaving(ALL[1:])]),
+    FindingKind.ABORTED: ("aborted", [leaving(ALL)]),
+    FindingKind.WRONG_TOTALS: ("no-commit", [leaving([400, *ALL[1:]])]),
+    FindingKind.DUPLICATES: ("no-commit", [leaving([0, *ALL])]),
+    FindingKind.REORDERED: ("overtake", [leaving([4, 0, 1, 2, 3, *ALL[5:]])]),
+    FindingKind.STALE: ("zombie", [leaving([*ALL, 0])]),
+    FindingKind.DEAD_LETTERS: ("refuse", [leaving(ALL[2:], results(ALL[:2]))]),
+    FindingKind.STUCK: ("refuse", [[], leaving(ALL)]),
+    FindingKind.CRASH_LOOP: ("garbage", [[At(1, exits=1)]] * 3),
 }
-"""For each kind: a trial that finds it, the results that it leaves, and other fields of
-`RawTrialResult`."""
+"""For each kind: a trial that finds it, and what the program does after each start."""
 
 
 def finds(app: Scripted, kind: FindingKind) -> str:
-    trial, numbers, fields = FINDINGS[kind]
-    app.leaves(trial, results(numbers), **fields)
+    trial, lives = FINDINGS[kind]
+    app.lives(trial, *lives)
     return trial
 
 
@@ -95,6 +99,10 @@ def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: Fin
         assert kinds(report, trial)[kind] is fails
         is_broken = any(kinds(report, trial).values())
         assert (code, report["verdict"]) == ((11, "broken") if is_broken else (0, "ok"))
+
+
+def test_each_scenario_has_its_steps() -> None:
+    assert STEPS.keys() == SCENARIOS.keys()
 
 
 # --- trials that were not triggered ----------------------------------------------------------
@@ -195,7 +203,10 @@ def test_input_that_is_not_json_gets_only_the_tombstone(app: Scripted) -> None:
 def test_only_the_malformed_record_may_keep_a_program_from_finishing(
     app: Scripted, name: str, kind: FindingKind
 ) -> None:
-    app.leaves(name, [], unfinished=ResultDifference(kind, "", 0, []))
+    if kind is FindingKind.STUCK:
+        app.lives(name)
+    else:
+        app.crashes(name)
     code, printed, _ = app.command()
     assert code == (0 if name == "garbage" else 10)
     assert f"in {name}, the program did not finish its work" in printed.splitlines()[-1]
@@ -203,7 +214,7 @@ def test_only_the_malformed_record_may_keep_a_program_from_finishing(
 
 
 def test_a_program_that_was_restarted_after_a_stall_is_compared(app: Scripted) -> None:
-    app.leaves("refuse", results(ALL[1:]), stall=STUCK)
+    app.lives("refuse", [], leaving(ALL[1:]))
     assert kinds(app.report()[1], "refuse") == {"lost": True, "stuck": False}
 
 
@@ -215,35 +226,23 @@ def test_no_trial_passes_if_the_first_fifth_of_the_input_has_all_results(app: Sc
 
 
 @pytest.mark.parametrize("count", [5, 6, 11, 17, COUNT])
-def test_the_single_record_is_the_last_one_that_has_a_result(
-    app: Scripted, count: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_single_record_is_the_last_one_that_has_a_result(app: Scripted, count: int) -> None:
     """Equal results need a run with a single record, because a duplicate could hide a loss."""
-    app.references, singles = [results([0] * count)] * 3, []
-
-    def run_trial(experiment, portions, tried, **more):
-        singles.extend([portions.under] * portions.is_single)
-        return app.run_trial(experiment, portions, tried, **more)
-
-    monkeypatch.setattr(engine, "_run_on_cluster", run_trial)
+    app.references = [results([0] * count)] * 3
     assert app.command("--trial", "hold-one")[0] == 0
-    assert singles == [[("in", count)]]
+    assert [phases.under for _, is_single, phases in app.phases if is_single] == [[("in", count)]]
 
 
-def test_few_trials_get_later_input_if_that_could_hide_a_loss(
-    app: Scripted, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    app.references, followed = [results([0] * COUNT)] * 3, set()
-
-    def run_trial(experiment, portions, tried, **more):
-        followed.update([tried.trial.name] * bool(portions.after))
-        return app.run_trial(experiment, portions, tried, **more)
-
-    monkeypatch.setattr(engine, "_run_on_cluster", run_trial)
-    assert (app.command()[0], followed) == (0, {"zombie", "aborted", "outage"})
+def test_few_trials_get_later_input_if_that_could_hide_a_loss(app: Scripted) -> None:
+    app.references = [results([0] * COUNT)] * 3
+    assert app.command()[0] == 0
+    followed = {name for name, _, phases in app.phases if phases.after}
+    assert followed == {"zombie", "aborted", "outage"}
 
 
-@pytest.mark.parametrize(("second", "code"), [({"results": {"out": []}}, 11), (MISSED, 10)])
+@pytest.mark.parametrize(
+    ("second", "code"), [({"lives": [finishes({"out": []})]}, 11), (MISSED, 10)]
+)
 def test_a_trial_passes_only_if_its_run_with_a_single_record_does(
     app: Scripted, second: Any, code: int
 ) -> None:
@@ -253,17 +252,12 @@ def test_a_trial_passes_only_if_its_run_with_a_single_record_does(
     assert (found, len(report["trials"])) == (code, 1)
 
 
-def test_duplicates_of_confirmed_input_are_not_called_a_replay(app: Scripted) -> None:
-    app.leaves("hold-one", results([0, *ALL]), had_confirmed_all=True)
-    assert "as the relay of an outbox does" in app.command()[1]
-
-
 def test_records_in_another_topic_that_are_no_dead_letters_give_no_verdict(app: Scripted) -> None:
     errors = [ResultRecord.parse(0, None, "a write has failed", {})] * 2
-    app.leaves("refuse", results(ALL[2:]), diverted=errors)
+    app.lives("refuse", leaving(ALL[2:], errors))
     code, report = app.report()
     assert (code, of_trial(report, "refuse")["outcome"]) == (10, "inconclusive")
-    app.leaves("refuse", results(ALL[3:]), diverted=errors)
+    app.lives("refuse", leaving(ALL[3:], errors))
     assert app.command()[0] == 11
 
 
@@ -273,25 +267,11 @@ def test_fewer_runs_are_at_once_if_the_program_needs_much_processor_time(
 ) -> None:
     monkeypatch.setattr(engine.platform, "usable_cpu_count", lambda: 2)
     monkeypatch.setattr(engine, "CLUSTER_BYTES", 1)
-    observed = ReferenceRun({}, {}, [], False, 1, set(), 0, processor_s=seconds)
-    assert engine._max_parallel_runs(setup_of(), observed) == jobs
+    reference = History(processor_s=seconds)
+    assert engine._max_parallel_runs(setup_of(), reference) == jobs
 
 
 # --- what is no finding ---------------------------------------------------------------------
-
-
-def test_the_malformed_record_may_have_one_result_and_must_take_no_other(app: Scripted) -> None:
-    app.leaves("garbage", results([*ALL[:10], -1, *ALL[10:]]))
-    assert app.command("--strict")[0] == 0
-    app.leaves("garbage", results([*ALL[:10], -1, *ALL[11:]]))
-    assert kinds(app.report()[1], "garbage") == {"lost": True}
-
-
-def test_the_dead_letter_of_the_malformed_record_excuses_no_loss(app: Scripted) -> None:
-    app.leaves("garbage", results(ALL[1:]), diverted=[ResultRecord.parse(0, None, "no JSON", {})])
-    app.leaves("refuse", results(ALL[3:]), diverted=results(ALL[:2]))
-    _, report = app.report()
-    assert kinds(report, "garbage") == kinds(report, "refuse") == {"lost": True}
 
 
 @pytest.mark.parametrize("name", ["zombie", "garbage"])
@@ -323,7 +303,7 @@ def test_an_ignored_field_must_exist_and_leave_something_to_compare(
 
 
 def test_an_input_that_was_not_acknowledged_is_not_lost(app: Scripted) -> None:
-    app.leaves("hold-one", results(ALL[5:]), refused=ALL[:5])
+    app.leaves("hold-one", results(ALL[5:]), rejected=[("in", line) for line in range(1, 6)])
     assert app.command("--strict")[0] == 0
 
 
@@ -355,7 +335,7 @@ def test_a_misspelled_output_gives_no_verdict(app: Scripted, option: str) -> Non
     assert code == 10
     assert report["problem"].splitlines() == [
         "the program has no results in uot without a fault",
-        "it writes to out",
+        "it writes to audit, out" if option == "--results" else "it writes to out",
     ]
 
 
@@ -408,7 +388,6 @@ def test_run_trials_returns_only_if_the_expectation_has_held(app: Scripted) -> N
 
 def test_a_signal_that_the_thread_of_a_run_receives_stops_the_runs() -> None:
     setup, main_id = setup_of(), threading.get_ident()
-    setup.stops = threading.Event()
     was_stopped = []
 
     def is_main_thread_waiting() -> bool:

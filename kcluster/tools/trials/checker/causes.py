@@ -79,11 +79,11 @@ class ClientProfile(msgspec.Struct, frozen=True):
         return f"{self.software} reads with {self.isolation_level}"
 
 
-def describe_clients(usages: Collection[ClientProfile]) -> list[str]:
+def describe_clients(clients: Collection[ClientProfile]) -> list[str]:
     """Return sentences about the libraries and settings of the program's clients, as the brokers
     saw them."""
-    reads = {usage.consumer_summary for usage in usages if usage.isolation_level}
-    writes = {usage.producer_summary for usage in usages if usage.acks is not None}
+    reads = {client.consumer_summary for client in clients if client.isolation_level}
+    writes = {client.producer_summary for client in clients if client.acks is not None}
     return sorted(reads) + sorted(writes)
 
 
@@ -100,18 +100,18 @@ class FindingCause(msgspec.Struct, frozen=True):
     in_share_group: FindingCause | None = None
     """The cause that replaces this one if the program reads in a share group."""
 
-    def fix_for(self, usages: Collection[ClientProfile]) -> str:
+    def fix_for(self, clients: Collection[ClientProfile]) -> str:
         """Return the fix in the words of the client library that has the cause."""
-        readers = [usage for usage in usages if usage.isolation_level]
-        writers = [usage for usage in usages if usage.acks is not None]
+        readers = [client for client in clients if client.isolation_level]
+        writers = [client for client in clients if client.acks is not None]
         # Kafka Streams and Spring Kafka sort after Java, as which they may also have been seen.
         chosen = readers if self.is_of_reader else writers
-        library = max((usage.library for usage in chosen), default="")
+        library = max((client.library for client in chosen), default="")
         fix = self.library_fixes.get(library, self.fix)
         if library == "Java" and library in self.library_fixes:  # The program may still use Spring.
             fix += f"; with {SPRING} instead: {self.library_fixes[SPRING]}"
-        if self.needs_acks_all and any(usage.acks != -1 for usage in writers):
-            fix = f"{WEAK_ACKS.fix_for(usages)}; {fix}"
+        if self.needs_acks_all and any(client.acks != -1 for client in writers):
+            fix = f"{WEAK_ACKS.fix_for(clients)}; {fix}"
         return fix
 
 
@@ -308,6 +308,16 @@ OUTSIDE: Final = FindingCause(
     _TRANSACTION,
     in_share_group=REPLAY.in_share_group,
 )
+PARTLY_OUTSIDE: Final = FindingCause(
+    "results are repeated, although the program sends its offsets in its transactions",
+    "write all results inside the transaction that has the offsets of their input, and exit when a"
+    " transaction fails or its producer is fenced",
+)
+WRITTEN_AT_START: Final = FindingCause(
+    "at each start, the program writes records to its own input or to an output",
+    "write such records only once, or give them an id by which their readers recognise a"
+    " repetition",
+)
 _READS_ABORTED: Final = "the consumer is given records of aborted transactions"
 UNCOMMITTED: Final = FindingCause(
     _READS_ABORTED,
@@ -369,14 +379,14 @@ DEAD_LETTERS: Final = FindingCause(
 
 
 def explain_cause(
-    cause: FindingCause, usages: Collection[ClientProfile], is_share_group: bool
+    cause: FindingCause, clients: Collection[ClientProfile], is_share_group: bool
 ) -> tuple[str, str]:
     """Return the text of a cause with what the brokers have seen, and its fix for this program."""
     if is_share_group:
         cause = cause.in_share_group or cause
-    readers = [usage for usage in usages if usage.isolation_level]
-    writers = [usage for usage in usages if usage.acks is not None]
-    clients = {usage.consumer_summary for usage in readers} if cause is UNCOMMITTED else set()
+    readers = [client for client in clients if client.isolation_level]
+    writers = [client for client in clients if client.acks is not None]
+    summaries = {client.consumer_summary for client in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
-        clients = {usage.producer_summary for usage in writers}
-    return "; ".join([cause.text, *sorted(clients)]), cause.fix_for(usages)
+        summaries = {client.producer_summary for client in writers}
+    return "; ".join([cause.text, *sorted(summaries)]), cause.fix_for(clients)

@@ -10,17 +10,17 @@ import pytest
 
 from kcluster.errors import Unhealthy
 from kcluster.observe.files.record_file import RECORDS_MAX
-from kcluster.tools.trials.result_comparison import (
-    EXAMPLE_CHARACTERS,
+from kcluster.tools.trials.checker.comparison import (
     EXAMPLES_MAX,
-    ExpectedOutput,
-    FindingKind,
-    ResultRecord,
     compare_results,
     has_unexpected_values,
+)
+from kcluster.tools.trials.checker.expected_output import (
+    ExpectedOutput,
     infer_expected_output,
     with_row_trends,
 )
+from kcluster.tools.trials.checker.results import EXAMPLE_CHARACTERS, FindingKind, ResultRecord
 
 COUNT, KEYS = 40, 4
 
@@ -47,9 +47,9 @@ def learned(
 
 
 def found(
-    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None = None
+    output: ExpectedOutput, results: list[ResultRecord], required: list[ResultRecord] | None = None
 ) -> dict[FindingKind, int]:
-    return {each.kind: each.count for each in compare_results(output, results, demanded)}
+    return {each.kind: each.count for each in compare_results(output, results, required)}
 
 
 def no_verdict(*runs: list[ResultRecord], by_last_value: bool = False) -> Unhealthy:
@@ -190,16 +190,24 @@ def test_a_new_value_of_another_key_does_not_make_up_for_a_loss() -> None:
     }
 
 
+def test_a_repetition_with_another_attempt_does_not_stand_in_for_a_lost_result() -> None:
+    output = learned(orders(attempt=1), orders(attempt=1))
+    results = orders(range(1, COUNT), attempt=1) + orders([4], attempt=2)
+    assert found(output, results) == {FindingKind.LOST: 1, FindingKind.DUPLICATES: 1}
+    results = orders([0], attempt=2) + orders(range(1, COUNT), attempt=1)
+    assert found(output, results) == {FindingKind.WRONG_TOTALS: 1}
+
+
 def test_a_long_example_is_cut() -> None:
     run = orders(text="x" * 10_000)
     [lost] = compare_results(learned(run, run), run[1:])
     assert len(lost.examples[0]) == EXAMPLE_CHARACTERS + len("...")
 
 
-def test_only_the_results_of_acknowledged_inputs_are_demanded() -> None:
-    demanded = orders(range(10, COUNT))
-    assert found(PLAIN, demanded, demanded) == found(PLAIN, orders(), demanded) == {}
-    assert found(PLAIN, orders(range(11, COUNT)), demanded) == {FindingKind.LOST: 1}
+def test_only_the_results_of_acknowledged_inputs_are_required() -> None:
+    required = orders(range(10, COUNT))
+    assert found(PLAIN, required, required) == found(PLAIN, orders(), required) == {}
+    assert found(PLAIN, orders(range(11, COUNT)), required) == {FindingKind.LOST: 1}
     assert found(PLAIN, [], []) == {}
 
 
@@ -368,7 +376,7 @@ def test_a_row_that_the_single_record_should_have_deleted_is_a_loss() -> None:
     assert found(output, rows("a", "b")) == {FindingKind.LOST: 1}
 
 
-def test_a_row_may_have_more_input_than_is_demanded_but_not_less() -> None:
+def test_a_row_may_have_more_input_than_is_required_but_not_less() -> None:
     output = of_rows(rows(1, 2), rows(10, 20))
     assert found(output, rows(10, 19), rows(8, 18)) == {}
     assert found(output, rows(7, 20), rows(8, 18)) == {FindingKind.LOST: 1}

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.tools.trials import causes
-from kcluster.tools.trials.causes import SPRING, ClientProfile, FindingCause
+from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.causes import SPRING, ClientProfile, FindingCause
 from kcluster.wire.bus.monitoring import ClientConnection
 
+GO_READER = "app@host (github.com/segmentio/kafka-go)"
 JAVA = "apache-kafka-java"
 SPRING_LINE = "INFO [ntainer#0-0-C-1] o.s.k.l.KafkaMessageListenerContainer : partitions assigned"
 CAUSES = [each for each in vars(causes).values() if isinstance(each, FindingCause)]
@@ -36,6 +37,25 @@ def usage(library: str, acks: int = -1) -> ClientProfile:
 def test_a_library_is_recognised(client_id: str, software: str, name: str, library: str) -> None:
     client = ClientConnection(1, "127.0.0.1", client_id, software)
     assert ClientProfile.from_connection(client, [name]).library == library
+
+
+@pytest.mark.parametrize(
+    ("client_id", "software", "names", "library"),
+    [
+        ("", "", [GO_READER, "range"], "kafka-go"),
+        ("billing", "", ["billing", "RoundRobinAssigner"], "KafkaJS"),
+        ("billing", "", ["billing", "roundrobin"], ""),
+        ("billing", "kgo", [GO_READER], "franz-go"),
+        ("billing", "sarama", [GO_READER], "Sarama"),
+        ("rdkafka", "confluent-kafka-go", [], "librdkafka"),
+        ("app-StreamThread-1-producer", "apache-kafka-java", [], "Kafka Streams"),
+    ],
+)
+def test_other_names_identify_only_a_library_that_sends_none(
+    client_id: str, software: str, names: list[str], library: str
+) -> None:
+    client = ClientConnection(1, "127.0.0.1", client_id, software)
+    assert ClientProfile.from_connection(client, names).library == library
 
 
 @pytest.mark.parametrize("cause", [causes.NO_IDEMPOTENCE, causes.REPLAY])

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.errors import Unhealthy
+from kcluster.tools.trials.checker.history import Killed
 from kcluster.tools.trials.dependency_addresses import without_passwords
 from kcluster.tools.trials.program_instance import command_error
 from kcluster.tools.trials.run import ProgramRun
@@ -48,10 +49,10 @@ def break_then_repair(run: ProgramRun) -> Iterator[None]:
         except BaseException:
             run.programs.kill(command)  # Otherwise, it could take effect after the repair.
             raise
-        run.log_step("the command of --break has run")
+        run.note("the command of --break has run")
         yield
         was_started = run.instance.is_started
-    run.log_step_with_offsets("the command of --repair has run")
+    run.note(run.with_offsets("the command of --repair has run"))
     if was_started and not run.instance.is_started:  # The repair has killed it.
         run.restart()
 
@@ -83,7 +84,7 @@ def _repair_with_retry(run: ProgramRun, first: _RepairAttempt) -> None:
     second = _RepairAttempt(run)
     for instance in run.instances:
         instance.kill()
-    run.log_step("the command of --repair has failed, so the program is killed")
+    run.record(Killed, "the command of --repair has failed, so the program is killed")
     try:
         second.run_command()
     except Unhealthy as error:

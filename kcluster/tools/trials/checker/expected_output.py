@@ -1,8 +1,7 @@
-"""Compares the results of a trial with those of the runs without faults, the *references*.
+"""Learns from the runs without faults, the *references*, how to compare the results of an output.
 
-A result is a record of an output topic, or a line that the command of `--state` prints. It is
-divided into fields: `key`, `header NAME`, and `value.a.b[0]` for each part of a JSON value. A field
-whose values differ between the references, such as a time or a uuid, is left out of the comparison.
+A field whose values differ between the references, such as a time or a uuid, is left out of the
+comparison.
 
 A program that aggregates writes other intermediate values when its input comes in other portions,
 as it does in the references. Only the last value of each key is compared then.
@@ -14,12 +13,9 @@ is updated. A row that is *behind* the references lacks some input, which is a l
 from __future__ import annotations
 
 import contextlib
-import enum
 import itertools
-import json
-import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Final
 
 import msgspec
@@ -27,9 +23,14 @@ from msgspec.structs import replace
 
 from kcluster.basics.model import join_truncated
 from kcluster.errors import Unhealthy
+from kcluster.tools.trials.checker.results import (
+    ResultRecord,
+    group_by_key,
+    is_partitioned_by_key,
+    last_values,
+    shorten,
+)
 
-EXAMPLES_MAX: Final = 3
-EXAMPLE_CHARACTERS: Final = 80
 FIELDS_NAMED: Final = 8
 FIELDS_CONTRASTED: Final = 2
 
@@ -39,89 +40,8 @@ DISTINCT: Final = 0.9
 INTERMEDIATE: Final = 0.15
 """In an aggregation, at least this share of the results differs between the references."""
 
-_SEPARATOR: Final = re.compile(r"[\t|,;]")
-"""Divides a value that is not JSON, such as a row that a database client prints."""
-
 ComparedFields = frozenset[tuple[str, str]]
 """The fields of a result that are compared, with their values."""
-
-
-class FindingKind(enum.StrEnum):
-    """The kinds of problems that a trial can find, the worst first."""
-
-    LOST = "lost"
-    ABORTED = "aborted-processed"
-    WRONG_TOTALS = "wrong-totals"
-    DUPLICATES = "duplicates"
-    REORDERED = "reordered"
-    STALE = "stale"
-    DEAD_LETTERS = "dead-letters"
-    STUCK = "stuck"
-    CRASH_LOOP = "crash-loop"
-
-
-class ResultRecord(msgspec.Struct, frozen=True):
-    partition: int
-    key: str | None
-    value: str | None
-    fields: dict[str, str]
-
-    @classmethod
-    def parse(
-        cls, partition: int, key: str | None, value: str | None, headers: Mapping[str, str]
-    ) -> ResultRecord:
-        fields: dict[str, str] = {}
-        for name, text in headers.items():
-            path, inner = f"header {name}", _parse_json_object(text)
-            fields |= dict(_flatten_json(path, inner)) if inner else {path: text}
-        try:
-            fields |= _flatten_json("value", json.loads(value or "null"))
-        except (ValueError, RecursionError):
-            fields |= _flatten_json("value", _SEPARATOR.split(value or ""))
-        return cls(partition, key, value, fields if key is None else fields | {"key": key})
-
-    @classmethod
-    def from_value(cls, value: str) -> ResultRecord:
-        """Parse a result that has no key, headers or partition, such as a row of a database."""
-        return cls.parse(0, None, value, {})
-
-    @property
-    def text(self) -> str:
-        return _shorten(("" if self.key is None else f"{self.key}: ") + (self.value or "null"))
-
-
-def _shorten(text: str) -> str:
-    return text if len(text) <= EXAMPLE_CHARACTERS else f"{text[:EXAMPLE_CHARACTERS]}..."
-
-
-def _parse_json_object(text: str) -> object:
-    """Return the parsed object if the string is a JSON object, and otherwise None."""
-    with contextlib.suppress(ValueError, RecursionError):
-        return json.loads(text) if text.startswith("{") else None
-    return None
-
-
-def _flatten_json(path: str, value: object) -> Iterator[tuple[str, str]]:
-    """Yield the path and the value of each leaf of a JSON value. JSON inside a string is flattened
-    too, because the order of its keys means nothing."""
-    if isinstance(value, str):
-        value = _parse_json_object(value) or value
-    if isinstance(value, dict) and value:
-        for name, inner in value.items():
-            inner_path = f"{path}.{name}".encode(errors="backslashreplace").decode()
-            yield from _flatten_json(inner_path, inner)
-    elif isinstance(value, list) and value:
-        for index, inner in enumerate(value):
-            yield from _flatten_json(f"{path}[{index}]", inner)
-    else:
-        yield path, repr(value)
-
-
-class ResultDifference(msgspec.Struct, frozen=True):
-    kind: FindingKind
-    output: str
-    count: int
-    examples: list[str]
 
 
 class ExpectedOutput(msgspec.Struct, frozen=True):
@@ -166,9 +86,16 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
             for field, trend in self.trends.items()
         )
 
+    def is_newer_version(self, result: ResultRecord, wanted: ResultRecord) -> bool:
+        """Whether `result` has gone past the row `wanted`, so that no further input can mend it."""
+        return any(
+            trend * _change_direction(wanted, result, field) > 0
+            for field, trend in self.trends.items()
+        )
+
     def with_results(self, results: list[ResultRecord]) -> ExpectedOutput:
         """Return this output with the results that a reference run has for another input."""
-        return replace(self, results=_last_values(results) if self.by_last_value else results)
+        return replace(self, results=last_values(results) if self.by_last_value else results)
 
     def for_single_record_trial(self, before: list[ResultRecord]) -> ExpectedOutput:
         """Return the expected output for a trial that sends a single record during the fault.
@@ -203,7 +130,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         self, results: Iterable[ResultRecord]
     ) -> dict[str | None, list[ComparedFields]]:
         return {
-            key: [*map(self.compared_fields, own)] for key, own in _group_by_key(results).items()
+            key: [*map(self.compared_fields, own)] for key, own in group_by_key(results).items()
         }
 
     def describe_difference(self, one: ResultRecord, word: str, other: ResultRecord) -> str:
@@ -214,12 +141,12 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
 
         def format_result(result: ResultRecord) -> str:
             values = (f"{field}={result.fields.get(field)}" for field in shown)
-            return _shorten(", ".join(values) or result.value or "null")
+            return shorten(", ".join(values) or result.value or "null")
 
         common = (one.fields[field] for field in one.fields if field in self.stable - {*differing})
         name = one.key if one.key is not None else next(common, None)
         contrast = f"{format_result(one)} {word} {format_result(other)}"
-        return contrast if name is None else f"{_shorten(name)}: {contrast}"
+        return contrast if name is None else f"{shorten(name)}: {contrast}"
 
     @property
     def has_distinct_results(self) -> bool:
@@ -257,10 +184,10 @@ def infer_expected_output(
         keyed = expected_output_from_runs(references, with_keys=True)
         whole = keyed if keyed.has_distinct_results and _runs_agree(keyed, references) else whole
     agree = _runs_agree(whole, references)
-    has_keys = all(map(_is_partitioned_by_key, references))
+    has_keys = all(map(is_partitioned_by_key, references))
     is_whole_comparable = agree and (whole.has_distinct_results or not whole.varying)
     if has_keys and (by_last_value or not is_whole_comparable):
-        lasts = [_last_values(results) for results in references]
+        lasts = [last_values(results) for results in references]
         last = replace(expected_output_from_runs(lasts, with_keys=True), by_last_value=True)
         if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):
             return last
@@ -359,139 +286,3 @@ def _varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> s
         for results in runs
     )
     return {field for other in others for field, *_ in (first - other) + (other - first)}
-
-
-def _group_by_key(results: Iterable[ResultRecord]) -> dict[str | None, list[ResultRecord]]:
-    groups: dict[str | None, list[ResultRecord]] = {}
-    for result in results:
-        groups.setdefault(result.key, []).append(result)
-    return groups
-
-
-def _is_partitioned_by_key(results: list[ResultRecord]) -> bool:
-    """Whether each result has a key, and each key lies in one partition."""
-    places = {(result.key, result.partition) for result in results}
-    return len({key for key, _ in places} - {None}) == len(places)
-
-
-def _last_values(results: Iterable[ResultRecord]) -> list[ResultRecord]:
-    return [own[-1] for own in _group_by_key(results).values()]
-
-
-# --- comparing ------------------------------------------------------------------------------
-
-
-def compare_results(
-    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None = None
-) -> list[ResultDifference]:
-    """Return how the results of a trial differ from those without faults. `demanded` has the
-    results that must be there, if not all of the references must."""
-    examples: dict[FindingKind, list[str]] = {kind: [] for kind in FindingKind}
-    compare = _compare_last_values if output.by_last_value else _compare_records
-    for kind, text in compare(output, results, demanded):
-        examples[kind].append(text)
-    return [
-        ResultDifference(kind, output.name, len(texts), texts[:EXAMPLES_MAX])
-        for kind, texts in examples.items()
-        if texts
-    ]
-
-
-def has_unexpected_values(output: ExpectedOutput, results: list[ResultRecord]) -> bool:
-    """Whether a result has values that the references lack. A further reference may show that they
-    vary without a fault, as a time does that counts minutes."""
-    compared = _last_values(results) if output.by_last_value else results
-    return (
-        not output.count_by_fields(compared).keys() <= output.count_by_fields(output.results).keys()
-    )
-
-
-def _compare_last_values(
-    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
-) -> Iterator[tuple[FindingKind, str]]:
-    by_key = _group_by_key(results)
-    for wanted in output.results if demanded is None else _last_values(demanded):
-        values = by_key.get(wanted.key, [])
-        if not values:
-            yield FindingKind.LOST, wanted.text
-        elif output.compared_fields(values[-1]) != output.compared_fields(wanted):
-            contrast = output.describe_difference(values[-1], "in place of", wanted)
-            # If the right total was written, and an older one after it, no input was skipped.
-            was_reached = output.compared_fields(wanted) in output.count_by_fields(values)
-            if not was_reached and output.is_older_version(values[-1], wanted):
-                yield FindingKind.LOST, contrast
-            elif demanded is None:  # An input that is not demanded may count in a total, or not.
-                yield FindingKind.WRONG_TOTALS, contrast
-
-
-def _compare_records(
-    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
-) -> Iterator[tuple[FindingKind, str]]:
-    known = output.count_by_fields(output.results)
-    missing = _subtract_results(output, output.results if demanded is None else demanded, results)
-    surplus = _subtract_results(output, results, output.results)
-    new: dict[object, list[ResultRecord]] = {}
-    for result in reversed(surplus):
-        if output.compared_fields(result) not in known:
-            new.setdefault(output.row_identity(result), []).append(result)
-    rows = {*map(output.row_identity, results)} if output.trends else ()
-    # A new value in place of a missing one with the same key is a wrong value, and no loss, unless
-    # it is behind.
-    for index, wanted in enumerate(missing):
-        if others := new.get(output.row_identity(wanted)):
-            if index < EXAMPLES_MAX:  # An example shows the most similar result.
-                others.sort(
-                    key=lambda one: len(
-                        output.compared_fields(one) & output.compared_fields(wanted)
-                    )
-                )
-            contrast = output.describe_difference(other := others.pop(), "in place of", wanted)
-            if output.is_older_version(other, wanted):
-                yield FindingKind.LOST, contrast
-            elif demanded is None or not output.trends:
-                yield FindingKind.WRONG_TOTALS, contrast
-        # A row that exists has input that is not demanded.
-        elif output.row_identity(wanted) not in rows:
-            yield FindingKind.LOST, wanted.text
-    repeated = [result for result in surplus if output.compared_fields(result) in known]
-    for result in [*repeated, *(result for others in new.values() for result in others)]:
-        # A row that the input should have deleted shows a loss.
-        if output.compared_fields(result) in output.earlier:
-            yield FindingKind.LOST, f"{result.text} is still there"
-        else:
-            yield FindingKind.DUPLICATES, result.text
-    if output.has_order and demanded is None and _is_partitioned_by_key(results):
-        changed = {result.key for result in missing} | new.keys()
-        by_key = _group_by_key(results)
-        for key, expected in _group_by_key(output.results).items():
-            if key not in changed:
-                yield from _compare_order(output, expected, by_key[key])
-
-
-def _subtract_results(
-    output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
-) -> list[ResultRecord]:
-    """The results that are left when each of `others` has removed an equal one."""
-    counts, left = output.count_by_fields(others), []
-    for result in results:
-        counts[mark := output.compared_fields(result)] -= 1
-        if counts[mark] < 0:
-            left.append(result)
-    return left
-
-
-def _compare_order(
-    output: ExpectedOutput, expected: list[ResultRecord], results: list[ResultRecord]
-) -> Iterator[tuple[FindingKind, str]]:
-    """Yield a finding if the results of one key are out of order, or its last value is stale. After
-    a refused batch, a correct program may write later results first, and then all again. So it is
-    enough that the expected results occur in their order, with others between them."""
-    rest = map(output.compared_fields, results)
-    late = (
-        index for index, result in enumerate(expected) if output.compared_fields(result) not in rest
-    )
-    if index := next(late, 0):
-        contrast = output.describe_difference(expected[index], "came before", expected[index - 1])
-        yield FindingKind.REORDERED, contrast
-    elif output.compared_fields(results[-1]) != output.compared_fields(expected[-1]):
-        yield FindingKind.STALE, output.describe_difference(results[-1], "came after", expected[-1])

@@ -1,0 +1,24 @@
+"""The checker of `kcluster test-app`: pure functions from the histories of runs to a verdict.
+
+    profile = learn_profile(options, references)     once, from the first two runs without faults
+    report  = check(history, profile, references)    for each run of a trial
+    verdict = judge(histories)                       both together, for all runs
+
+This package has no clock, no process and no cluster, so tests can give it any history.
+
+history          what has happened in one run: begin here
+options          what the user has asked for, and the input records
+results          a result and its fields, and the kinds of findings
+scenarios        the table of scenarios; a trial is a scenario and a target
+profile          what the runs without faults show of the program
+expected_output  learns which fields of an output vary, and how to compare it
+ledger           says of each input record whether it is required, optional or forbidden
+dead_letters     finds the input records that dead letters name
+comparison       compares the results of one output with those without faults
+waiting          the rule that says whether a run waits, restarts the program, or ends
+refusals         the requests that the brokers have refused without a fault
+check            judges the history of one run
+diagnosis        chooses the cause of a finding
+causes           the causes, with their fixes in the words of each client library
+verdict          turns the findings of all runs into a verdict
+"""

@@ -1,0 +1,188 @@
+"""Compares the results of one output with those that it has without faults."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+import msgspec
+
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput
+from kcluster.tools.trials.checker.results import (
+    FindingKind,
+    ResultRecord,
+    group_by_key,
+    is_partitioned_by_key,
+    last_values,
+)
+
+EXAMPLES_MAX: Final = 3
+
+
+class ResultDifference(msgspec.Struct, frozen=True):
+    kind: FindingKind
+    output: str
+    count: int
+    examples: list[str]
+    missing_count: int = 0
+    """How many of these results could still become right if the program went on."""
+
+
+class _Mismatch(NamedTuple):
+    kind: FindingKind
+    text: str
+    is_missing: bool = False
+
+
+def compare_results(
+    output: ExpectedOutput, results: list[ResultRecord], required: list[ResultRecord] | None = None
+) -> list[ResultDifference]:
+    """Return how the results of a trial differ from those without faults. `output` has the results
+    that may be there, and `required` those that must, if they are fewer."""
+    mismatches: dict[FindingKind, list[_Mismatch]] = {kind: [] for kind in FindingKind}
+    compare = _compare_last_values if output.by_last_value else _compare_records
+    for mismatch in compare(output, results, required):
+        mismatches[mismatch.kind].append(mismatch)
+    return [
+        ResultDifference(
+            kind=kind,
+            output=output.name,
+            count=len(of_kind),
+            examples=[mismatch.text for mismatch in of_kind[:EXAMPLES_MAX]],
+            missing_count=sum(mismatch.is_missing for mismatch in of_kind),
+        )
+        for kind, of_kind in mismatches.items()
+        if of_kind
+    ]
+
+
+def has_unexpected_values(output: ExpectedOutput, results: list[ResultRecord]) -> bool:
+    """Whether a result has values that the references lack. A further reference may show that they
+    vary without a fault, as a time does that counts minutes."""
+    compared = last_values(results) if output.by_last_value else results
+    known = output.count_by_fields(output.results)
+    return not output.count_by_fields(compared).keys() <= known.keys()
+
+
+def _lost(text: str) -> _Mismatch:
+    return _Mismatch(FindingKind.LOST, text, is_missing=True)
+
+
+def _compare_last_values(
+    output: ExpectedOutput, results: list[ResultRecord], required: list[ResultRecord] | None
+) -> Iterator[_Mismatch]:
+    by_key = group_by_key(results)
+    for wanted in output.results if required is None else last_values(required):
+        values = by_key.get(wanted.key, [])
+        if not values:
+            yield _lost(wanted.text)
+        elif output.compared_fields(values[-1]) != output.compared_fields(wanted):
+            contrast = output.describe_difference(values[-1], "in place of", wanted)
+            # If the right total was written, and an older one after it, no input was skipped.
+            was_reached = output.compared_fields(wanted) in output.count_by_fields(values)
+            if not was_reached and output.is_older_version(values[-1], wanted):
+                yield _lost(contrast)
+            elif required is None:  # An optional record may count in a total, or not.
+                is_past = was_reached or output.is_newer_version(values[-1], wanted)
+                yield _Mismatch(FindingKind.WRONG_TOTALS, contrast, is_missing=not is_past)
+
+
+def _compare_records(
+    output: ExpectedOutput, results: list[ResultRecord], required: list[ResultRecord] | None
+) -> Iterator[_Mismatch]:
+    known = output.count_by_fields(output.results)
+    missing = _subtract_results(output, output.results if required is None else required, results)
+    surplus = _subtract_results(output, results, output.results)
+    taken_ids = _ids_of_present_results(output, results) if missing else set()
+    repeated = []
+    new: dict[object, list[ResultRecord]] = {}
+    for result in surplus:
+        fields = output.compared_fields(result)
+        if fields in known or fields & taken_ids:
+            repeated.append(result)
+        else:
+            new.setdefault(output.row_identity(result), []).append(result)
+    for of_row in new.values():
+        of_row.reverse()
+    rows = {*map(output.row_identity, results)} if output.trends else ()
+    # A new value in place of a missing one with the same key is a wrong value, and no loss, unless
+    # it is behind.
+    for index, wanted in enumerate(missing):
+        if others := new.get(output.row_identity(wanted)):
+            if index < EXAMPLES_MAX:  # An example shows the most similar result.
+                fields = output.compared_fields(wanted)
+                others.sort(key=lambda other: len(output.compared_fields(other) & fields))
+            other = others.pop()
+            contrast = output.describe_difference(other, "in place of", wanted)
+            if output.is_older_version(other, wanted):
+                yield _lost(contrast)
+            elif not output.trends:
+                yield _Mismatch(FindingKind.WRONG_TOTALS, contrast)
+            elif required is None:
+                is_past = output.is_newer_version(other, wanted)
+                yield _Mismatch(FindingKind.WRONG_TOTALS, contrast, is_missing=not is_past)
+        # A row that exists has optional input.
+        elif output.row_identity(wanted) not in rows:
+            yield _lost(wanted.text)
+    for result in [*repeated, *(result for others in new.values() for result in others)]:
+        # A row that the input should have deleted shows a loss.
+        if output.compared_fields(result) in output.earlier:
+            yield _lost(f"{result.text} is still there")
+        else:
+            yield _Mismatch(FindingKind.DUPLICATES, result.text)
+    if output.has_order and required is None and is_partitioned_by_key(results):
+        changed = {result.key for result in missing}
+        changed |= {result.key for result in surplus if output.compared_fields(result) not in known}
+        by_key = group_by_key(results)
+        for key, expected in group_by_key(output.results).items():
+            if key not in changed:
+                yield from _compare_order(output, expected, by_key[key])
+
+
+def _ids_of_present_results(
+    output: ExpectedOutput, results: list[ResultRecord]
+) -> set[tuple[str, str]]:
+    """Return the ids of the expected results that are there. An id is a field that has another
+    value in each expected result. A further result with such an id repeats that result, also if a
+    field such as `attempt` differs, and so it cannot stand in for a missing one."""
+    if output.trends:
+        return set()
+    id_fields = {
+        field
+        for field in output.stable
+        if len({result.fields.get(field) for result in output.results}) == len(output.results)
+    }
+    present = output.count_by_fields(output.results) & output.count_by_fields(results)
+    return {item for fields in present for item in fields if item[0] in id_fields}
+
+
+def _subtract_results(
+    output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
+) -> list[ResultRecord]:
+    """Return the results that are left when each of `others` has removed an equal one."""
+    counts = output.count_by_fields(others)
+    left = []
+    for result in results:
+        fields = output.compared_fields(result)
+        counts[fields] -= 1
+        if counts[fields] < 0:
+            left.append(result)
+    return left
+
+
+def _compare_order(
+    output: ExpectedOutput, expected: list[ResultRecord], results: list[ResultRecord]
+) -> Iterator[_Mismatch]:
+    """Yield a finding if the results of one key are out of order, or its last value is stale. After
+    a refused batch, a correct program may write later results first, and then all again. So it is
+    enough that the expected results occur in their order, with others between them."""
+    rest = map(output.compared_fields, results)
+    late = (
+        index for index, result in enumerate(expected) if output.compared_fields(result) not in rest
+    )
+    if index := next(late, 0):
+        contrast = output.describe_difference(expected[index], "came before", expected[index - 1])
+        yield _Mismatch(FindingKind.REORDERED, contrast)
+    elif output.compared_fields(results[-1]) != output.compared_fields(expected[-1]):
+        contrast = output.describe_difference(results[-1], "came after", expected[-1])
+        yield _Mismatch(FindingKind.STALE, contrast)

@@ -1,0 +1,167 @@
+"""Finds the input records that dead letters name. The results of such a record are not lost.
+
+A dead letter has the value of its record, perhaps inside an envelope or in base64, or at least the
+words of that value, as in the text of a Java object. If several records have that value, the key
+and the headers decide. Each mention of a value names one record.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import itertools
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from kcluster.tools.trials.checker.options import InputText, Line
+from kcluster.tools.trials.checker.results import ResultRecord
+
+ENVELOPE_DEPTH_MAX: Final = 8
+
+Features = frozenset[Hashable]
+
+
+class DeadLetterMatches(msgspec.Struct, frozen=True):
+    named: set[Line]
+    """The input records that dead letters name."""
+    unclear: list[ResultRecord]
+    """The dead letters that name no record, or that fit several different ones."""
+
+
+def match_dead_letters(
+    letters: Sequence[ResultRecord], inputs: Sequence[InputText]
+) -> DeadLetterMatches:
+    """Find the records among `inputs` that the letters name. Of records that are equal in all their
+    parts, each letter names the last one that no other letter has named."""
+    if not letters:
+        return DeadLetterMatches(set(), [])
+    equal_records: dict[InputText, list[Line]] = {}
+    for record in inputs:
+        content = msgspec.structs.replace(record, line=("", 0))
+        equal_records.setdefault(content, []).append(record.line)
+    by_fields = _RecordFinder([*equal_records], _fields_of)
+    by_words = _RecordFinder([*equal_records], _words_of)
+    named: set[Line] = set()
+    unclear = []
+    for letter in letters:
+        value = letter.value or ""
+        texts = {("text", text.strip("'")) for text in letter.fields.values()}
+        marks = frozenset({("key", letter.key), *texts})
+        mentions = [*_find_mentions(value, marks, by_fields, ENVELOPE_DEPTH_MAX)]
+        mentions = mentions or [by_words.find(value, marks)]
+        for fitting in mentions:
+            if len(fitting) == 1 and (lines := equal_records[fitting[0]]):
+                named.add(lines.pop())
+        if any(len(fitting) != 1 for fitting in mentions):
+            unclear.append(letter)
+    return DeadLetterMatches(named, unclear)
+
+
+def _header_marks(record: InputText) -> list[Hashable]:
+    return [("text", text) for _, text in record.headers]
+
+
+_MARKS: Final[Sequence[Callable[[InputText], list[Hashable]]]] = (
+    lambda record: [("key", record.key), *_header_marks(record)],
+    lambda record: [("key", record.key)],
+    lambda record: [("text", record.key), *_header_marks(record)],
+    lambda record: [("text", record.key)],
+    lambda record: [],
+)
+"""What a letter has of its record besides the value, from the most to the least. The key of the
+record may be that of the letter, or any text in it, such as a field of the envelope."""
+
+
+class _RecordFinder:
+    """Finds the input records that fit a part of a letter best."""
+
+    def __init__(self, records: list[InputText], features_of: Callable[[str], Features]) -> None:
+        self._features_of = features_of
+        self._values = {
+            record: features
+            for record in records
+            if record.value and (features := features_of(record.value))
+        }
+        self._indexes: dict[int, _SubsetIndex] = {}
+
+    def find(self, text: str, marks: Features) -> list[InputText]:
+        """Return the records whose value the text contains, and of which the letter with these
+        `marks` has the most. Two records stand for any number of them."""
+        present = self._features_of(text) | marks
+        for level, marks_of in enumerate(_MARKS):
+            if level not in self._indexes:
+                self._indexes[level] = _SubsetIndex(
+                    {
+                        record: value.union(marks_of(record))
+                        for record, value in self._values.items()
+                    }
+                )
+            if fitting := self._indexes[level].find(present):
+                return fitting
+        return []
+
+
+class _SubsetIndex:
+    """Finds the records whose features are all among given ones. Each record is indexed by its
+    rarest feature, so that a search looks at few records."""
+
+    def __init__(self, features_by_record: dict[InputText, Features]) -> None:
+        self._records: dict[Features, list[InputText]] = {}
+        for record, features in features_by_record.items():
+            self._records.setdefault(features, []).append(record)
+        counts = Counter(feature for features in self._records for feature in features)
+        self._by_rarest: dict[Hashable, list[Features]] = {}
+        for features in self._records:
+            self._by_rarest.setdefault(min(features, key=counts.__getitem__), []).append(features)
+
+    def find(self, present: Features) -> list[InputText]:
+        """Return up to two such records. One whose features another one has too does not count."""
+        contained = [
+            features
+            for feature in present
+            for features in self._by_rarest.get(feature, ())
+            if features <= present
+        ]
+        largest = (one for one in contained if not any(one < other for other in contained))
+        records = (record for features in largest for record in self._records[features])
+        return list(itertools.islice(records, 2))
+
+
+def _find_mentions(
+    text: str, marks: Features, finder: _RecordFinder, depth: int
+) -> Iterator[list[InputText]]:
+    """Yield the records that fit, for each place at which a letter has the value of a record."""
+    if fitting := finder.find(text, marks):
+        yield fitting
+    elif depth:
+        for part in _parts_of(text):
+            yield from _find_mentions(part, marks, finder, depth - 1)
+
+
+def _parts_of(text: str) -> list[str]:
+    """Return the members of a JSON object or array, or the text that base64 encodes."""
+    with contextlib.suppress(ValueError, RecursionError):
+        value = json.loads(text)
+        members = [*value.values()] if isinstance(value, dict) else value
+        if isinstance(members, list):
+            # A number in an envelope, such as an offset, says nothing of a value.
+            containers = [member for member in members if isinstance(member, dict | list)]
+            strings = [member for member in members if isinstance(member, str)]
+            return [*map(json.dumps, containers), *strings]
+    with contextlib.suppress(ValueError):  # Go and Jackson write bytes in base64.
+        return [base64.b64decode(text, validate=True).decode()] if text else []
+    return []
+
+
+def _fields_of(text: str) -> Features:
+    return frozenset(ResultRecord.from_value(text).fields.items())
+
+
+def _words_of(text: str) -> Features:
+    values = ResultRecord.from_value(text).fields.values()
+    return frozenset(re.findall(r"\w+", " ".join(values)))

@@ -1,0 +1,102 @@
+"""Chooses the likely cause of a finding, from the scenario and from what the history shows."""
+
+from __future__ import annotations
+
+from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.comparison import ResultDifference
+from kcluster.tools.trials.checker.history import CommitExtent, History, Started
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.results import STATE, FindingKind
+from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.checker.waiting import Progress
+
+
+def diagnose(
+    difference: ResultDifference, history: History, profile: Profile
+) -> causes.FindingCause:
+    trial = history.trial
+    assert trial is not None
+    clients = history.clients | profile.first.clients
+    is_topic = difference.output in profile.output_topics
+    writers = [client for client in clients if is_topic and client.acks is not None]
+    match difference.kind:
+        case FindingKind.STUCK:
+            return (
+                causes.NO_RECONNECTION if trial.target.has_relay else trial.scenario.cause_of_stall
+            )
+        case FindingKind.CRASH_LOOP:
+            return trial.scenario.cause_of_crash_loop
+        case FindingKind.DEAD_LETTERS:
+            return causes.DEAD_LETTERS
+        case FindingKind.ABORTED:
+            return causes.UNCOMMITTED
+        case FindingKind.LOST:
+            return _cause_of_loss(trial, writers, is_fed=profile.options.is_fed)
+        case _:
+            return _cause_of_surplus(difference, history, profile, writers)
+
+
+def _cause_of_loss(
+    trial: Trial, writers: list[causes.ClientProfile], *, is_fed: bool
+) -> causes.FindingCause:
+    if trial.target.is_dependency:
+        return causes.ANSWER_BEFORE_RESPONSE if is_fed else trial.wording.cause_of_loss
+    if any(writer.acks in trial.scenario.losing_acks for writer in writers):
+        return causes.WEAK_ACKS
+    return causes.EARLY_ANSWER if is_fed else trial.wording.cause_of_loss
+
+
+def _cause_of_surplus(
+    difference: ResultDifference,
+    history: History,
+    profile: Profile,
+    writers: list[causes.ClientProfile],
+) -> causes.FindingCause:
+    """Return the cause of results that are repeated, wrong or out of order."""
+    trial = history.trial
+    assert trial is not None
+    kind = difference.kind
+    is_dependency = trial.target.is_dependency
+    # Input that is processed again gives a result of its own no other values.
+    has_other_values = (
+        kind is FindingKind.WRONG_TOTALS and difference.output not in profile.covering
+    )
+    if is_dependency and has_other_values:
+        return causes.FALLBACK
+    if difference.count <= _written_at_restarts(difference.output, history, profile):
+        return causes.WRITTEN_AT_START
+    if difference.output not in profile.output_topics:
+        replay = causes.REPLAY_TO_STATE if difference.output == STATE else causes.REPLAY_TO_SINK
+        return (trial.scenario.cause_of_repetition if is_dependency else None) or replay
+    is_resent = not is_dependency and kind in trial.scenario.findings_of_resending
+    if is_resent and not all(writer.is_idempotent for writer in writers):
+        return causes.NO_IDEMPOTENCE
+    if kind is FindingKind.REORDERED:
+        return causes.OUT_OF_TURN
+    if _had_nothing_to_read_again(history):
+        return causes.WRITTEN_AGAIN
+    if not any(writer.is_transactional for writer in writers):
+        return causes.REPLAY
+    requests = history.served_requests | profile.first.served_requests
+    has_offsets_inside = any(api == "TxnOffsetCommit" for _, api in requests)
+    return causes.PARTLY_OUTSIDE if has_offsets_inside else causes.OUTSIDE
+
+
+def _written_at_restarts(output: str, history: History, profile: Profile) -> int:
+    """Return how many results of an output come from the starts after the first, because the
+    program writes to that output or to its own input before it has any input."""
+    at_start = profile.first.written_at_start
+    topics = {output, *profile.options.input_topics}
+    per_start = max(at_start.get(topic, 0) for topic in topics)
+    return per_start * (len(history.events_of(Started)) - 1)
+
+
+def _had_nothing_to_read_again(history: History) -> bool:
+    """Whether the program was restarted, each time with all its input committed."""
+    progress = Progress()
+    were_committed = []
+    for event in history.events:
+        if isinstance(event, Started) and event.cause in ("restart", "second-instance"):
+            were_committed.append(event.cause == "restart" and progress.extent is CommitExtent.ALL)
+        progress.apply(event)
+    return bool(were_committed) and all(were_committed)

@@ -1,0 +1,221 @@
+"""The history of one run of the program: what happened and when, and which results it left.
+
+A history has no judgement. `run.py` records it, and the checker only reads it.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Literal, TypeVar
+
+import msgspec
+
+from kcluster.tools.trials.checker.causes import ClientProfile
+from kcluster.tools.trials.checker.options import CheckOptions, Line
+from kcluster.tools.trials.checker.results import ResultRecord, Results
+from kcluster.tools.trials.checker.scenarios import Target, Trial
+from kcluster.wire.bus.monitoring import RefusedRequest
+
+
+class CommitExtent(enum.IntEnum):
+    """How much of its input a program has committed. For `--feed`, an input counts when its command
+    has finished."""
+
+    NONE = 0
+    PART = 1
+    """In each partition, at least one record of the last portion."""
+    ALL = 2
+
+
+StartCause = Literal["first", "restart", "next-job", "second-instance"]
+
+
+class _Event(msgspec.Struct, frozen=True, kw_only=True, tag=True, omit_defaults=True):
+    at_s: float
+    """When it happened, in seconds since the run began."""
+    text: str = ""
+    """Its line in the timeline of the report; empty for none."""
+
+
+class Note(_Event, frozen=True, kw_only=True):
+    """A step that only the timeline shows, such as what a fault has hit."""
+
+
+class Started(_Event, frozen=True, kw_only=True):
+    """An instance of the program is started. Later events are about this instance."""
+
+    cause: StartCause
+
+
+class Reading(_Event, frozen=True, kw_only=True):
+    """The program fetches from all partitions of its input, or can be fed."""
+
+
+class Exited(_Event, frozen=True, kw_only=True):
+    """The program has exited by itself."""
+
+    code: int
+    is_orderly: bool = False
+    """Whether it had done its work, as a job does."""
+
+
+class Killed(_Event, frozen=True, kw_only=True):
+    """A scenario has killed the program."""
+
+
+class Stopped(_Event, frozen=True, kw_only=True):
+    """The program is stopped because it has used up its time."""
+
+    is_stalled: bool
+    """Whether it had input that it should have committed."""
+    printed: list[str] = []
+    results: Results = {}
+    """Its results after the stop."""
+
+
+class InputGiven(_Event, frozen=True, kw_only=True):
+    """A portion of the input is written, or is queued for the command of `--feed`."""
+
+    lines: list[Line]
+    has_malformed: bool = False
+    """Whether a scenario has added a malformed record or a tombstone."""
+
+
+class InputAborted(_Event, frozen=True, kw_only=True):
+    """A transaction has written these records to the input, and is aborted."""
+
+    lines: list[Line]
+
+
+class InputRejected(_Event, frozen=True, kw_only=True):
+    """The command of `--feed` has failed for this record."""
+
+    line: Line
+
+
+class Committed(_Event, frozen=True, kw_only=True):
+    """The program has committed more input, or the extent of its commits has changed."""
+
+    extent: CommitExtent
+    is_new: bool = True
+    """False if only records that it has written for itself have changed the extent."""
+
+
+class Written(_Event, frozen=True, kw_only=True):
+    """The program has written to a topic or an HTTP sink, or has changed its state."""
+
+
+class NewResults(_Event, frozen=True, kw_only=True):
+    """Results have come that were missing until now."""
+
+
+class ResultsRead(_Event, frozen=True, kw_only=True):
+    """The results in the middle of a run: after the first portion of a reference, or at the end of
+    a dependency's failure during which the program has committed its input."""
+
+    results: Results
+
+
+class FaultBegan(_Event, frozen=True, kw_only=True):
+    """The scenario begins, after the input that comes before its fault."""
+
+
+class FaultEnded(_Event, frozen=True, kw_only=True):
+    outlasted_s: float = 0
+    """For how many seconds writes were refused, if the program was still retrying at the end."""
+
+
+class Ended(_Event, frozen=True, kw_only=True):
+    """The run ends, and has read the results for the last time."""
+
+    printed: list[str] = []
+
+
+Event = (
+    Note
+    | Started
+    | Reading
+    | Exited
+    | Killed
+    | Stopped
+    | InputGiven
+    | InputAborted
+    | InputRejected
+    | Committed
+    | Written
+    | NewResults
+    | ResultsRead
+    | FaultBegan
+    | FaultEnded
+    | Ended
+)
+E = TypeVar("E", bound=_Event)
+
+
+class Abandoned(msgspec.Struct, frozen=True):
+    """Why a run has not come to its end, or was not begun."""
+
+    outcome: Literal["not-provoked", "inconclusive", "not-applicable"]
+    reason: str
+
+
+class History(msgspec.Struct, kw_only=True, omit_defaults=True):
+    trial: Trial | None = None
+    """None for a run without faults."""
+    abandoned: Abandoned | None = None
+    events: list[Event] = []
+    is_job: bool = False
+    """Whether the program was started anew for each portion of the input."""
+    kept_cluster: str = ""
+
+    results: Results = {}
+    """The results at the end."""
+    dead_letters: Results = {}
+    """The records in the topics that are empty without faults."""
+    initial_state: list[ResultRecord] = []
+    """What the command of `--state` has printed before any input."""
+    written: dict[str, int] = {}
+    """For each topic, how many offsets the program has used."""
+    written_at_start: dict[str, int] = {}
+    """The same, before the program had any input."""
+
+    partition_counts: dict[str, int] = {}
+    groups: list[str] = []
+    has_group: bool = False
+    """False if the program assigns its partitions itself."""
+    is_share_group: bool = False
+    clients: set[ClientProfile] = set()
+    client_ids: set[str] = set()
+    served_requests: set[tuple[str, str]] = set()
+    """The client id and the API of the requests that the brokers have served."""
+    refused_requests: set[RefusedRequest] = set()
+    """The requests that the brokers have refused for good, without an injected fault."""
+    dependencies: list[Target] = []
+    """The dependencies that the program has used in a run without faults."""
+    rss_bytes: int = 0
+    processor_s: float = 0
+
+    def events_of(self, kind: type[E]) -> list[E]:
+        return [event for event in self.events if isinstance(event, kind)]
+
+    def lines_given(self, before: Event | None = None) -> list[Line]:
+        """Return the input that the program was given, in all or before an event."""
+        lines: list[Line] = []
+        for event in self.events:
+            if event is before:
+                break
+            if isinstance(event, InputGiven):
+                lines += event.lines
+        return lines
+
+
+class Histories(msgspec.Struct, kw_only=True):
+    """All that the verdict of one `kcluster test-app` follows from."""
+
+    options: CheckOptions
+    references: list[History] = []
+    """The runs without faults. The first two have all the input."""
+    trials: list[History] = []
+    discarded: list[History] = []
+    """The runs without faults that have failed, and the first tries of trials that were not
+    triggered. They only show which requests the brokers have refused."""

@@ -1,0 +1,54 @@
+"""The ledger of a run: which input records must have results, which may, and which must not.
+
+The results of the required records have to be there, and nothing else may be there but the results
+of optional records. Each excuse makes only the records optional that it names.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from kcluster.tools.trials.checker.dead_letters import match_dead_letters
+from kcluster.tools.trials.checker.history import History, InputAborted, InputGiven, InputRejected
+from kcluster.tools.trials.checker.options import CheckOptions, Line
+from kcluster.tools.trials.checker.results import ResultRecord
+
+
+class Ledger(msgspec.Struct, frozen=True, kw_only=True):
+    given: list[Line]
+    """The required and the optional records, in the order in which the program got them."""
+    rejected: set[Line]
+    """Optional, because the program has not acknowledged them to `--feed`."""
+    dead_lettered: set[Line]
+    """Optional, because a dead letter names them."""
+    malformed_count: int
+    """How many optional records the scenario has made up. No reference has their results."""
+    forbidden: set[Line]
+    """The records of aborted transactions."""
+    unclear_letters: list[ResultRecord]
+    """The dead letters that name no record, or fit several different ones. They excuse none."""
+
+    @property
+    def optional(self) -> set[Line]:
+        return self.rejected | self.dead_lettered
+
+    @property
+    def required(self) -> list[Line]:
+        optional = self.optional
+        return [line for line in self.given if line not in optional]
+
+
+def build_ledger(history: History, options: CheckOptions) -> Ledger:
+    given = history.lines_given()
+    letters = [letter for of_topic in history.dead_letters.values() for letter in of_topic]
+    given_set = set(given)
+    given_inputs = [record for record in options.inputs if record.line in given_set]
+    matches = match_dead_letters(letters, given_inputs)
+    return Ledger(
+        given=given,
+        rejected={event.line for event in history.events_of(InputRejected)},
+        dead_lettered=matches.named,
+        malformed_count=sum(event.has_malformed for event in history.events_of(InputGiven)),
+        forbidden={line for event in history.events_of(InputAborted) for line in event.lines},
+        unclear_letters=matches.unclear,
+    )

@@ -1,0 +1,251 @@
+"""The profile of a program: what its first two runs without faults show. It is frozen before the
+trials begin."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Container, Iterable, Sequence
+from itertools import chain
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kcluster.basics.model import TopicPartition, join_truncated
+from kcluster.errors import Unhealthy
+from kcluster.tools.trials.checker import refusals
+from kcluster.tools.trials.checker.expected_output import (
+    FIELDS_NAMED,
+    ExpectedOutput,
+    infer_expected_output,
+    with_row_trends,
+)
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    Committed,
+    History,
+    InputGiven,
+    ResultsRead,
+)
+from kcluster.tools.trials.checker.options import CheckOptions
+from kcluster.tools.trials.checker.results import STATE, Results
+from kcluster.tools.trials.checker.scenarios import Target, TargetKind
+from kcluster.tools.trials.checker.waiting import Pace, Progress
+
+COMMIT_PROBE_S: Final = 10
+"""A program without a group that has committed nothing for this long counts as one that never does.
+Clients commit automatically every 5 s."""
+
+_LIBRARY_TOPICS: Final = (
+    # Kafka Streams: "Managing Streams Application Topics" in its developer guide
+    ("StreamThread", r"{group}-(.+-(changelog|repartition)|.*subscription-re.+-topic)"),
+    ("faust-", r"{group}-.+-(changelog|repartition)"),
+    ("", r"(changelog|repartition)__{group}--.+"),  # Quix Streams: TopicManager._internal_name
+)
+"""A part of a library's client ids, and the names of the topics that it keeps for itself."""
+
+
+class Profile(msgspec.Struct, frozen=True, kw_only=True):
+    options: CheckOptions
+    pace: Pace
+    first: History
+    """The first run without faults."""
+    outputs: list[ExpectedOutput]
+    covering: frozenset[str]
+    """The outputs in which one record can hide the loss of another, because it overwrites a row, or
+    because its duplicate equals the lost result."""
+
+    @property
+    def output_topics(self) -> list[str]:
+        """The output topics, those with the most results first."""
+        topics = self.first.partition_counts
+        names = [output.name for output in self.outputs if output.name in topics]
+        return sorted(names, key=lambda name: -len(self.first.results.get(name, ())))
+
+    @property
+    def main_target(self) -> Target:
+        """The topic with the most results, or else the state, or else an HTTP sink."""
+        if topics := self.output_topics:
+            return Target(TargetKind.TOPIC, topics[0])
+        return Target(TargetKind.COMMITS, self.outputs[-1].name)
+
+    def differs(self, results: Results, names: Container[str]) -> bool:
+        """Whether `results` differ from those of the whole input, in one of the named outputs."""
+        return any(
+            output.count_run_by_fields(results) != output.count_by_fields(output.results)
+            for output in self.outputs
+            if output.name in names
+        )
+
+    def busiest_partition(self, topic: str) -> TopicPartition:
+        """Return the partition of an output topic that has the most results."""
+        counts = Counter(result.partition for result in self.first.results[topic])
+        return TopicPartition(topic, max(sorted(counts), key=counts.__getitem__))
+
+    def with_outputs_of(self, references: Sequence[History]) -> Profile:
+        """Return the profile with the outputs that all references with the whole input show. A
+        third one may show further fields that vary."""
+        count = len(self.options.inputs)
+        whole = [history for history in references if len(history.lines_given()) == count]
+        return replace(self, outputs=_expected_outputs(self.options, whole))
+
+
+def learn_profile(options: CheckOptions, references: Sequence[History]) -> Profile:
+    """Learn the profile from runs without faults that have the whole input. Raises Unhealthy if
+    they give nothing to compare, or if the brokers have refused a request that matters."""
+    first = references[0]
+    for reference in references:
+        refusals.raise_if_losses_are_hidden(reference)
+    outputs = _expected_outputs(options, references)
+    pace = learn_pace(options, references)
+    has_only_state = [output.name for output in outputs] == [STATE] and not first.dependencies
+    if pace.commits is CommitExtent.NONE and has_only_state:
+        raise Unhealthy(
+            "the program commits no offsets and writes no topic",
+            "so the brokers cannot see when it stores a result, which is when a fault has to come",
+            "--dependency NAME, with which kcluster sees the requests to the database",
+        )
+    covering = [output.name for output in outputs if _can_hide_losses(output, options)]
+    return Profile(
+        options=options, pace=pace, first=first, outputs=outputs, covering=frozenset(covering)
+    )
+
+
+def initial_pace(options: CheckOptions, *, is_job: bool) -> Pace:
+    """Return the pace that kcluster assumes before it has seen the program."""
+    return Pace(
+        timeout_s=options.timeout_s,
+        settle_s=options.settle_s,
+        is_fed=options.is_fed,
+        is_job=is_job,
+    )
+
+
+def learn_pace(options: CheckOptions, references: Sequence[History]) -> Pace:
+    ends = [Progress.from_events(history.events) for history in references]
+    if all(progress.extent is CommitExtent.ALL for progress in ends):
+        commits = CommitExtent.ALL
+    elif any(progress.has_committed for progress in ends):
+        commits = CommitExtent.PART
+    else:
+        commits = CommitExtent.NONE
+    return replace(
+        initial_pace(options, is_job=references[0].is_job),
+        commits=commits,
+        commit_s=max(commit_interval_s(options, history) for history in references),
+    )
+
+
+def commit_interval_s(options: CheckOptions, reference: History) -> float:
+    """Return how long the program has taken to commit again. A reference gets its second portion
+    just after a commit, so the next commit shows the interval."""
+    given_s = reference.events_of(InputGiven)[-1].at_s
+    times_s = [event.at_s for event in reference.events_of(Committed) if event.is_new]
+    earlier_s = [at_s for at_s in times_s if at_s <= given_s]
+    later_s = [at_s for at_s in times_s if at_s > given_s]
+    if earlier_s and later_s:
+        return later_s[0] - earlier_s[-1]
+    return 0 if reference.is_job else max(COMMIT_PROBE_S, options.settle_s)
+
+
+def is_library_topic(topic: str, history: History) -> bool:
+    """Whether a library of the program keeps this topic for itself, so that it has no results."""
+    return any(
+        re.fullmatch(pattern.format(group=re.escape(group)), topic, re.IGNORECASE)
+        for part, pattern in _LIBRARY_TOPICS
+        if not part or any(part in client_id for client_id in history.client_ids)
+        for group in history.groups
+    )
+
+
+def result_topics(options: CheckOptions, history: History) -> list[str]:
+    """Return the topics to which the program has written results."""
+    topics = [topic for topic in history.written if topic not in options.lookups]
+    return sorted(topic for topic in topics if not is_library_topic(topic, history))
+
+
+def dirty_database_error() -> Unhealthy:
+    return Unhealthy(
+        "the command of --state prints results of another run",
+        "each run needs a database without them",
+        "--reset COMMAND, which deletes them; the runs are then sequential, unless {run} in the"
+        " address of --dependency gives each its own database",
+    )
+
+
+def _can_hide_losses(output: ExpectedOutput, options: CheckOptions) -> bool:
+    has_few_rows = output.name == STATE and len(output.results) < len(options.inputs)
+    is_overwritten = output.by_last_value or bool(output.trends) or has_few_rows
+    return is_overwritten or not output.has_distinct_results
+
+
+def _expected_outputs(options: CheckOptions, references: Sequence[History]) -> list[ExpectedOutput]:
+    first = references[0]
+    names = sorted({name for run in references for name in run.results if run.results[name]})
+    _check_outputs_have_results(options, first, names)
+    fields = {field for result in chain(*first.results.values()) for field in result.fields}
+    ignored = {field for name in options.ignore for field in _ignored_fields(name, fields)}
+    outputs = []
+    for name in names:
+        output = infer_expected_output(
+            name,
+            [run.results.get(name, []) for run in references],
+            by_last_value=name in options.last_value,
+            may_have_order=not first.is_share_group,
+            ignored=ignored,
+        )
+        if name == STATE:
+            _check_database_was_clean(output, references)
+        outputs.append(_with_learned_row_trends(output, references))
+    return outputs
+
+
+def _check_outputs_have_results(options: CheckOptions, first: History, names: list[str]) -> None:
+    """Raise Unhealthy unless there are results, also in each output that the user has named."""
+    not_topics = {STATE, *(dependency.name for dependency in first.dependencies)}
+    named = {*options.outputs, *options.last_value, *(first.results.keys() & not_topics)}
+    empty = named - {*names}
+    where = f" in {min(empty)}" if empty else ""
+    what = f"the program has no results{where} without a fault"
+    if empty and (written := sorted(first.written.keys() - empty)):
+        raise Unhealthy(what, f"it writes to {join_truncated(written, FIELDS_NAMED)}")
+    if empty or not names:
+        hint = "--settle 30s if results come late"
+        if not options.has_state:
+            hint += ", or --state COMMAND if they are in a database"
+        why = "it has processed its input without writing anything, so there is nothing to compare"
+        raise Unhealthy(what, why, hint)
+
+
+def _check_database_was_clean(state: ExpectedOutput, references: Sequence[History]) -> None:
+    """Raise Unhealthy if the state had results before any input. A program that loses records would
+    pass with them."""
+    row_counts = {len(history.initial_state) for history in references}
+    initial = state.count_by_fields(references[0].initial_state)
+    if len(row_counts) > 1 or initial == state.count_by_fields(state.results):
+        raise dirty_database_error()
+
+
+def early_results(reference: History) -> Results:
+    """Return the results that the first portion of a reference had."""
+    return reference.events_of(ResultsRead)[0].results
+
+
+def _with_learned_row_trends(
+    output: ExpectedOutput, references: Sequence[History]
+) -> ExpectedOutput:
+    if output.by_last_value:
+        return with_row_trends(output, [references[0].results[output.name]])
+    if output.name != STATE:
+        return output
+    by_portion = sorted(references, key=lambda run: len(run.events_of(InputGiven)[0].lines))
+    return with_row_trends(output, [early_results(run).get(STATE, []) for run in by_portion])
+
+
+def _ignored_fields(name: str, fields: Iterable[str]) -> set[str]:
+    """Return the field that `--ignore` names, or those inside it. Raises Unhealthy for none."""
+    if named := {field for field in fields if f"{field}.".startswith((f"{name}.", f"{name}["))}:
+        return named
+    why = f"they have {join_truncated(sorted(fields), 3 * FIELDS_NAMED)}"
+    raise Unhealthy(f"the results have no field {name!r} to ignore", why)

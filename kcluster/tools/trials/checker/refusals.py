@@ -1,0 +1,66 @@
+"""The requests that the brokers have refused for good, although no fault was injected."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from kcluster.basics.model import join_with_and
+from kcluster.errors import Unhealthy
+from kcluster.tools.trials.checker.history import History
+from kcluster.wire.bus.monitoring import RefusedRequest
+
+POSITION_APIS: Final = frozenset(
+    {
+        *("Fetch", "ListOffsets", "OffsetCommit", "OffsetFetch", "FindCoordinator"),
+        *("JoinGroup", "SyncGroup", "Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat"),
+        *("ShareGroupHeartbeat", "ShareFetch", "ShareAcknowledge"),
+        *("InitProducerId", "AddPartitionsToTxn", "AddOffsetsToTxn", "TxnOffsetCommit", "EndTxn"),
+    }
+)
+"""The APIs that decide where a program goes on after a restart. If one is refused, the program may
+read input again here that it would skip in production, and that hides a loss."""
+
+REFERENCE_APIS: Final = POSITION_APIS | {"Produce"}
+"""A write that is refused in a reference hides a loss too, because no trial expects its result."""
+
+
+def refused_requests(histories: Iterable[History]) -> list[RefusedRequest]:
+    """Return the refused requests of these runs. A version that the brokers lack does not count if
+    the client has then used another one."""
+    refused = {
+        request
+        for history in histories
+        for request in history.refused_requests
+        if request.error or (request.client_id, request.api) not in history.served_requests
+    }
+    return sorted(refused, key=lambda request: request.description)
+
+
+def describe_refusals(requests: Iterable[RefusedRequest]) -> list[str]:
+    return [*dict.fromkeys(request.description for request in requests)]
+
+
+def refusals_that_hide_losses(history: History) -> list[RefusedRequest]:
+    apis = POSITION_APIS if history.trial else REFERENCE_APIS
+    return [request for request in refused_requests([history]) if request.api in apis]
+
+
+def refusal_text(requests: Iterable[RefusedRequest]) -> str:
+    return f"the brokers have refused {join_with_and(describe_refusals(requests))}"
+
+
+def refusal_hint(requests: Iterable[RefusedRequest]) -> str:
+    if all(request.error for request in requests):
+        return "other settings in the program, or --config NAME=VALUE with those of your brokers"
+    return (
+        "a newer release of the client library, or a newer version of the protocol in its settings"
+    )
+
+
+def raise_if_losses_are_hidden(reference: History) -> None:
+    """Raise Unhealthy if the brokers have refused a request of a run without faults, so that the
+    program does not work here as it would where the request succeeds."""
+    if requests := refusals_that_hide_losses(reference):
+        why = "no fault was injected, and a loss could go unnoticed without that request"
+        raise Unhealthy(refusal_text(requests), why, refusal_hint(requests))

@@ -1,0 +1,335 @@
+"""The table of scenarios. A *trial* is a scenario and the target at which its fault is aimed.
+
+A scenario triggers one failure at the worst moment. Its steps are in `scenario_steps/`, and all
+that the checker knows of it is in its row of `SCENARIOS`.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Collection, Mapping
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.results import FindingKind
+
+REGISTRY: Final = "$SCHEMA_REGISTRY_URL"
+BREAK: Final = "--break"
+"""The name of the dependency that the command of `--break` makes fail."""
+
+
+class TargetKind(enum.StrEnum):
+    TOPIC = "topic"
+    COMMITS = "commits"
+    """The state or an HTTP sink, of which the brokers only see the commits that follow a write."""
+    TCP = "tcp"
+    """A dependency behind a relay."""
+    HTTP = "http"
+    """A dependency whose relay sees plain HTTP."""
+    COMMANDS = "commands"
+    """What `--break` and `--repair` act on."""
+
+
+class Target(msgspec.Struct, frozen=True):
+    """An output or a dependency whose requests a trial makes fail."""
+
+    kind: TargetKind
+    name: str
+
+    @property
+    def is_dependency(self) -> bool:
+        return self.kind not in (TargetKind.TOPIC, TargetKind.COMMITS)
+
+    @property
+    def has_relay(self) -> bool:
+        return self.kind in (TargetKind.TCP, TargetKind.HTTP)
+
+
+class Requirement(enum.Enum):
+    """What a scenario needs of a program. The value says why it does not apply to others."""
+
+    INPUT_TOPIC = "the program reads no topic"
+    OUTPUT_TOPIC = "the program writes no topic"
+    OTHER_TOPIC = "the fault would also stop the input, to which the program writes"
+    JSON = "the input is not JSON, so any value may be valid"
+    SERVICE = "the program is a job, which runs only while it has input"
+    GROUP = "the program assigns its partitions itself, so no other instance takes them over"
+
+
+class Wording(msgspec.Struct, frozen=True):
+    """What the report says of a scenario with one kind of target."""
+
+    about: str
+    cause_of_loss: causes.FindingCause = causes.IGNORED_ERROR
+
+
+class Scenario(msgspec.Struct, frozen=True, kw_only=True):
+    name: str
+    variant: str = ""
+    """Runs with the same name, target and variant are reported as one trial."""
+    targets: Mapping[TargetKind, Wording]
+    """The kinds of targets that it applies to."""
+    needs: Collection[Requirement] = ()
+
+    fails_output: bool = False
+    """Whether it looks for lost writes. It runs once for each output, because a program may wait
+    for its writes to one output, and not for those to another."""
+    fails_dependency: bool = False
+    """Whether a dependency counts as covered by it. It then runs for the schema registry too."""
+    has_single_run: bool = False
+    """Whether it also runs with a single record, if other records could hide its loss."""
+    can_end_before_commit: bool = False
+    """Whether the next record can make the program exit before it commits a lost one. The scenario
+    then always runs with a single record too."""
+    needs_later_input: bool = False
+    """Whether input has to follow the fault, even if its results could hide a loss."""
+    aborts_input: bool = False
+
+    finds: FindingKind | None = None
+    """If another trial finds this, the verdict does not need this one. None if it always does."""
+    is_safe: Callable[[causes.ClientProfile], bool] = lambda client: False
+    """If this is true of all clients, the verdict does not need the trial either."""
+    is_optional: bool = False
+    """Whether the verdict never needs the trial to be triggered."""
+    can_skip_input: bool = False
+    """Whether the program can pass over input under the fault. Only then, or in a run with a single
+    record, is a total that is too low a loss, and not the work of a zombie or of a duplicate with a
+    negative amount."""
+
+    losing_acks: Collection[int] = (0,)
+    """With these values of `acks`, the producer itself is the cause of a loss."""
+    findings_of_resending: Collection[FindingKind] = (FindingKind.REORDERED,)
+    """The findings that a producer without idempotence causes when it sends a batch again."""
+    cause_of_repetition: causes.FindingCause | None = None
+    """The cause of duplicates in a dependency, if it is not that input is read again."""
+    cause_of_stall: causes.FindingCause = causes.HANGS
+    cause_of_crash_loop: causes.FindingCause = causes.ENDS
+
+
+class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
+    scenario_id: str
+    """A key of `SCENARIOS`."""
+    target: Target
+    names_target: bool = False
+    """Whether the report names the target, because the scenario may have others."""
+    is_single: bool = False
+    """Whether one record comes under the fault, so that no other record can hide its loss."""
+
+    @property
+    def scenario(self) -> Scenario:
+        return SCENARIOS[self.scenario_id]
+
+    @property
+    def wording(self) -> Wording:
+        """The words for this target, or those for a topic if the scenario does not apply to it."""
+        targets = self.scenario.targets
+        return targets.get(self.target.kind) or targets[TargetKind.TOPIC]
+
+    @property
+    def title(self) -> str:
+        details = [self.target.name] if self.names_target else []
+        details += [self.scenario.variant] if self.scenario.variant else []
+        return f"{self.scenario.name} ({', '.join(details)})" if details else self.scenario.name
+
+    @property
+    def fails_target(self) -> bool:
+        """Whether the target counts as covered when this trial has passed."""
+        if self.target.is_dependency:
+            return self.scenario.fails_dependency
+        return self.scenario.fails_output and self.target.kind is TargetKind.TOPIC
+
+    @property
+    def is_optional(self) -> bool:
+        """Whether the verdict does not need the trial to be triggered. The user has not asked for
+        the registry, and a program may need it only at its start."""
+        return self.scenario.is_optional or self.target.name == REGISTRY
+
+
+_TOPIC: Final = (TargetKind.TOPIC,)
+_OUTPUTS: Final = (TargetKind.TOPIC, TargetKind.COMMITS)
+_RELAYS: Final = (TargetKind.TCP, TargetKind.HTTP)
+_COMMANDS: Final = (TargetKind.COMMANDS,)
+
+_CONSUMING_SERVICE: Final = (Requirement.INPUT_TOPIC, Requirement.SERVICE)
+_GROUP_MEMBER: Final = (*_CONSUMING_SERVICE, Requirement.GROUP)
+
+_RESENT: Final = (
+    FindingKind.DUPLICATES,
+    FindingKind.WRONG_TOTALS,
+    FindingKind.REORDERED,
+    FindingKind.STALE,
+)
+
+
+def _on(
+    kinds: Collection[TargetKind],
+    about: str,
+    cause_of_loss: causes.FindingCause = causes.IGNORED_ERROR,
+) -> dict[TargetKind, Wording]:
+    return dict.fromkeys(kinds, Wording(about, cause_of_loss))
+
+
+# A client may report the first failed write in a way that the program ignores, and raise an error
+# at the next one. librdkafka does, and so does a database driver with a closed connection.
+_REFUSE: Final = Scenario(
+    name="refuse",
+    targets={
+        **_on(_TOPIC, "one write fails permanently"),
+        **_on(_RELAYS, "connections are reset and refused", causes.IGNORED_FAILURE),
+        **_on(_COMMANDS, "broken until the program gives up", causes.UNSTORED),
+    },
+    fails_output=True,
+    fails_dependency=True,
+    can_end_before_commit=True,
+    finds=FindingKind.LOST,
+    can_skip_input=True,
+    findings_of_resending=(),
+)
+_GARBAGE: Final = Scenario(
+    name="garbage",
+    targets=_on(_OUTPUTS, "one record is malformed", causes.TAKES_OTHERS),
+    needs=(Requirement.INPUT_TOPIC, Requirement.JSON),
+    has_single_run=True,
+    finds=FindingKind.CRASH_LOOP,
+    can_skip_input=True,
+    losing_acks=(),
+    cause_of_stall=causes.MALFORMED,
+    cause_of_crash_loop=causes.MALFORMED,
+)
+
+SCENARIOS: Final = {
+    "hold-one": Scenario(
+        name="hold-one",
+        targets={
+            **_on(_OUTPUTS, "killed while one write waits", causes.EARLY_COMMIT),
+            **_on(_RELAYS, "killed while one write waits", causes.COMMIT_BEFORE_RESPONSE),
+            **_on(_COMMANDS, "killed while it is broken", causes.UNSTORED),
+        },
+        fails_output=True,
+        fails_dependency=True,
+        has_single_run=True,
+        can_skip_input=True,
+    ),
+    "no-commit": Scenario(
+        name="no-commit",
+        targets=_on(_OUTPUTS, "killed between write and commit", causes.EARLY_COMMIT),
+        needs=(Requirement.INPUT_TOPIC,),
+    ),
+    "refuse": _REFUSE,
+    "refuse-503": replace(
+        _REFUSE,
+        variant="503",
+        targets=_on([TargetKind.HTTP], "requests get the status 503", causes.IGNORED_STATUS),
+    ),
+    "refuse-timeout": replace(
+        _REFUSE,
+        variant="timeout",
+        targets=_on(_RELAYS, "requests get no response", causes.IGNORED_FAILURE),
+    ),
+    "garbage": _GARBAGE,
+    "tombstone": replace(
+        _GARBAGE,
+        targets=_on(_OUTPUTS, "one record has no value", causes.TAKES_OTHERS),
+        needs=(Requirement.INPUT_TOPIC,),
+        cause_of_stall=causes.TOMBSTONE,
+        cause_of_crash_loop=causes.TOMBSTONE,
+    ),
+    "aborted": Scenario(
+        name="aborted",
+        targets=_on(_OUTPUTS, "the input has an aborted transaction"),
+        needs=(Requirement.INPUT_TOPIC,),
+        aborts_input=True,
+        finds=FindingKind.ABORTED,
+        is_safe=lambda client: client.isolation_level != "read_uncommitted",
+    ),
+    "leader": Scenario(
+        name="leader",
+        targets=_on(_TOPIC, "a leader dies ahead of its follower"),
+        needs=(Requirement.OTHER_TOPIC,),
+        fails_output=True,
+        has_single_run=True,
+        finds=FindingKind.LOST,
+        is_safe=lambda client: client.acks in (None, -1),
+        can_skip_input=True,
+        losing_acks=(0, 1),
+        findings_of_resending=_RESENT,
+    ),
+    "overtake": Scenario(
+        name="overtake",
+        targets=_on(_TOPIC, "one write is late and fails once"),
+        needs=(Requirement.SERVICE,),
+        finds=FindingKind.REORDERED,
+        findings_of_resending=_RESENT,
+    ),
+    "lost-answer": Scenario(
+        name="lost-answer",
+        targets={
+            **_on(_TOPIC, "one response is lost"),
+            **_on(_RELAYS, "one response is lost", causes.IGNORED_FAILURE),
+        },
+        fails_dependency=True,
+        finds=FindingKind.DUPLICATES,
+        findings_of_resending=_RESENT,
+        cause_of_repetition=causes.REPEATED_REQUEST,
+    ),
+    "zombie": Scenario(
+        name="zombie",
+        targets=_on(_OUTPUTS, "replaced while it is paused", causes.EARLY_COMMIT),
+        needs=_GROUP_MEMBER,
+        needs_later_input=True,
+        finds=FindingKind.DUPLICATES,
+    ),
+    "first-commit": Scenario(
+        name="first-commit",
+        targets=_on(_OUTPUTS, "killed before its first commit", causes.LATEST),
+        needs=_CONSUMING_SERVICE,
+        finds=FindingKind.LOST,
+        can_skip_input=True,
+        losing_acks=(),
+    ),
+    "deploy": Scenario(
+        name="deploy",
+        targets=_on(_TOPIC + _RELAYS, "replaced while one write waits", causes.COMMIT_AT_SHUTDOWN),
+        needs=_GROUP_MEMBER,
+        has_single_run=True,
+        finds=FindingKind.LOST,
+        is_optional=True,
+    ),
+    # A rebalance can take from the first instance what it would have committed at SIGTERM.
+    "deploy-sigterm": Scenario(
+        name="deploy",
+        variant="SIGTERM",
+        targets={
+            **_on(_TOPIC + _RELAYS, "stopped while one write waits", causes.COMMIT_AT_SHUTDOWN),
+            **_on(_COMMANDS, "stopped while it is broken", causes.COMMIT_AT_SHUTDOWN),
+        },
+        needs=_CONSUMING_SERVICE,
+        finds=FindingKind.LOST,
+        is_optional=True,
+        can_skip_input=True,
+    ),
+    "outage": Scenario(
+        name="outage",
+        targets=_on(_OUTPUTS, "all brokers stop and return"),
+        has_single_run=True,
+        needs_later_input=True,
+        finds=FindingKind.STUCK,
+        is_optional=True,
+        can_skip_input=True,
+        losing_acks=(0, 1),
+    ),
+    "evict": Scenario(
+        name="evict",
+        targets=_on(_OUTPUTS, "removed from its group", causes.COMMIT_AT_SHUTDOWN),
+        needs=_GROUP_MEMBER,
+        finds=FindingKind.STUCK,
+        is_optional=True,
+        can_skip_input=True,
+    ),
+}
+
+NAMES: Final = [*dict.fromkeys(scenario.name for scenario in SCENARIOS.values())]
+"""The names that `--trial` takes."""

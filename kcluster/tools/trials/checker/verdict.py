@@ -1,0 +1,172 @@
+"""Turns the histories of all runs into the report, with its verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from kcluster.tools.trials.checker import causes, refusals
+from kcluster.tools.trials.checker.check import RunComparison, check
+from kcluster.tools.trials.checker.history import CommitExtent, Histories, History, InputGiven
+from kcluster.tools.trials.checker.profile import (
+    Profile,
+    is_library_topic,
+    learn_profile,
+    result_topics,
+)
+from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.checker.scenarios import NAMES, Trial
+from kcluster.tools.trials.report import (
+    DependencyReport,
+    OutputReport,
+    Report,
+    TrialReport,
+    UncomparedTopic,
+)
+
+
+def needs_third_reference(histories: Histories, profile: Profile) -> bool:
+    """Whether a trial has values that the first two references lack."""
+    return any(
+        RunComparison(history, profile, histories.references).has_unexpected_values()
+        for history in histories.trials
+        if not history.abandoned
+    )
+
+
+def judge(histories: Histories) -> Report:
+    """Return the report of all runs. Raises Unhealthy if the references give nothing to compare."""
+    profile = learn_profile(histories.options, histories.references[:2])
+    profile = profile.with_outputs_of(histories.references)
+    runs_by_title: dict[str, list[tuple[History, TrialReport]]] = {}
+    for history in histories.trials:
+        run = check(history, profile, histories.references)
+        # The single record may be one that needs no request.
+        trial = _trial_of(history)
+        may_need_no_request = trial.target.is_dependency and trial.is_single
+        if not (may_need_no_request and run.outcome == "not-provoked"):
+            runs_by_title.setdefault(run.title, []).append((history, run))
+    worst_runs = [min(runs, key=lambda run: _rank(*run)) for runs in runs_by_title.values()]
+    findings = [finding for _, run in worst_runs for finding in run.findings]
+    found_kinds = {finding.kind for finding in findings}
+    trials = [
+        replace(run, is_needed=_blocks_verdict(history, run, profile, found_kinds))
+        for history, run in worst_runs
+    ]
+    passed = [
+        _trial_of(history) for history, run in worst_runs if run.is_compared and not run.reason
+    ]
+    report = describe_program(histories, profile, passed)
+    report = replace(
+        report,
+        trials=trials,
+        omitted_trials=[name for name in NAMES if all(trial.name != name for trial in trials)],
+    )
+    if any(finding.fails for finding in findings):
+        return replace(report, verdict="broken")
+    is_triggered = any(not trial.reason for trial in trials)
+    is_complete = is_triggered and not any(trial.is_needed for trial in trials)
+    return replace(report, verdict="ok" if is_complete else "incomplete")
+
+
+def _trial_of(history: History) -> Trial:
+    assert history.trial is not None
+    return history.trial
+
+
+def _rank(history: History, run: TrialReport) -> list[bool]:
+    """Sort the runs of one trial, such as that with many records and that with a single one, so
+    that the worst comes first. The trial has then passed only if all runs that apply have."""
+    problems = (
+        run.outcome != "not-applicable",
+        any(finding.kind is FindingKind.LOST for finding in run.findings),
+        any(finding.fails for finding in run.findings),
+        bool(refusals.refusals_that_hide_losses(history)),
+        not run.is_compared,
+        bool(run.reason),
+        bool(run.findings),
+    )
+    return [not has_problem for has_problem in problems]
+
+
+def _blocks_verdict(
+    history: History, run: TrialReport, profile: Profile, found_kinds: set[FindingKind]
+) -> bool:
+    """Whether there is no verdict, because this trial has neither passed nor failed."""
+    trial = _trial_of(history)
+    if not run.is_compared:  # A malformed record is never repaired.
+        return not any(event.has_malformed for event in history.events_of(InputGiven))
+    if run.outcome not in ("not-provoked", "inconclusive"):
+        return False
+    if refusals.refusals_that_hide_losses(history):
+        return True
+    clients = profile.first.clients
+    if trial.is_optional or (clients and all(map(trial.scenario.is_safe, clients))):
+        return False
+    if run.outcome == "not-provoked" and run.topic in profile.output_topics[1:]:
+        return False  # A topic with few results may get none while the fault lasts.
+    return trial.scenario.finds not in found_kinds
+
+
+def describe_program(
+    histories: Histories, profile: Profile | None, passed: Sequence[Trial] = ()
+) -> Report:
+    """Return a report without a verdict, with what the runs have shown of the program. `passed` are
+    the trials whose results were compared."""
+    all_runs = [*histories.references, *histories.trials, *histories.discarded]
+    report = Report(
+        verdict="incomplete",
+        expect=histories.options.expect,
+        program=[],
+        refused_requests=refusals.describe_refusals(refusals.refused_requests(all_runs)),
+    )
+    if profile is None:
+        return report
+
+    def failed_in(name: str) -> list[str]:
+        trials = [trial for trial in passed if trial.fails_target and trial.target.name == name]
+        return [*dict.fromkeys(trial.scenario.name for trial in trials)]
+
+    outputs = [
+        OutputReport(
+            name=output.name,
+            results=len(output.results),
+            varying=output.varying,
+            by_last_value=output.by_last_value,
+            has_order=output.has_order,
+            is_distinct=output.has_distinct_results,
+            failed_in=failed_in(output.name),
+        )
+        for output in profile.outputs
+    ]
+    first = profile.first
+    uncompared = [*_uncompared_topics(all_runs, profile)]
+    return replace(
+        report,
+        groups=first.groups,
+        commit_s=round(profile.pace.commit_s, 1),
+        commits=profile.pace.commits is not CommitExtent.NONE,
+        clients=causes.describe_clients(first.clients),
+        outputs=outputs,
+        dependencies=[
+            DependencyReport(one.name, failed_in(one.name)) for one in first.dependencies
+        ],
+        uncompared=uncompared,
+        uncompared_topics=[topic.name for topic in uncompared if topic.reason == "left-out"],
+    )
+
+
+def _uncompared_topics(runs: Sequence[History], profile: Profile) -> Iterator[UncomparedTopic]:
+    """Yield each topic that the program has written to in any run, and that is not compared."""
+    written = {topic for history in runs for topic in history.written}
+    first = profile.first
+    for topic in sorted(written - {output.name for output in profile.outputs}):
+        if topic in profile.options.lookups:
+            yield UncomparedTopic(topic, "lookup")
+        elif any(is_library_topic(topic, history) for history in runs):
+            yield UncomparedTopic(topic, "library")
+        elif profile.options.outputs and topic in result_topics(profile.options, first):
+            yield UncomparedTopic(topic, "left-out")
+        else:
+            yield UncomparedTopic(topic, "no-reference")

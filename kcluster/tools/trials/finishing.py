@@ -1,0 +1,127 @@
+"""Lets the program finish its work after a fault, as an operator would, and reads its results.
+
+This file decides nothing. It does what the rule in `checker/waiting.py` says, until that says to
+end the run.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Final
+
+from kcluster.tools.trials.checker.check import RunComparison, Shortfall
+from kcluster.tools.trials.checker.history import Ended, History, NewResults, Stopped, Written
+from kcluster.tools.trials.checker.profile import Profile, result_topics
+from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
+from kcluster.tools.trials.checker.waiting import Completeness, Status, assess
+from kcluster.tools.trials.run import ProgramRun
+
+READ_S: Final = 2
+"""How often the results are read while the run waits."""
+READ_SHARE: Final = 0.2
+"""Large results are read less often, so that this takes at most this share of the time."""
+
+
+def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> None:
+    """Wait for the program, restart it when the rule says so, and complete the history."""
+    reader = _ResultReader(run, profile, references)
+    reported = set()
+    status = Status.PENDING
+    for _ in run.poll_ticks():
+        run.observe()
+        # Only results that were just read can end a wait.
+        if reader.is_due or reader.assess() is not status or not status.is_waiting:
+            reader.read(run.results_so_far)
+        status = reader.assess()
+        if status is Status.DONE:
+            reader.read(run.read_results)  # Now a failure of `--state` is an error.
+            status = reader.assess()
+        if status in (Status.DONE, Status.STUCK, Status.CRASH_LOOP):
+            break
+        if status is Status.DOWN:
+            run.restart()
+        elif status in (Status.STALLED, Status.OVERDUE):
+            _stop_program(run, reader, is_stalled=status is Status.STALLED)
+        elif status not in reported and run.progress.quiet_s(run.recorder.now_s) > 2 * READ_S:
+            reported.add(status)
+            _report_wait(run, status)
+    run.record(Ended, run.with_offsets("the trial ends"), printed=run.instance.output_tail())
+    run.recorder.observe_clients()
+
+
+def _report_wait(run: ProgramRun, status: Status) -> None:
+    if status is Status.LATE:
+        late_s = run.pace.late_s
+        run.note(f"results are missing; waiting {late_s:g} s for them (--settle extends that)")
+        run.report_wait("results that are missing", late_s)
+    elif status is Status.PENDING:
+        run.report_wait("the program to process its input", run.pace.pending_s)
+
+
+def _stop_program(run: ProgramRun, reader: _ResultReader, *, is_stalled: bool) -> None:
+    """Stop a program that has used up its time. One that has committed its input gets SIGTERM, so
+    that it can write what it has buffered."""
+    printed = run.instance.output_tail()
+    idle_s = run.recorder.now_s - run.progress.advanced_s
+    if is_stalled:
+        run.instance.kill()
+    else:
+        for instance in run.instances:
+            instance.terminate()
+    run.expire_client_sessions()
+    run.observe()
+    reader.read(run.results_so_far)
+    text = f"the program has made no progress for {idle_s:.0f} s, and is stopped"
+    run.record(Stopped, text, is_stalled=is_stalled, printed=printed, results=run.history.results)
+
+
+def read_dead_letters(run: ProgramRun, profile: Profile) -> Results:
+    """Return the records in the topics that are empty without faults."""
+    return {topic: run.read_results(topic) for topic in dead_letter_topics(run, profile)}
+
+
+def dead_letter_topics(run: ProgramRun, profile: Profile) -> list[str]:
+    seeded = [topic for topic, records in run.setup.cluster_spec.seed_records.items() if records]
+    used = {*profile.first.written, *run.plan.inputs, *seeded}
+    return [topic for topic in result_topics(profile.options, run.history) if topic not in used]
+
+
+class _ResultReader:
+    """Reads the results into the history, and records when they have changed."""
+
+    def __init__(self, run: ProgramRun, profile: Profile, references: list[History]) -> None:
+        self._run = run
+        self._profile = profile
+        self._references = references
+        self._shortfall = Shortfall(0, Completeness.COMPLETE)
+        self._fewest_missing = math.inf
+        self._due_s = 0.0
+
+    @property
+    def is_due(self) -> bool:
+        return self._run.recorder.now_s >= self._due_s
+
+    def assess(self) -> Status:
+        run = self._run
+        return assess(run.progress, run.pace, self._shortfall.completeness, run.recorder.now_s)
+
+    def _state_in(self, results: Results) -> object:
+        states = [output for output in self._profile.outputs if output.name == STATE]
+        return [output.count_run_by_fields(results) for output in states]
+
+    def read(self, read_output: Callable[[str], list[ResultRecord]]) -> None:
+        run = self._run
+        history = run.history
+        begun_s = run.recorder.now_s
+        earlier = history.results
+        history.results = {out.name: read_output(out.name) for out in self._profile.outputs}
+        history.dead_letters = read_dead_letters(run, self._profile)
+        if earlier and self._state_in(earlier) != self._state_in(history.results):
+            run.record(Written)  # The brokers do not see the writes to a database.
+        self._shortfall = RunComparison(history, self._profile, self._references).shortfall()
+        if self._shortfall.missing_count < self._fewest_missing < math.inf:
+            run.record(NewResults)
+        self._fewest_missing = min(self._fewest_missing, self._shortfall.missing_count)
+        now_s = run.recorder.now_s
+        self._due_s = now_s + max(READ_S, (now_s - begun_s) / READ_SHARE)

@@ -1,0 +1,138 @@
+"""Records the history of a run: the steps that kcluster takes, and what the brokers see."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections import Counter
+from typing import Any, Final
+
+from kcluster.basics.model import TopicPartition
+from kcluster.cluster import Cluster
+from kcluster.errors import ApiError
+from kcluster.tools.trials.checker.causes import ClientProfile
+from kcluster.tools.trials.checker.history import Committed, Event, History, Written
+from kcluster.tools.trials.checker.waiting import Progress
+from kcluster.tools.trials.dependencies import DependencyRelays
+from kcluster.tools.trials.feeders import Feeder
+from kcluster.tools.trials.program_instance import ProgramInstance
+from kcluster.tools.trials.shared_setup import SharedSetup
+
+CLIENTS_S: Final = 1.0
+"""How often the clients are listed."""
+
+REGISTRY_TOPIC: Final = "_schemas"
+
+
+class Recorder:
+    def __init__(
+        self,
+        history: History,
+        *,
+        setup: SharedSetup,
+        cluster: Cluster,
+        feeder: Feeder,
+        dependencies: DependencyRelays,
+        first_instance: ProgramInstance,
+    ) -> None:
+        self.history = history
+        self.progress = Progress()
+        self.ends: dict[TopicPartition, int] = {}
+        """The high watermarks of all topics but the internal ones, without the input records."""
+        self._setup = setup
+        self._cluster = cluster
+        self._feeder = feeder
+        self._dependencies = dependencies
+        self._first_instance = first_instance
+        self._begun_s = time.monotonic()
+        self._listed_s = 0.0
+        self._position = feeder.position
+        self._sink_result_count = 0
+        self._assignors: set[str] = set()
+
+    @property
+    def now_s(self) -> float:
+        """The time since the run began."""
+        return round(time.monotonic() - self._begun_s, 3)
+
+    def record(self, kind: type[Event], text: str = "", **fields: Any) -> None:
+        """Add an event that happens now. Of several writes in a row, only the last one is kept."""
+        event = kind(at_s=self.now_s, text=text, **fields)
+        events = self.history.events
+        if isinstance(event, Written) and events and isinstance(events[-1], Written):
+            events.pop()
+        events.append(event)
+        self.progress.apply(event)
+
+    def observe(self) -> None:
+        """Record what the program has written and committed since the last call."""
+        sink_result_count = sum(len(sink.results) for sink in self._dependencies.sinks.values())
+        if sink_result_count != self._sink_result_count:
+            self._sink_result_count = sink_result_count
+            self.record(Written)
+        try:
+            self._feeder.refresh_progress()
+            self._observe_commits()
+            self._observe_topics()
+        except ApiError:  # A leader is being elected, so a write may go unseen.
+            self.record(Written)
+            return
+        if self.now_s - self._listed_s >= CLIENTS_S:
+            self.observe_clients()
+
+    def _observe_commits(self) -> None:
+        feeder = self._feeder
+        history = self.history
+        history.groups = [group.group for group in feeder.groups] or history.groups
+        history.has_group = feeder.has_group
+        history.is_share_group |= feeder.is_share_group
+        self._assignors |= {group.protocol for group in feeder.groups}
+        position = feeder.position
+        is_new = position != self._position
+        self._position = position
+        if feeder.has_commits or self.progress.has_committed:
+            has_markers = any(client.is_transactional for client in history.clients)
+            extent = feeder.commit_extent(has_markers=has_markers)
+            if is_new or extent is not self.progress.extent:
+                self.record(Committed, extent=extent, is_new=is_new)
+
+    def _observe_topics(self) -> None:
+        admin = self._cluster.own_admin
+        topics = [topic for topic in admin.topics() if topic.name != REGISTRY_TOPIC]
+        offsets = admin.offsets(
+            TopicPartition(topic.name, partition.index)
+            for topic in topics
+            for partition in topic.partitions
+        )
+        given = self._feeder.offsets
+        ends = {tp: max(end.offset - len(given.get(tp, ())), 0) for tp, end in offsets.items()}
+        watched = self._setup.plan.outputs or {topic.name for topic in topics}
+        if any(end != self.ends.get(tp, 0) for tp, end in ends.items() if tp.topic in watched):
+            self.record(Written)
+        self.ends = ends
+        written: Counter[str] = Counter()
+        for tp, end in ends.items():
+            written[tp.topic] += end
+        seed_records = self._setup.cluster_spec.seed_records
+        written -= Counter({topic: len(records) for topic, records in seed_records.items()})
+        written -= Counter({file.topic: len(file.records) for file in self._setup.lookups})
+        self.history.written = dict(written)
+        self.history.partition_counts = {topic.name: len(topic.partitions) for topic in topics}
+
+    def observe_clients(self) -> None:
+        """Add the program's clients and their requests. A broker forgets them when it is killed."""
+        self._listed_s = self.now_s
+        history = self.history
+        producers = self._cluster.producer_connections()  # also those that were closed
+        connections = [*itertools.chain(producers.values(), *self._cluster.clients().values())]
+        history.client_ids |= {connection.client_id for connection in connections}
+        names = [
+            *history.client_ids,
+            *self._assignors,
+            *self._setup.plan.program,
+            self._first_instance.output_head(),
+        ]
+        history.clients |= {ClientProfile.from_connection(one, names) for one in connections}
+        requests = self._cluster._client_requests()
+        history.served_requests.update(requests.served)
+        history.refused_requests.update(requests.refused)

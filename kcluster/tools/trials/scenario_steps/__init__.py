@@ -1,0 +1,66 @@
+"""The steps of each scenario: which fault it triggers, and at which moment.
+
+context           the steps of which scenarios consist: portions of the input, faults and waits
+targets           how a topic, a relay and --break hold a request, refuse it or lose its response
+target_faults     the scenarios that work with each of these targets
+kafka_faults      the scenarios that are about Kafka itself: commits, leaders, and unusual input
+operations        an outage of the brokers, and an eviction from the group
+break_and_repair  runs the commands of --break and --repair
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from kcluster.tools.trials.checker.history import History
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.finishing import finish_run
+from kcluster.tools.trials.run import open_run
+from kcluster.tools.trials.scenario_steps import kafka_faults, operations, target_faults
+from kcluster.tools.trials.scenario_steps.context import TrialContext
+from kcluster.tools.trials.scenario_steps.targets import Failure
+from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.trial_planning import InputPhases
+
+STEPS: Final[dict[str, Callable[[TrialContext], None]]] = {
+    "hold-one": target_faults.kill_during_write,
+    "no-commit": kafka_faults.kill_before_commit,
+    "refuse": partial(target_faults.refuse_writes, failure=Failure.REFUSE),
+    "refuse-503": partial(target_faults.refuse_writes, failure=Failure.UNAVAILABLE),
+    "refuse-timeout": partial(target_faults.refuse_writes, failure=Failure.DROP),
+    "garbage": kafka_faults.send_malformed_record,
+    "tombstone": kafka_faults.send_tombstone,
+    "aborted": kafka_faults.send_aborted_records,
+    "leader": kafka_faults.kill_leader,
+    "overtake": kafka_faults.delay_and_fail_write,
+    "lost-answer": target_faults.lose_response,
+    "zombie": kafka_faults.resume_zombie,
+    "first-commit": kafka_faults.kill_before_first_commit,
+    "deploy": partial(target_faults.deploy_during_write, overlaps=True),
+    "deploy-sigterm": partial(target_faults.deploy_during_write, overlaps=False),
+    "outage": operations.kill_all_brokers,
+    "evict": operations.evict_from_group,
+}
+"""The function of each row of `SCENARIOS`. It returns when its fault is over."""
+
+
+def run_scenario(
+    setup: SharedSetup,
+    profile: Profile,
+    history: History,
+    phases: InputPhases,
+    *,
+    is_second_try: bool,
+) -> None:
+    """Run the trial of `history` on a new cluster, and record there what happens."""
+    trial = history.trial
+    assert trial is not None
+    with open_run(setup, history, profile.pace) as run:
+        context = TrialContext(
+            run=run, profile=profile, trial=trial, phases=phases, is_second_try=is_second_try
+        )
+        STEPS[trial.scenario_id](context)
+        context.end_fault()
+        finish_run(run, profile, setup.histories.references)

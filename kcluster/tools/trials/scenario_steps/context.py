@@ -1,0 +1,203 @@
+"""The steps of which scenarios consist: portions of the input, faults, and waits for the program.
+
+The input comes in three portions: one before the fault, one under it, and one after the repair. A
+fault is set before its records exist, and each next step waits for what the brokers see. So the
+outcome does not depend on how fast the program or the machine is.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final
+
+import msgspec
+
+from kcluster.basics.model import TopicPartition
+from kcluster.cluster.faults import InjectedFault
+from kcluster.errors import KclusterError
+from kcluster.tools.trials.checker.history import FaultBegan, FaultEnded
+from kcluster.tools.trials.checker.ledger import build_ledger
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.checker.waiting import Status
+from kcluster.tools.trials.finishing import dead_letter_topics, read_dead_letters
+from kcluster.tools.trials.run import QUIET_S, ProgramRun
+from kcluster.tools.trials.trial_planning import InputPhases
+
+COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit")
+ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
+"""A member of a share group also acknowledges records with its next fetch (KIP-932)."""
+
+UNTIL_HEALED_S: Final = 3600
+"""A delay that ends with its fault."""
+
+Faults = contextlib.AbstractContextManager[list[InjectedFault]]
+
+
+class FaultNotTriggered(KclusterError):
+    """A trial could not trigger its failure. The message says why."""
+
+
+class TrialContext(msgspec.Struct, kw_only=True):
+    """What the function of a scenario works with: the running program, its input, and steps to
+    inject faults and wait."""
+
+    run: ProgramRun
+    profile: Profile
+    trial: Trial
+    phases: InputPhases
+    is_second_try: bool
+    """Whether a first try has not triggered the failure."""
+    outlasted_s: float = 0
+    """For how many seconds writes were refused, if the program was still retrying at the end;
+    otherwise 0."""
+
+    @property
+    def fails_all_partitions(self) -> bool:
+        """Whether faults apply to the whole topic, and not only to its busiest partition. Results
+        without a key, and those of a single record, may go to any partition."""
+        return self.is_second_try or self.trial.is_single
+
+    @property
+    def commit_limit_s(self) -> float:
+        """How long to wait for a commit during a fault, in seconds. A program that has not
+        committed by then counts as one that does not."""
+        return 1.3 * self.profile.pace.commit_s + 3
+
+    @property
+    def busiest_output_partition(self) -> TopicPartition:
+        return self.profile.busiest_partition(self.trial.target.name)
+
+    @property
+    def failing_partitions(self) -> str:
+        """The topic or the partition whose writes fail, as the timeline names it."""
+        if self.fails_all_partitions:
+            return self.trial.target.name
+        return str(self.busiest_output_partition)
+
+    # --- the portions of the input --------------------------------------------------------
+
+    def run_until_fault_point(self) -> None:
+        """Start the program, and let it process the input that comes before the fault."""
+        run = self.run
+        run.start_first_time()
+        run.send_input(self.phases.before)
+        # The only record under the fault must also be the only one whose results are on their way.
+        if not run.await_processed(run.plan.settle if self.trial.is_single else QUIET_S):
+            raise run.unfinished_input_error()
+        run.record(FaultBegan, f"{run.commit_verb}: {run.feeder.progress_text}")
+
+    def end_fault(self) -> None:
+        """Record that the fault is over, and send the rest of the input, unless that is done."""
+        is_rest_due = self.phases.after and not self.run.progress.is_fault_over
+        self.run.record(FaultEnded, outlasted_s=self.outlasted_s)
+        if is_rest_due:
+            self.run.send_input(self.phases.after)
+
+    def feed_until_write_fault(self, faults: list[InjectedFault]) -> None:
+        """Send the input that belongs under the faults, and wait until a write triggers one."""
+        self.run.send_input(self.phases.under)
+        self.await_write(lambda: count_hits(faults))
+
+    def feed_until_commit_fault(self, faults: list[InjectedFault]) -> None:
+        """Send the input that belongs under the faults, and wait until a commit triggers one."""
+        self.run.send_input(self.phases.under)
+        self.await_fault(lambda: count_hits(faults), "the program did not commit in time")
+
+    # --- faults ---------------------------------------------------------------------------
+
+    def fail_output_writes(self, **effect: Any) -> Faults:
+        """Return a context manager that injects a fault into the Produce requests for the target's
+        busiest partition."""
+        partition = None if self.fails_all_partitions else self.busiest_output_partition.partition
+        return self._fail_writes([self.trial.target.name], partition=partition, **effect)
+
+    def fail_all_writes(self, **effect: Any) -> Faults:
+        return self._fail_writes(self.profile.output_topics, **effect)
+
+    def _fail_writes(self, topics: Iterable[str], **effect: Any) -> Faults:
+        return self.inject_faults(
+            {"api": "Produce", "topic": topic, "client_id": client_id, **effect}
+            for topic in topics
+            for client_id in self._writers_of(topic)
+        )
+
+    def _writers_of(self, topic: str) -> Iterable[str | None]:
+        """Return the client ids whose writes to a topic fail, or None for all. If the program
+        writes to its own input, only its own clients get the fault there."""
+        if topic not in self.run.plan.inputs:
+            return [None]
+        connections = self.run.cluster.producer_connections().values()
+        return {connection.client_id for connection in connections if topic in connection.writes_to}
+
+    def fail_commits(self, **effect: Any) -> Faults:
+        apis = ACKNOWLEDGEMENTS if self.profile.first.is_share_group else COMMITS
+        return self.inject_faults({"api": api, **effect} for api in apis)
+
+    @contextlib.contextmanager
+    def inject_faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[InjectedFault]]:
+        inject = self.run.cluster.fault.request
+        with contextlib.ExitStack() as stack:
+            yield [stack.enter_context(inject(**options)) for options in wanted]
+
+    # --- waiting for the moment of a fault ------------------------------------------------
+
+    def await_fault(self, is_triggered: Callable[[], object], failure_reason: str) -> None:
+        """Wait until the program has met the fault. Raises FaultNotTriggered if it is done
+        first."""
+        run = self.run
+        run.wait(
+            lambda: is_triggered() or run.status(run.plan.settle) is Status.DONE,
+            what="the program to trigger the fault",
+        )
+        if not is_triggered():
+            raise FaultNotTriggered(failure_reason)
+
+    def await_write(self, has_written: Callable[[], object]) -> None:
+        reason = f"the program wrote nothing to {self.failing_partitions} in time"
+        self.await_fault(has_written, reason)
+
+    def await_early_commit(self) -> None:
+        """Give a program that does not wait for its writes the time to commit its input."""
+        run = self.run
+        run.wait(lambda: run.is_all_committed, self.commit_limit_s, "a commit that is too early")
+        run.note(f"{run.commit_verb} meanwhile: {run.feeder.progress_text}")
+
+    def await_giving_up(self, count_attempts: Callable[[], int]) -> None:
+        """Wait until the program gives up a write that is refused: until it has committed all input
+        and stopped trying, has written a dead letter, or has exited. A program that retries for the
+        time of `--refuse-for` counts as one that retries for ever. `count_attempts` counts its
+        tries.
+
+        A commit alone is not enough, because it may be that of earlier records, and because the
+        relay of an outbox retries after the commit."""
+        run = self.run
+        begun_s = attempted_s = time.monotonic()
+        attempt_count = letter_count = 0
+
+        def has_given_up() -> bool:
+            nonlocal attempted_s, attempt_count, letter_count
+            now_s = time.monotonic()
+            if (count := count_attempts()) > attempt_count:
+                attempt_count = count
+                attempted_s = now_s
+            topics = dead_letter_topics(run, self.profile)
+            if (count := sum(run.history.written[topic] for topic in topics)) > letter_count:
+                letter_count = count
+                run.history.dead_letters = read_dead_letters(run, self.profile)
+                if build_ledger(run.history, self.profile.options).dead_lettered:
+                    return True
+            # A pause of an exponential backoff is about as long as all earlier ones together.
+            has_stopped = now_s - attempted_s > attempted_s - begun_s + 2 * run.plan.settle
+            return has_stopped and (run.is_all_committed or run.has_exited_orderly)
+
+        is_over = run.wait(has_given_up, run.plan.refuse_for, "the program to give up its retries")
+        if not (is_over or run.is_all_committed) and run.progress.exit is None:
+            self.outlasted_s = run.plan.refuse_for
+
+
+def count_hits(faults: list[InjectedFault]) -> int:
+    """Return how many requests have triggered these faults."""
+    return sum(fault.hit_count for fault in faults)

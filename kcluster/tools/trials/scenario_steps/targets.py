@@ -1,0 +1,240 @@
+"""How each kind of target holds a request of the program, refuses it, or loses its response."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import enum
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+from kcluster.cluster.faults import InjectedFault
+from kcluster.tools.trials.checker.history import CommitExtent, ResultsRead
+from kcluster.tools.trials.checker.results import STATE
+from kcluster.tools.trials.checker.scenarios import REGISTRY, TargetKind
+from kcluster.tools.trials.relay import RelayFailure
+from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
+from kcluster.tools.trials.scenario_steps.context import UNTIL_HEALED_S, TrialContext, count_hits
+
+BROKEN_STATE_S: Final = 10
+"""How long the command of `--state` may take while the command of `--break` may be blocking it."""
+
+
+class Failure(enum.Enum):
+    DROP = enum.auto()
+    """Requests get no response, and never take effect."""
+    HOLD = enum.auto()
+    """Requests wait until they are released."""
+    REFUSE = enum.auto()
+    UNAVAILABLE = enum.auto()
+    """Requests get the HTTP status 503."""
+    LOSE_RESPONSE = enum.auto()
+    """One request takes effect, and its connection ends without a response."""
+
+
+class FaultTarget(abc.ABC):
+    """A place at which the writes of the program can fail."""
+
+    def __init__(self, context: TrialContext) -> None:
+        self._context = context
+        self._run = context.run
+
+    @abc.abstractmethod
+    def fail(self, failure: Failure) -> contextlib.AbstractContextManager[None]:
+        """Return a context manager that injects the failure, sends the input that belongs under it,
+        and enters its block once the program has met it. The failure ends with the block. Raises
+        FaultNotTriggered."""
+
+    def count_attempts(self) -> int:
+        """Return a number that grows as long as the program may be trying again."""
+        return 1
+
+    def await_early_commit(self) -> None:
+        """Give a program that does not wait for its writes the time to commit its input."""
+        self._context.await_early_commit()
+        self.read_results_under_fault()
+
+    def read_results_under_fault(self) -> None:  # noqa: B027 - A topic is compared itself.
+        """Record the results, so that the checker sees whether they depend on the target."""
+
+    def let_new_instance_pass(self) -> None:  # noqa: B027 - Most targets need no step.
+        """Let the requests of a second instance pass, if the target can tell them apart."""
+
+    def release(self, *, drops_requests: bool) -> None:
+        """End a hold. The requests that wait take effect, unless they are dropped."""
+        raise NotImplementedError
+
+
+def open_target(context: TrialContext) -> FaultTarget:
+    """Let the program process the input that comes before the fault, and return the target."""
+    context.run_until_fault_point()
+    match context.trial.target.kind:
+        case TargetKind.TOPIC:
+            return _Topic(context)
+        case TargetKind.COMMITS:
+            return _Commits(context)
+        case TargetKind.TCP | TargetKind.HTTP:
+            return _Relay(context)
+        case TargetKind.COMMANDS:
+            return _Commands(context)
+
+
+class _Topic(FaultTarget):
+    _EFFECTS: Final[dict[Failure, tuple[dict[str, Any], str]]] = {
+        Failure.DROP: ({"no_answer": True}, "its write to {} gets no response, and is not stored"),
+        Failure.HOLD: ({"delay": UNTIL_HEALED_S}, "its write to {} waits"),
+        Failure.REFUSE: (
+            {"error": "TOPIC_AUTHORIZATION_FAILED"},
+            "writes to {} fail with TOPIC_AUTHORIZATION_FAILED",
+        ),
+        Failure.LOSE_RESPONSE: (
+            {"after": True, "close": True, "times": 1},
+            "one write to {} is stored, but its response is lost",
+        ),
+    }
+    _faults: list[InjectedFault]
+
+    @contextlib.contextmanager
+    def fail(self, failure: Failure) -> Iterator[None]:
+        effect, text = self._EFFECTS[failure]
+        with self._context.fail_output_writes(**effect) as self._faults:
+            self._context.feed_until_write_fault(self._faults)
+            self._run.note(text.format(self._context.failing_partitions))
+            yield
+
+    def count_attempts(self) -> int:
+        return count_hits(self._faults)
+
+    def release(self, *, drops_requests: bool) -> None:
+        with contextlib.ExitStack() as stack:
+            if drops_requests:  # A request that is released meets the faults that remain.
+                stack.enter_context(self._context.fail_output_writes(close=True))
+            for fault in self._faults:
+                fault.heal()
+
+
+class _Commits(FaultTarget):
+    """A database that kcluster cannot make fail. A program that commits before it writes there
+    waits for the response to its commit, so that response is withheld."""
+
+    @contextlib.contextmanager
+    def fail(self, failure: Failure) -> Iterator[None]:
+        assert failure is Failure.DROP
+        with self._context.fail_commits(after=True, no_answer=True) as faults:
+            self._context.feed_until_commit_fault(faults)
+            self._run.note("its commit is stored, but gets no response")
+            yield
+
+    def await_early_commit(self) -> None:
+        """The commit is stored already, and any delay would let the write follow."""
+
+
+class _Dependency(FaultTarget):
+    _state_timeout_s: float = 0
+
+    def read_results_under_fault(self) -> None:
+        run = self._run
+        is_unseen = run.pace.commits is CommitExtent.NONE
+        if is_unseen or run.progress.extent is not CommitExtent.NONE:
+            names = [output.name for output in self._context.profile.outputs]
+            results = {name: run.results_so_far(name, self._state_timeout_s) for name in names}
+            run.record(ResultsRead, results=results)
+
+
+class _Relay(_Dependency):
+    _EFFECTS: Final = {
+        Failure.DROP: (
+            RelayFailure.HOLD,
+            "its requests to {} get no response, and are not forwarded",
+        ),
+        Failure.HOLD: (RelayFailure.HOLD, "its requests to {} wait"),
+        Failure.REFUSE: (
+            RelayFailure.RESET,
+            "its requests to {} are reset, and new connections are refused",
+        ),
+        Failure.UNAVAILABLE: (RelayFailure.UNAVAILABLE, "its requests to {} get the status 503"),
+        Failure.LOSE_RESPONSE: (
+            RelayFailure.LOSE_RESPONSE,
+            "a request to {} takes effect, and its connection is reset",
+        ),
+    }
+
+    def __init__(self, context: TrialContext) -> None:
+        """Restart the program if it is likely to have all responses in a cache."""
+        super().__init__(context)
+        self._name = context.trial.target.name
+        if context.is_second_try or self._name == REGISTRY:
+            self._run.restart()
+        self._relay = self._run.dependencies.relays[self._name]
+        self._position = self._run.feeder.position
+        self._failure: Failure | None = None
+        self._unseen_attempts = 0
+
+    @contextlib.contextmanager
+    def fail(self, failure: Failure) -> Iterator[None]:
+        run = self._run
+        relay_failure, text = self._EFFECTS[failure]
+        self._failure = failure
+        is_due = self._watch_results() if failure is Failure.LOSE_RESPONSE else None
+        with self._relay.inject_failure(relay_failure, is_due):
+            run.send_input(self._context.phases.under)
+            reason = "no request reached the relay during the fault"
+            self._context.await_fault(lambda: self._relay.hit_count, reason)
+            run.note(text.format(self._name))
+            yield
+            if failure is Failure.DROP:
+                self._relay.reset_connections(only_held=True)
+
+    def _watch_results(self) -> Callable[[], bool] | None:
+        """Return whether the results have changed since now. The response that is lost is the first
+        one after such a change, such as that to COMMIT. If the dependency has no results, it is the
+        first of all."""
+        run = self._run
+        output = self._name if self._name in run.dependencies.sinks else STATE
+        has_results = output in self._context.profile.first.results and self._name != REGISTRY
+        if self._context.is_second_try or not has_results:
+            return None
+        before = run.results_so_far(output)
+        return lambda: run.results_so_far(output) != before
+
+    def count_attempts(self) -> int:
+        if self._failure is not Failure.REFUSE:
+            return self._relay.hit_count
+        # Nobody sees the tries at a port that refuses them, so the program may always be trying.
+        self._unseen_attempts += 1
+        return self._unseen_attempts
+
+    def await_early_commit(self) -> None:
+        super().await_early_commit()
+        # Workers may commit their own records, and with them an earlier one that is not stored.
+        if self._run.feeder.position == self._position and self._relay.end_failure(still_held=1):
+            self._run.note("all requests but the first are forwarded")
+            self._context.await_early_commit()
+
+    def let_new_instance_pass(self) -> None:
+        if self._run.dependencies.relays[self._name] is self._relay:  # It has a fixed port.
+            self._relay.end_failure(still_held=self._relay.hit_count)
+
+    def release(self, *, drops_requests: bool) -> None:
+        if drops_requests:
+            self._relay.reset_connections(only_held=True)
+        self._relay.end_failure()
+
+
+class _Commands(_Dependency):
+    """What `--break` breaks. It fails in one way only, and nobody sees its requests."""
+
+    _state_timeout_s = BROKEN_STATE_S
+    _breakage: contextlib.ExitStack[bool | None]
+
+    @contextlib.contextmanager
+    def fail(self, failure: Failure) -> Iterator[None]:
+        with contextlib.ExitStack() as self._breakage:
+            self._breakage.enter_context(break_then_repair(self._run))
+            self._run.send_input(self._context.phases.under)
+            if failure is Failure.HOLD:
+                self.await_early_commit()  # By then, a write has met the break.
+            yield
+
+    def release(self, *, drops_requests: bool) -> None:
+        self._breakage.close()

@@ -1,0 +1,68 @@
+"""What all runs of one `kcluster test-app` share."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import threading
+from collections.abc import Callable, Iterator
+
+import msgspec
+
+from kcluster.cluster.spec import ClusterSpec
+from kcluster.tools.trials.checker.history import Histories
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.dependencies import Dependency
+from kcluster.tools.trials.dependency_addresses import find_passwords
+from kcluster.tools.trials.plan import InputFile, TrialPlan
+
+
+class SharedSetup(msgspec.Struct, frozen=True, kw_only=True):
+    """The plan, the input, and the means by which runs take turns. What runs learn of the program
+    is only in their histories."""
+
+    plan: TrialPlan
+    inputs: list[InputFile]
+    lookups: list[InputFile]
+    cluster_spec: ClusterSpec
+    dependencies: list[Dependency]
+    histories: Histories
+    begun_ms: int
+    on_progress: Callable[[str], object]
+    starts: threading.Semaphore
+    """Limits how many programs start at once, because a start needs the most processor time."""
+    stops: threading.Event = msgspec.field(default_factory=threading.Event)
+    _run_numbers: set[int] = set()
+    """The numbers of the runs that go on now."""
+    _numbering: threading.Lock = msgspec.field(default_factory=threading.Lock)
+
+    @property
+    def has_database_per_run(self) -> bool:
+        return any(dependency.is_per_run for dependency in self.dependencies)
+
+    @property
+    def passwords(self) -> set[str]:
+        """The passwords in the addresses of the dependencies, which no output may show."""
+        addresses = [dependency.address for dependency in self.dependencies]
+        return {password for address in addresses for password in find_passwords(address)}
+
+    @contextlib.contextmanager
+    def reserve_run_number(self) -> Iterator[int]:
+        """Reserve the lowest number from 1 that no other run has, so that few databases are
+        enough."""
+        with self._numbering:
+            number = next(free for free in itertools.count(1) if free not in self._run_numbers)
+            self._run_numbers.add(number)
+        try:
+            yield number
+        finally:
+            self._run_numbers.remove(number)
+
+    def input_slice(self, from_fraction: float, to_fraction: float) -> list[Line]:
+        """Return the records between two fractions (0 to 1) of each input file."""
+        lines: list[Line] = []
+        for file in self.inputs:
+            start = round(from_fraction * len(file.records))
+            stop = round(to_fraction * len(file.records))
+            lines += [(file.topic, record.number) for record in file.records[start:stop]]
+        return lines

@@ -1,0 +1,299 @@
+"""Builds histories for the checker of `test-app`, without any process and in simulated time.
+
+A `Program` is a function from input records to results. `run_trial` lets it go through a trial with
+the behaviour that a test describes, and the product's own `finish_run` waits for it.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+
+from kcluster.tools.trials.checker import history as events
+from kcluster.tools.trials.checker.causes import ClientProfile
+from kcluster.tools.trials.checker.check import check, find_reference, needed_references
+from kcluster.tools.trials.checker.history import CommitExtent, History
+from kcluster.tools.trials.checker.options import CheckOptions, InputText, Line
+from kcluster.tools.trials.checker.profile import Profile, learn_profile
+from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultRecord, Results
+from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.checker.waiting import Progress
+from kcluster.tools.trials.finishing import finish_run
+from kcluster.tools.trials.report import TrialReport
+from kcluster.tools.trials.trial_planning import InputPhases
+
+COUNT = 20
+TIMEOUT_S = 75
+SETTLE_S = 2
+COMMIT_S = 1
+TICK_S = 0.5
+RUN_S_MAX = 2_000
+"""A simulated run that takes longer than this would never end."""
+
+LIBRDKAFKA = ClientProfile("librdkafka", "librdkafka 2.0", -1, False, False, "read_committed")
+
+
+def order(number: int, key: str | None = None, **fields: object) -> InputText:
+    """Return the input record in line `number`, from 0."""
+    return InputText(("in", number), key, json.dumps(fields or {"id": number}))
+
+
+ORDERS = [order(number, f"k{number % 4}") for number in range(COUNT)]
+
+
+def copy_of(record: InputText) -> ResultRecord:
+    return ResultRecord.parse(0, record.key, record.value, dict(record.headers))
+
+
+def copies(records: Iterable[InputText]) -> Results:
+    return {"out": [copy_of(record) for record in records]}
+
+
+@dataclass(frozen=True)
+class At:
+    """What the program does so many seconds after the fault has ended, or after a restart."""
+
+    seconds: float
+    commits: CommitExtent | None = None
+    results: Results | None = None
+    """All results that it has from then on."""
+    dead_letters: list[ResultRecord] | None = None
+    exits: int | None = None
+    prints: str = ""
+
+
+def finishes(results: Results, seconds: float = 1) -> list[At]:
+    """Return the life of a program that commits all input, and has these results."""
+    return [At(seconds, commits=CommitExtent.ALL, results=results)]
+
+
+def reference_history(
+    lines: Sequence[Line],
+    results_of: Callable[[Sequence[Line]], Results],
+    *,
+    commits: CommitExtent = CommitExtent.ALL,
+    first_portion: int = 0,
+) -> History:
+    """Return a run without faults, with two portions if `first_portion` is not 0."""
+    history = History(results=results_of(lines), groups=["app"], has_group=True)
+    history.clients = {LIBRDKAFKA}
+    history.events = [events.Started(at_s=0, cause="first"), events.Reading(at_s=0)]
+    portions = [lines[:first_portion], lines[first_portion:]] if first_portion else [lines]
+    for number, portion in enumerate(portions):
+        if number:
+            early = results_of(portions[0])
+            history.events.append(events.ResultsRead(at_s=COMMIT_S, results=early))
+        history.events.append(events.InputGiven(at_s=number * COMMIT_S, lines=list(portion)))
+        if commits is not CommitExtent.NONE:
+            history.events.append(events.Committed(at_s=(number + 1) * COMMIT_S, extent=commits))
+    history.events.append(events.Ended(at_s=10))
+    topics = [name for name in history.results if name != STATE]
+    history.written = {name: len(history.results[name]) for name in topics}
+    history.partition_counts = dict.fromkeys(["in", *topics], 1)
+    return history
+
+
+class SimulatedRun:
+    """Stands in for the `ProgramRun` of a trial. Each start of the program has the next life."""
+
+    def __init__(self, history: History, profile: Profile, lives: Iterable[Sequence[At]]) -> None:
+        self.history = history
+        self.pace = profile.pace
+        self.progress = Progress()
+        self.now_s = 0.0
+        self.recorder = self.instance = self
+        self.instances = [self]
+        self.plan = SimpleNamespace(inputs=["in"])
+        self.setup = SimpleNamespace(cluster_spec=SimpleNamespace(seed_records={}))
+        self._lives = iter(lives)
+        self._steps: list[tuple[float, At]] = []
+        self._outputs: Results = {}
+        self._printed: list[str] = []
+
+    def record(self, kind, text="", **fields) -> None:
+        event = kind(at_s=self.now_s, text=text, **fields)
+        self.history.events.append(event)
+        self.progress.apply(event)
+
+    def begin_life(self) -> None:
+        self._steps = [(self.now_s + step.seconds, step) for step in next(self._lives, ())]
+
+    def restart(self) -> None:
+        self.record(events.Started, cause="restart")
+        self.record(events.Reading)
+        self.begin_life()
+
+    def kill(self) -> None:
+        self._steps = []
+
+    terminate = kill
+
+    def poll_ticks(self) -> Iterator[None]:
+        while self.now_s < RUN_S_MAX:
+            yield
+            self.now_s += TICK_S
+        raise AssertionError("the run never ends")
+
+    def observe(self) -> None:
+        while self._steps and self._steps[0][0] <= self.now_s:
+            _, step = self._steps.pop(0)
+            written = step.results or {}
+            if step.dead_letters is not None:
+                written = written | {"dead": step.dead_letters}
+            self._outputs |= written
+            if topics := written.keys() - {STATE}:
+                self.history.written |= {name: len(written[name]) for name in topics}
+                self.record(events.Written)
+            if step.commits is not None:
+                self.record(events.Committed, extent=step.commits)
+            if step.prints:
+                self._printed = [step.prints]
+            if step.exits is not None:
+                self.record(events.Exited, code=step.exits, is_orderly=step.exits == 0)
+
+    def read_results(self, output: str) -> list[ResultRecord]:
+        return self._outputs.get(output, [])
+
+    results_so_far = read_results
+
+    def output_tail(self) -> list[str]:
+        return self._printed
+
+    def _do_nothing(self, *arguments) -> str:
+        return ""
+
+    note = report_wait = with_offsets = expire_client_sessions = observe_clients = _do_nothing
+
+
+def run_trial(
+    history: History,
+    profile: Profile,
+    references: list[History],
+    phases: InputPhases,
+    lives: Iterable[Sequence[At]],
+    *,
+    rejected: Iterable[Line] = (),
+    results_under_fault: Results | None = None,
+    is_killed_after_commit: bool = False,
+) -> None:
+    """Fill in the history of a trial. The first of the `lives` begins when the fault has ended."""
+    scenario_id = history.trial.scenario_id
+    run = SimulatedRun(history, profile, lives)
+    run.record(events.Started, cause="first")
+    run.record(events.Reading)
+    run.record(events.InputGiven, lines=phases.before)
+    if profile.pace.commits is not CommitExtent.NONE and scenario_id != "first-commit":
+        run.record(events.Committed, extent=profile.pace.commits)
+    run.now_s += 1
+    run.record(events.FaultBegan)
+    if scenario_id == "aborted":
+        run.record(events.InputAborted, lines=phases.under)
+    else:
+        has_malformed = scenario_id in ("garbage", "tombstone")
+        run.record(events.InputGiven, lines=phases.under, has_malformed=has_malformed)
+    for line in rejected:
+        run.record(events.InputRejected, line=line)
+    if results_under_fault is not None:
+        run.record(events.ResultsRead, results=results_under_fault)
+    if is_killed_after_commit:
+        run.record(events.Committed, extent=CommitExtent.ALL)
+    run.record(events.Killed, "it is killed")
+    run.restart()
+    run.record(events.FaultEnded)
+    if phases.after:
+        run.record(events.InputGiven, lines=phases.after)
+    finish_run(run, profile, references)
+
+
+@dataclass
+class Program:
+    """A program with its input, and with the references that the checker asks for."""
+
+    process: Callable[[list[InputText]], Results] = copies
+    inputs: Sequence[InputText] = tuple(ORDERS)
+    commits: CommitExtent = CommitExtent.ALL
+    options: dict[str, object] = field(default_factory=dict)
+    """Fields of `CheckOptions`."""
+
+    def __post_init__(self) -> None:
+        self.lines = [record.line for record in self.inputs]
+        self.references = [
+            reference_history(self.lines, self.results_of, commits=self.commits, first_portion=size)
+            for size in (len(self.lines) // 5, len(self.lines) // 2)
+        ]
+
+    @property
+    def profile(self) -> Profile:
+        fields = {"timeout_s": TIMEOUT_S, "settle_s": SETTLE_S, **self.options}
+        return learn_profile(CheckOptions(inputs=list(self.inputs), **fields), self.references[:2])
+
+    def results_of(self, lines: Iterable[Line]) -> Results:
+        by_line = {record.line: record for record in self.inputs}
+        return self.process([by_line[line] for line in lines])
+
+    @property
+    def all_results(self) -> Results:
+        return self.results_of(self.lines)
+
+    def without(self, *numbers: int) -> Results:
+        """Return the results of all input but the records in these lines."""
+        return self.results_of(line for line in self.lines if line[1] not in numbers)
+
+    def _add_references(self, inputs: Iterable[Sequence[Line]]) -> None:
+        for lines in inputs:
+            if find_reference(self.references, lines) is None:
+                self.references.append(reference_history(lines, self.results_of))
+
+    def history(
+        self,
+        *lives: Sequence[At],
+        scenario: str = "hold-one",
+        is_single: bool = False,
+        has_later_input: bool = True,
+        **more,
+    ) -> History:
+        """Return the history of a trial. `more` are arguments of `run_trial`."""
+        profile = self.profile
+        fifth = len(self.lines) // 5
+        if is_single:
+            phases = InputPhases(self.lines[:-1], self.lines[-1:], [])
+        elif scenario == "aborted":
+            phases = InputPhases(self.lines[:fifth], self.lines[-fifth:], self.lines[fifth:-fifth])
+        else:
+            end = -fifth if has_later_input else len(self.lines)
+            phases = InputPhases(self.lines[:fifth], self.lines[fifth:end], self.lines[end:])
+        self._add_references([phases.before, phases.before + phases.after])
+        history = History(trial=Trial(scenario, profile.main_target, is_single=is_single))
+        run_trial(history, profile, self.references, phases, lives, **more)
+        return history
+
+    def check(self, history: History) -> TrialReport:
+        profile = self.profile
+        self._add_references(needed_references(history, profile))
+        return check(history, profile, self.references)
+
+    def outcome(self, *lives: Sequence[At], **more) -> set[str]:
+        return summary(self.check(self.history(*lives, **more)))
+
+
+def summary(report: TrialReport) -> set[str]:
+    """Return the kinds of the findings, and whether the trial was inconclusive or not compared."""
+    words: set[FindingKind | str] = {finding.kind for finding in report.findings}
+    if report.reason:
+        words.add(report.outcome)
+    if not report.is_compared:
+        words.add("not compared")
+    return words
+
+
+def duration_s(history: History) -> float:
+    """Return for how long the run has gone on after its fault."""
+    return history.events[-1].at_s - history.events_of(events.FaultEnded)[-1].at_s
+
+
+def forever(life: Sequence[At]) -> list[Sequence[At]]:
+    """Return more lives than any run needs."""
+    return list(itertools.repeat(life, 10))

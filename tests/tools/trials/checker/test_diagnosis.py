@@ -1,0 +1,110 @@
+"""The cause of a finding fits the scenario, and does not contradict the history."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.results import STATE
+from tests.support.histories import LIBRDKAFKA, ORDERS, Program, copies, finishes
+
+REORDERED = copies([ORDERS[4], *ORDERS[:4], *ORDERS[5:]])
+LACKING = copies(ORDERS[1:])
+
+
+def repeated(count):
+    return copies([*ORDERS[:count], *ORDERS])
+
+
+def program_with(process=copies, options=None, **settings):
+    program = Program(process, options=options or {})
+    program.references[0].clients = {replace(LIBRDKAFKA, **settings)}
+    return program
+
+
+def finding_of(program, results, **arguments):
+    [finding] = program.check(program.history(finishes(results), **arguments)).findings
+    return finding
+
+
+def has_cause(finding, cause):
+    return finding.cause.partition("; ")[0] == cause.text
+
+
+@pytest.mark.parametrize(
+    ("scenario", "is_idempotent", "cause"),
+    [
+        ("overtake", False, causes.NO_IDEMPOTENCE),
+        ("overtake", True, causes.OUT_OF_TURN),
+        ("refuse", False, causes.OUT_OF_TURN),
+    ],
+)
+def test_idempotence_is_the_cure_of_a_wrong_order_only_where_the_producer_retries(
+    scenario, is_idempotent, cause
+):
+    program = program_with(is_idempotent=is_idempotent)
+    assert has_cause(finding_of(program, REORDERED, scenario=scenario), cause)
+
+
+@pytest.mark.parametrize(
+    ("scenario", "acks", "is_fed", "cause"),
+    [
+        ("hold-one", 1, False, causes.EARLY_COMMIT),
+        ("hold-one", 0, False, causes.WEAK_ACKS),
+        ("hold-one", -1, True, causes.EARLY_ANSWER),
+        ("leader", 1, False, causes.WEAK_ACKS),
+        ("refuse", -1, False, causes.IGNORED_ERROR),
+        ("first-commit", 0, False, causes.LATEST),
+    ],
+)
+def test_a_loss_has_the_cause_that_its_scenario_shows(scenario, acks, is_fed, cause):
+    program = program_with(options={"is_fed": is_fed}, acks=acks)
+    assert has_cause(finding_of(program, LACKING, scenario=scenario), cause)
+
+
+@pytest.mark.parametrize(
+    ("api", "cause"),
+    [("OffsetCommit", causes.OUTSIDE), ("TxnOffsetCommit", causes.PARTLY_OUTSIDE)],
+)
+def test_the_offsets_are_outside_the_transaction_only_if_the_brokers_saw_none_inside(api, cause):
+    program = program_with(is_transactional=True)
+    program.references[0].served_requests = {("app", api)}
+    assert has_cause(finding_of(program, repeated(1)), cause)
+
+
+@pytest.mark.parametrize(("count", "cause"), [(1, causes.WRITTEN_AT_START), (2, causes.OUTSIDE)])
+def test_a_record_that_the_program_writes_to_its_input_at_each_start_explains_one_result(
+    count, cause
+):
+    program = program_with(is_transactional=True)
+    program.references[0].written_at_start = {"in": 1}
+    assert has_cause(finding_of(program, repeated(count)), cause)
+
+
+@pytest.mark.parametrize(
+    ("was_committed", "cause"), [(True, causes.WRITTEN_AGAIN), (False, causes.REPLAY)]
+)
+def test_duplicates_of_committed_input_are_not_called_a_replay(was_committed, cause):
+    finding = finding_of(Program(), repeated(1), is_killed_after_commit=was_committed)
+    assert has_cause(finding, cause)
+
+
+def test_a_repeated_row_is_not_mended_by_a_transaction_of_kafka():
+    program = Program(lambda records: {STATE: copies(records)["out"]})
+    finding = finding_of(program, {STATE: repeated(1)["out"]})
+    assert finding.cure == causes.REPLAY_TO_STATE.fix
+
+
+@pytest.mark.parametrize(
+    ("scenario", "results"),
+    [("hold-one", LACKING), ("refuse", LACKING), ("no-commit", repeated(1))],
+)
+def test_a_share_group_is_told_nothing_of_offsets_and_commits(scenario, results):
+    program = Program()
+    program.references[0].is_share_group = True
+    finding = finding_of(program, results, scenario=scenario)
+    text = f"{finding.cause} {finding.cure}"
+    assert "acknowledg" in text
+    assert "offset" not in text
+    assert "commit" not in text

@@ -1,0 +1,117 @@
+"""Each excuse covers only the input records that it names."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.tools.trials.checker.history import CommitExtent
+from kcluster.tools.trials.checker.ledger import build_ledger
+from kcluster.tools.trials.checker.options import InputText
+from kcluster.tools.trials.checker.results import ResultRecord
+from tests.support.histories import COUNT, ORDERS, At, Program, copies, copy_of, finishes, order
+
+SAME_VALUES = [order(number, f"order-{number}", status="paid") for number in range(COUNT)]
+IDENTICAL = [order(number, status="paid") for number in range(COUNT)]
+ERROR = ResultRecord.from_value("a write has failed")
+
+
+def diverts(results, letters):
+    return [At(1, commits=CommitExtent.ALL, results=results, dead_letters=letters)]
+
+
+def in_pairs(records):
+    results = [
+        ResultRecord.parse(0, record.key, f'{{"n": {record.line[1]}, "step": {step}}}', {})
+        for record in records
+        for step in (1, 2)
+    ]
+    return {"out": results}
+
+
+def test_each_record_is_required_optional_or_forbidden():
+    program = Program()
+    life = diverts(copies(ORDERS[:3]), [copy_of(ORDERS[6]), copy_of(ORDERS[19])])
+    history = program.history(life, scenario="aborted", rejected=[("in", 5)])
+    ledger = build_ledger(history, program.profile.options)
+    assert [number for _, number in ledger.required] == [0, 1, 2, 3, 4, *range(7, 16)]
+    assert ledger.optional == {("in", 5), ("in", 6)}
+    assert ledger.forbidden == {("in", number) for number in range(16, 20)}
+
+
+@pytest.mark.parametrize("inputs", [ORDERS, SAME_VALUES, IDENTICAL], ids=["ids", "keys", "equal"])
+def test_one_dead_letter_excuses_one_record(inputs):
+    program = Program(inputs=inputs)
+    results = program.without(5, 6, 7)
+    letters = [copy_of(record) for record in inputs[5:8]]
+    assert program.outcome(diverts(results, letters)) == {"dead-letters"}
+    [lost] = program.check(program.history(diverts(results, letters[:1]))).findings
+    assert (lost.kind, lost.count) == ("lost", 2)
+
+
+def test_the_same_dead_letter_twice_excuses_no_second_record():
+    program = Program(inputs=SAME_VALUES)
+    letters = [copy_of(SAME_VALUES[5])] * 2
+    assert program.outcome(diverts(program.without(5, 6), letters)) == {"lost"}
+
+
+def test_a_dead_letter_does_not_excuse_another_record():
+    program = Program()
+    assert program.outcome(diverts(program.without(5), [copy_of(ORDERS[6])])) == {"lost"}
+
+
+def test_a_dead_letter_excuses_all_results_of_its_record():
+    program = Program(in_pairs)
+    assert program.outcome(diverts(program.without(5), [copy_of(ORDERS[5])])) == {"dead-letters"}
+
+
+def test_a_dead_letter_may_be_a_result_that_could_not_be_written():
+    program = Program(in_pairs)
+    *results, unwritten = program.all_results["out"]
+    assert program.outcome(diverts({"out": results}, [unwritten])) == {"dead-letters"}
+    assert program.outcome(diverts({"out": results[1:]}, [unwritten])) == {"lost"}
+
+
+@pytest.mark.parametrize(
+    "letter", [ERROR, ResultRecord.from_value(SAME_VALUES[0].value)], ids=["an error", "no key"]
+)
+def test_unclear_letters_make_a_trial_inconclusive_unless_they_are_too_few(letter):
+    program = Program(inputs=SAME_VALUES)
+    assert program.outcome(diverts(program.without(5, 6), [letter] * 2)) == {"inconclusive"}
+    assert program.outcome(diverts(program.without(5, 6, 7), [letter] * 2)) == {"lost"}
+    assert program.outcome(diverts(program.all_results, [letter] * 2)) == set()
+
+
+def test_an_unclear_letter_may_stand_for_all_results_of_one_record():
+    program = Program(in_pairs)
+    assert program.outcome(diverts(program.without(5), [ERROR])) == {"inconclusive"}
+
+
+def test_rejected_input_may_have_results_or_not_and_excuses_no_other():
+    program = Program(options={"is_fed": True})
+    rejected = [("in", 5), ("in", 6)]
+    for numbers, found in (((), set()), ((5, 6), set()), ((5, 7), {"lost"})):
+        assert program.outcome(finishes(program.without(*numbers)), rejected=rejected) == found
+
+
+def test_a_result_of_an_aborted_record_is_a_finding_and_its_absence_is_none():
+    program = Program()
+    assert program.outcome(finishes(copies(ORDERS[:16])), scenario="aborted") == set()
+    found = program.outcome(finishes(copies(ORDERS[:17])), scenario="aborted")
+    assert found == {"aborted-processed"}
+    assert program.outcome(finishes(copies(ORDERS[:15])), scenario="aborted") == {"lost"}
+
+
+def test_the_malformed_record_may_have_one_result_and_must_take_no_other():
+    program = Program()
+    own = InputText(("in", -1), "k1", "not JSON")
+    assert program.outcome(finishes(copies([*ORDERS, own])), scenario="garbage") == set()
+    assert program.outcome(finishes(copies([*ORDERS, own, own])), scenario="garbage") == {
+        "duplicates"
+    }
+    lacking = copies([ORDERS[0], own, *ORDERS[2:]])
+    assert program.outcome(finishes(lacking), scenario="garbage") == {"lost"}
+
+
+def test_the_dead_letter_of_the_malformed_record_excuses_no_loss():
+    program = Program()
+    assert program.outcome(diverts(program.without(5), [ERROR]), scenario="garbage") == {"lost"}
