@@ -3,6 +3,9 @@
 Each service is composed from the parts in tests/support/live/service.py. Its exit code follows from
 its code, and never from a run: 11 if it breaks its expectation, 0 if it does not, and 10 if it
 cannot be judged. When a row fails, mend `test-app`.
+
+The input varies from row to row. A word of the service may name one of the forms in
+tests/support/live/service_inputs.py, and `ONE` and `FIVE` change the number of partitions.
 """
 
 from __future__ import annotations
@@ -13,8 +16,11 @@ HELD, NO_VERDICT, BROKEN = 0, 10, 11
 ONCE = "--expect exactly-once"
 LAST = "--last-value out"
 
+ONE, FIVE = "-X num.partitions=1", "-X num.partitions=5"
+"""All topics have this many partitions, and not two."""
+
 SOON = "--timeout 25s"
-"""A service that hangs counts as stuck sooner."""
+"""A service that hangs counts as stuck sooner, and input that is never committed as lost."""
 
 
 @dataclass(frozen=True)
@@ -34,6 +40,10 @@ class Entry:
     """Whether CI runs it."""
     title: str = ""
     """The trial that must have the finding, if it matters."""
+    says: str = ""
+    """A text that the output must have."""
+    never_says: str = ""
+    """A text that the output must not have."""
 
     def __str__(self) -> str:
         return "_".join(f"{self.service} {self.options}".replace("--", "").split())
@@ -44,75 +54,87 @@ ALL, QUICK = {"runs_all_trials": True}, {"is_quick": True}
 CATALOGUE = [
     # A service that commits before its results are stored loses them when it is killed.
     Entry("before exit records", BROKEN, "hold-one", "lost", **ALL),
-    Entry("before forever records one-by-one", BROKEN, "hold-one", "lost"),
+    Entry("before forever records one-by-one plain-text", BROKEN, "hold-one", "lost"),
     Entry("auto exit records", BROKEN, "hold-one", "lost", **ALL),
-    Entry("auto forever topics", BROKEN, "hold-one", "lost"),
+    Entry("auto forever topics no-keys", BROKEN, "hold-one", "lost", FIVE),
     Entry("after exit late-topic", BROKEN, "hold-one", "lost"),
     Entry("before exit equal-records", BROKEN, "hold-one", "lost"),
-    Entry("before exit totals", BROKEN, "hold-one", "lost", LAST),
-    Entry("before exit rows", BROKEN, "hold-one", "lost"),
-    Entry("before exit unique-rows one-by-one", BROKEN, "hold-one", "lost"),
+    Entry("before exit totals equal-values", BROKEN, "hold-one", "lost", f"{LAST} {FIVE}"),
+    Entry("before exit rows identical", BROKEN, "hold-one", "lost"),
+    Entry("before exit unique-rows one-by-one equal-values", BROKEN, "hold-one", "lost"),
     Entry("before exit upserts", BROKEN, "hold-one", "lost", **ALL),
     Entry("before exit upserts one-by-one", BROKEN, "hold-one", "lost", **QUICK),
     Entry("before exit rare-upserts one-by-one", BROKEN, "hold-one", "lost"),
-    Entry("before exit counters", BROKEN, "hold-one", "lost", **ALL),
+    Entry("before exit counters no-keys", BROKEN, "hold-one", "lost", **ALL),
     Entry("before exit balances one-by-one", BROKEN, "hold-one", "lost"),
     Entry("before exit own-input", BROKEN, "hold-one", "lost"),
     # Totals that only the memory has begin at 0 again, although their input is committed.
-    Entry("after exit memory-totals", BROKEN, "hold-one", "lost", LAST),
+    Entry("after exit memory-totals plain-text", BROKEN, "hold-one", "lost", f"{LAST} {ONE}"),
     Entry("after exit memory-balances", BROKEN, "hold-one", "lost", LAST),
     # A service that commits after a failed write loses its result.
     Entry("after ignore records", BROKEN, "refuse", "lost", **ALL),
-    Entry("after ignore records unchecked", BROKEN, "refuse", "lost"),
-    Entry("after skip records", BROKEN, "refuse", "lost", **ALL),
+    Entry("after ignore records unchecked equal-values", BROKEN, "refuse", "lost"),
+    Entry("after skip records no-keys", BROKEN, "refuse", "lost", **ALL),
     Entry("after slow-skip records", BROKEN, "refuse", "lost"),
     Entry("after skip topics", BROKEN, "refuse", "lost"),
-    Entry("after skip totals one-by-one", BROKEN, "refuse", "lost", LAST),
-    Entry("after skip equal-records", BROKEN, "refuse", "lost"),
+    Entry("after skip totals one-by-one identical", BROKEN, "refuse", "lost", LAST),
+    Entry("after skip equal-records identical", BROKEN, "refuse", "lost"),
     Entry("after first-dead-letter pairs", BROKEN, "refuse", "lost", **ALL),
     Entry("after skip outbox", BROKEN, "refuse", "lost", **ALL),
     Entry("transaction abort-and-skip records", BROKEN, "refuse", "lost", ONCE, **ALL),
     # Other ways to lose records.
-    Entry("after exit records acks=1", BROKEN, "leader", "lost"),
+    Entry("after exit records acks=1", BROKEN, "leader", "lost", ONE),
     Entry("after exit records latest", BROKEN, "first-commit", "lost"),
-    Entry("after exit upserts latest", BROKEN, "first-commit", "lost"),
+    Entry("after exit upserts latest plain-text", BROKEN, "first-commit", "lost", FIVE),
     Entry("after exit records drops-batch", BROKEN, "garbage", "lost"),
     Entry("after exit upserts drops-batch", BROKEN, "garbage", "lost"),
-    Entry("fed-before exit records", BROKEN, "hold-one", "lost"),
-    Entry("fed-after ignore records", BROKEN, "refuse", "lost"),
-    Entry("fed-after skip outbox", BROKEN, "refuse", "lost"),
+    Entry("fed-before exit records no-keys", BROKEN, "hold-one", "lost", f"{ONE} {SOON}"),
+    Entry("fed-after ignore records plain-text", BROKEN, "refuse", "lost", SOON),
+    Entry("fed-after skip outbox equal-values", BROKEN, "refuse", "lost", f"{FIVE} {SOON}"),
     # A service that commits after its results are stored loses none.
     Entry("after exit records", HELD, "hold-one refuse", **ALL),
-    Entry("after forever records", HELD, "hold-one refuse", **ALL),
-    Entry("after exit topics", HELD, "hold-one refuse", **ALL),
-    Entry("after exit equal-records", HELD, "hold-one refuse"),
+    Entry("after forever records plain-text", HELD, "hold-one refuse", **ALL),
+    Entry("after exit topics no-keys", HELD, "hold-one refuse", **ALL),
+    Entry("after exit equal-records identical", HELD, "hold-one refuse"),
     Entry("after exit json-header", HELD, "no-commit hold-one", "", "--fail-on wrong-totals"),
     Entry("after exit own-input", HELD, "hold-one refuse", **ALL),
-    Entry("after requeue records", HELD, "refuse"),
-    Entry("after exit totals", HELD, "hold-one refuse zombie", "wrong-totals", LAST),
-    Entry("after exit rows", HELD, "hold-one no-commit", "duplicates"),
+    Entry("after requeue records equal-values", HELD, "refuse"),
+    Entry(
+        "after exit totals no-keys", HELD, "hold-one refuse zombie", "wrong-totals",
+        f"{LAST} {FIVE}",
+    ),
+    Entry("after exit rows identical", HELD, "hold-one no-commit", "duplicates"),
     Entry("after exit upserts", HELD, "hold-one garbage first-commit", **ALL, **QUICK),
     Entry("after exit rare-upserts one-by-one", HELD, "hold-one"),
-    Entry("after exit counters", HELD, "hold-one no-commit zombie", "wrong-totals", **ALL),
+    Entry(
+        "after exit counters equal-values", HELD, "hold-one no-commit zombie", "wrong-totals",
+        **ALL,
+    ),
     Entry("after exit balances one-by-one", HELD, "hold-one no-commit"),
-    Entry("after dead-letter records", HELD, "refuse", "dead-letters"),
+    Entry("after dead-letter records no-keys", HELD, "refuse", "dead-letters", ONE),
     Entry("after dead-letter pairs", HELD, "refuse", "dead-letters", **ALL),
-    Entry("after envelope totals one-by-one", HELD, "refuse", "", LAST),
-    Entry("after envelope pairs", HELD, "refuse", "dead-letters"),
+    Entry("after envelope totals one-by-one plain-text", HELD, "refuse", "", LAST),
+    Entry("after envelope pairs equal-values", HELD, "refuse", "dead-letters", FIVE),
     Entry("after exit outbox lease", HELD, "hold-one refuse", **ALL),
     Entry("after hang outbox", HELD, "refuse", "stuck"),
-    Entry("fed-after exit records", HELD, "hold-one refuse", **ALL),
-    Entry("fed-after forever outbox lease", HELD, "hold-one"),
+    Entry("fed-after exit records equal-values", HELD, "hold-one refuse", **ALL),
+    Entry("fed-after forever outbox lease no-keys", HELD, "hold-one", "", FIVE),
     # Exactly-once needs a transaction or an idempotent sink, and read_committed.
     Entry("transaction exit records", HELD, "hold-one no-commit aborted", "", ONCE, **ALL),
-    Entry("transaction exit topics", HELD, "refuse zombie", "", ONCE),
-    Entry("after exit unique-rows", HELD, "no-commit aborted", "", f"{ONCE} --strict"),
-    Entry("after exit upserts", HELD, "no-commit aborted", "", f"{ONCE} --strict"),
+    Entry("transaction exit topics", HELD, "refuse zombie", "", f"{ONCE} {FIVE}"),
+    Entry(
+        "after exit unique-rows equal-values", HELD, "no-commit aborted", "",
+        f"{ONCE} --strict {FIVE}",
+    ),
+    Entry("after exit upserts plain-text", HELD, "no-commit aborted", "", f"{ONCE} --strict"),
     Entry("after exit records", BROKEN, "no-commit", "duplicates", ONCE),
     Entry("after exit rows", BROKEN, "no-commit", "duplicates", ONCE),
     Entry("after exit counters", BROKEN, "no-commit", "wrong-totals", ONCE),
     Entry("transaction exit records uncommitted", BROKEN, "aborted", "aborted-processed", ONCE),
-    Entry("after exit upserts uncommitted", BROKEN, "aborted", "aborted-processed", ONCE),
+    Entry(
+        "after exit upserts uncommitted no-keys", BROKEN, "aborted", "aborted-processed",
+        f"{ONCE} {ONE}",
+    ),
     Entry(
         "after exit unique-rows uncommitted", BROKEN, "aborted", "aborted-processed", ONCE,
         **ALL, **QUICK,
@@ -125,21 +147,21 @@ CATALOGUE = [
     Entry("after exit records fragile", HELD, "garbage hold-one", "crash-loop"),
     Entry("after exit records fragile", BROKEN, "garbage", "crash-loop", "--fail-on crash-loop"),
     Entry("after exit counters one-by-one gives-up", HELD, "garbage", "crash-loop"),
-    Entry("after exit counters one-by-one sticks", HELD, "garbage", "stuck"),
+    Entry("after exit counters one-by-one sticks identical", HELD, "garbage", "stuck"),
     # The first fifth of the input already has all results, so no loss would show.
     Entry("before exit first-seen", NO_VERDICT, "hold-one"),
     # The topic for errors gets no input records, so nobody can tell what was skipped.
     Entry("after error-topic records", NO_VERDICT, "refuse"),
     # Services that join no group, and jobs that exit when they are done.
     Entry("after exit records assigns", HELD, "hold-one no-commit zombie first-commit"),
-    Entry("before exit records assigns", BROKEN, "hold-one", "lost"),
+    Entry("before exit records assigns", BROKEN, "hold-one", "lost", FIVE),
     Entry("saved-after exit records assigns", HELD, "hold-one refuse"),
-    Entry("saved-before exit records assigns", BROKEN, "hold-one", "lost"),
+    Entry("saved-before exit records assigns", BROKEN, "hold-one", "lost", SOON),
     Entry("never exit records assigns", HELD, "hold-one", "duplicates"),
-    Entry("never exit records assigns latest", BROKEN, "hold-one", "lost"),
+    Entry("never exit records assigns latest", BROKEN, "hold-one", "lost", SOON),
     Entry("saved-after exit rows assigns", NO_VERDICT, "hold-one"),
     Entry("after exit records job", HELD, "hold-one refuse", **ALL),
-    Entry("after exit upserts job assigns", HELD, "hold-one"),
+    Entry("after exit upserts job assigns no-keys", HELD, "hold-one", "", ONE),
     Entry("before exit records job", BROKEN, "hold-one", "lost"),
     Entry("after ignore records job assigns", BROKEN, "refuse", "lost"),
 ]  # fmt: skip
@@ -151,21 +173,26 @@ NO_STATE = "--state="
 
 IN_PRODUCTION = [
     # A service that commits before its request has succeeded loses the result when it is killed.
-    Entry("auto exit stored-once postgres", BROKEN, "hold-one", "lost", **HELD_REQUEST),
-    Entry("auto forever stored-upserts redis", BROKEN, "hold-one", "lost", **HELD_REQUEST),
+    Entry(
+        "auto exit stored-once postgres equal-values", BROKEN, "hold-one", "lost", FIVE,
+        **HELD_REQUEST,
+    ),
+    Entry(
+        "auto forever stored-upserts redis plain-text", BROKEN, "hold-one", "lost", **HELD_REQUEST,
+    ),
     Entry("auto exit stored-rows webhook", BROKEN, "hold-one", "lost", **HELD_REQUEST, **QUICK),
     Entry("workers forever stored-once postgres", BROKEN, "hold-one", "lost", **HELD_REQUEST),
     Entry("auto forever stored-rows file", BROKEN, "hold-one", "lost", title="hold-one (--break)"),
-    Entry("fed-before exit stored-once postgres", BROKEN, "hold-one", "lost", **HELD_REQUEST),
+    Entry("fed-before exit stored-once postgres", BROKEN, "hold-one", "lost", SOON, **HELD_REQUEST),
     Entry(
-        "saved-before exit stored-once postgres assigns", BROKEN, "hold-one", "lost",
+        "saved-before exit stored-once postgres assigns", BROKEN, "hold-one", "lost", SOON,
         **HELD_REQUEST,
     ),
     # A service that commits after a failed request loses its result.
     Entry("after ignore stored-once postgres", BROKEN, "refuse", "lost", **REFUSED, **ALL),
     Entry("after slow-skip stored-rows postgres", BROKEN, "refuse", "lost", **REFUSED),
-    Entry("after ignore stored-upserts postgres", BROKEN, "refuse", "lost", **REFUSED),
-    Entry("after skip stored-counters redis", BROKEN, "refuse", "lost", **REFUSED),
+    Entry("after ignore stored-upserts postgres no-keys", BROKEN, "refuse", "lost", ONE, **REFUSED),
+    Entry("after skip stored-counters redis identical", BROKEN, "refuse", "lost", **REFUSED),
     Entry("after exit stored-and-written redis logs-errors", BROKEN, "refuse", "lost", **REFUSED),
     Entry("after ignore stored-rows http", BROKEN, "refuse", "lost", **REFUSED),
     Entry("after exit stored-rows http any-status", BROKEN, "refuse", "lost", **UNAVAILABLE),
@@ -181,13 +208,16 @@ IN_PRODUCTION = [
     ),
     # A service that commits only what it has stored loses nothing.
     Entry("after exit stored-once postgres", HELD, "hold-one refuse", "", ONCE, **ALL),
-    Entry("after forever stored-upserts postgres", HELD, "hold-one refuse lost-answer"),
-    Entry("after exit stored-counters redis", HELD, "hold-one refuse deploy"),
-    Entry("after exit stored-rows http", HELD, "hold-one refuse"),
-    Entry("after exit stored-once webhook", HELD, "refuse lost-answer", "", ONCE),
+    Entry(
+        "after forever stored-upserts postgres plain-text", HELD, "hold-one refuse lost-answer", "",
+        FIVE,
+    ),
+    Entry("after exit stored-counters redis identical", HELD, "hold-one refuse deploy"),
+    Entry("after exit stored-rows http no-keys", HELD, "hold-one refuse", "", ONE),
+    Entry("after exit stored-once webhook equal-values", HELD, "refuse lost-answer", "", ONCE),
     Entry("after exit stored-rows file", HELD, "hold-one refuse deploy"),
     Entry("after dead-letter stored-once postgres", HELD, "refuse", "dead-letters", **REFUSED),
-    Entry("fed-after exit stored-once postgres", HELD, "hold-one refuse"),
+    Entry("fed-after exit stored-once postgres plain-text", HELD, "hold-one refuse", "", ONE),
     Entry("saved-after exit stored-once postgres assigns", HELD, "hold-one refuse"),
     Entry("after exit records schemas", HELD, "hold-one refuse", "", "--schema-registry"),
     Entry("after forever stored-once postgres one-connection", HELD, "lost-answer", "stuck", SOON),
@@ -217,7 +247,7 @@ IN_PRODUCTION = [
     Entry("worker exit records drains", HELD, "deploy outage evict"),
     Entry("worker exit stored-upserts postgres drains", HELD, "deploy hold-one"),
     Entry("worker exit stored-upserts redis", HELD, "deploy"),
-    Entry("after exit totals", HELD, "deploy outage evict", "", LAST),
+    Entry("after exit totals plain-text", HELD, "deploy outage evict", "", f"{LAST} {ONE}"),
     # A service has to go on after an outage, an eviction and a tombstone.
     Entry("after exit records", HELD, "outage evict garbage", "", "--fail-on stuck,crash-loop"),
     Entry("after exit records stops-at-outage", HELD, "outage", "stuck", SOON),
@@ -227,4 +257,65 @@ IN_PRODUCTION = [
 ]  # fmt: skip
 """The services with a dependency, and those that the trials of an ordinary day concern."""
 
-CATALOGUE += IN_PRODUCTION
+OUTSIDE = "not the offsets"
+"""A part of the cause for a service that commits outside its transaction."""
+SLOW = "--timeout 5m"
+"""The hint for a service that is slow."""
+LATE_DUPLICATES = f"{ONCE} --settle 12s {ONE}"
+
+EASILY_MISJUDGED = [
+    # A dead letter excuses one input record, also if others have the same value.
+    Entry("after first-dead-letter equal-records equal-values", BROKEN, "refuse", "lost"),
+    Entry("after first-dead-letter equal-records identical", BROKEN, "refuse", "lost"),
+    Entry("after first-dead-letter records no-keys", BROKEN, "refuse", "lost", ONE),
+    Entry("after first-dead-letter records plain-text", BROKEN, "refuse", "lost", FIVE),
+    Entry("after dead-letter equal-records equal-values", HELD, "refuse", "dead-letters"),
+    Entry("after dead-letter equal-records identical", HELD, "refuse", "dead-letters"),
+    # Without their keys, the letters could be those of any orders.
+    Entry("after keyless-dead-letter equal-records equal-values", NO_VERDICT, "refuse"),
+    # The name of a topic does not make it an internal one.
+    Entry(
+        "after exit changelog ignores-changelog", BROKEN, "refuse", "lost",
+        title="refuse (service-changelog)",
+    ),
+    Entry("after exit changelog", HELD, "refuse", says="service-changelog"),
+    # A duplicate counts if it comes within --settle, also when no result is missing.
+    Entry(
+        "after resend-later outbox no-retries", BROKEN, "lost-answer", "duplicates",
+        LATE_DUPLICATES,
+    ),
+    Entry("after resend-later outbox idempotent", HELD, "lost-answer", "", LATE_DUPLICATES),
+    # The report names a request that the brokers do not have.
+    Entry(
+        "before exit records assigns commits-v1", NO_VERDICT, "hold-one", "", SOON,
+        says="OffsetCommit v1, which Kafka 4.0 removed", never_says=SLOW,
+    ),
+    Entry(
+        "after exit records lists-offsets-v0", NO_VERDICT, "hold-one", "", SOON,
+        says="ListOffsets v0", never_says=SLOW,
+    ),
+    # A service that is slow within --timeout has lost nothing.
+    Entry("after exit inbox-balances pauses", HELD, "first-commit", "", f"{ONCE} --strict {ONE}"),
+    Entry(
+        "after exit totals waits-for-lock", HELD, "hold-one refuse", "",
+        f"{LAST} --timeout 60s --fail-on stuck",
+    ),
+    Entry("fed-after hang outbox slow-restart", HELD, "refuse", "stuck", SOON),
+    Entry("fed-after ignore equal-records slow-restart identical", BROKEN, "refuse", "lost", SOON),
+    Entry("fed-after exit equal-records slow-restart identical", HELD, "refuse", "", SOON),
+    # The cause of duplicates follows from what the service has done.
+    Entry(
+        "transaction exit records seeds-input", HELD, "no-commit", "duplicates",
+        says="its own input", never_says=OUTSIDE,
+    ),
+    Entry(
+        "transaction-then-commit exit records", BROKEN, "no-commit", "duplicates", ONCE,
+        says=OUTSIDE,
+    ),
+    # A service that never commits the last record of a partition only reads that one again.
+    Entry("after exit records commits-one-less", HELD, "hold-one refuse", "", SOON),
+    Entry("before exit records commits-one-less", BROKEN, "hold-one", "lost", SOON),
+]  # fmt: skip
+"""The services that look right and are wrong, or the other way round, and their twins."""
+
+CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED

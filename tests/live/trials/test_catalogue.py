@@ -5,7 +5,6 @@ CI runs a few of them, and `make test-catalogue` runs all.
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 import subprocess
@@ -15,15 +14,17 @@ import msgspec
 import pytest
 
 from kcluster.tools.trials.report import Report
-from tests.live.trials.catalogue import BROKEN, CATALOGUE, HELD, Entry
+from tests.live.trials.catalogue import BROKEN, CATALOGUE, FIVE, HELD, ONE, Entry
 from tests.support.commands import program as kcluster_program
-from tests.support.live import service
+from tests.support.fork_server import ROOT
+from tests.support.live import service, service_feed
 from tests.support.live.servers import PASSWORD, free_port
+from tests.support.live.service_inputs import FORMS, form_name
+from tests.support.live.service_shapes import PRINT_STATE
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(600), pytest.mark.usefixtures("live_home")]
 
 LONG = [pytest.mark.long, pytest.mark.catalogue]
-ORDERS, USERS = 60, 7
 IN_DATABASE = (
     "rows",
     "unique-rows",
@@ -32,6 +33,7 @@ IN_DATABASE = (
     "first-seen",
     "counters",
     "balances",
+    "inbox-balances",
 )
 """The shapes whose results are in a database."""
 
@@ -66,26 +68,21 @@ def store_of(words: list[str], request: pytest.FixtureRequest) -> tuple[str, lis
 
 def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> None:
     folder = request.getfixturevalue("tmp_path")
-    orders = [
-        {"id": number, "user": f"user-{number % USERS}", "amount": number * 37 % 19 - 8}
-        for number in range(ORDERS)
-    ]
-    lines = [json.dumps({"key": order["user"], "value": order}) for order in orders]
-    (folder / "orders.jsonl").write_text("\n".join(lines))
     commit, _, shape, *_ = words = entry.service.split()
-    helper = shlex.join([sys.executable, "-IS", service.__file__])
+    (folder / "orders.jsonl").write_text(FORMS[form_name(words)].file_text())
     url, options = store_of(words, request)
     options += ["-o", "json", "--topic", "out", "--topic", "dead", *entry.options.split()]
     if commit.startswith("fed-"):
-        options += ["--input", "orders.jsonl", "--feed", f"{helper} feed"]
+        feed = shlex.join([sys.executable, "-IS", service_feed.__file__])
+        options += ["--input", "orders.jsonl", "--feed", feed]
     else:
         options += ["--input", "in=orders.jsonl"]
     if shape in IN_DATABASE:
-        options += ["--state", shlex.join([sys.executable, "-ISc", service.PRINT_STATE])]
+        options += ["--state", shlex.join([sys.executable, "-ISc", PRINT_STATE])]
     if "leader" not in trials:
         options += ["--brokers", "1"]
     options += [f"--trial={name}" for name in trials]
-    program = [sys.executable, "-P", service.__file__, *words]
+    program = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", service.__name__, *words]
     command = [*kcluster_program(), "test-app", *options, "--", *program]
     environment = os.environ | {"STORE_URL": url}
     done = subprocess.run(
@@ -103,6 +100,8 @@ def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> No
         if entry.title in ("", trial.title) and (finding.fails or entry.code != BROKEN)
     }
     assert not entry.finding or entry.finding in kinds, done.stdout
+    assert entry.says in done.stdout
+    assert not entry.never_says or entry.never_says not in done.stdout
 
 
 @pytest.mark.extended
@@ -130,3 +129,14 @@ def test_all_trials_give_a_service_the_same_exit_code(entry: Entry, request) -> 
 def test_ten_right_and_ten_wrong_services_go_through_all_trials() -> None:
     codes = [entry.code for entry in CATALOGUE if entry.runs_all_trials]
     assert min(codes.count(HELD), codes.count(BROKEN)) >= 10
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_a_right_and_a_wrong_service_get_each_form_of_input(form: str) -> None:
+    codes = {entry.code for entry in CATALOGUE if form_name(entry.service.split()) == form}
+    assert {HELD, BROKEN} <= codes
+
+
+@pytest.mark.parametrize("option", [ONE, FIVE])
+def test_a_right_and_a_wrong_service_get_each_number_of_partitions(option: str) -> None:
+    assert {HELD, BROKEN} <= {entry.code for entry in CATALOGUE if option in entry.options}

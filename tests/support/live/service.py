@@ -1,30 +1,31 @@
 """A small service for `kcluster test-app`, which its arguments compose from parts.
 
-    python service.py COMMIT ERRORS SHAPE [HABIT...]    runs the service
-    python service.py feed                              sends it standard input, for --feed
+    python -m tests.support.live.service COMMIT ERRORS SHAPE [HABIT...]
 
-COMMIT is a key of `COMMITS`, ERRORS one of `ERRORS`, and SHAPE one of `SHAPES`. `HABITS` explains
-the further words, of which one may also be a store of `stores.py`.
+COMMIT is a key of `COMMITS`, ERRORS one of `ERRORS`, and SHAPE one of `service_shapes.py`. `HABITS`
+explains the further words, of which one may also be a store of `stores.py`, and one a form of the
+input of `service_inputs.py`.
 tests/live/trials/catalogue.py says which verdict each combination must get.
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import itertools
 import json
 import os
 import queue
-import runpy
 import signal
 import socket
-import sqlite3
 import sys
 import threading
 import time
-import types
 from pathlib import Path
-from typing import NamedTuple
+
+from tests.support.live import service_old_requests, stores
+from tests.support.live.service_inputs import FORMS, form_name
+from tests.support.live.service_shapes import CHANGELOG, SHAPES, STORE, Write, database
 
 HABITS = {
     "one-by-one": "It handles and commits one record at a time.",
@@ -53,51 +54,33 @@ HABITS = {
     "drains": "At SIGTERM, it waits for its worker, commits all that it has read, and exits.",
     "stops-at-outage": "It hangs when it has lost its connections to all brokers.",
     "stops-at-eviction": "It hangs when its group has removed it.",
+    "idempotent": "Its producer is idempotent.",
+    "no-retries": "Its producer sends one request at a time, and never sends one again.",
+    "ignores-changelog": "It ignores failed writes to the topic service-changelog.",
+    "commits-one-less": "It commits the offset of its last record, and not that of the next.",
+    "commits-v1": "It commits with OffsetCommit v1, and ignores that it gets no response.",
+    "lists-offsets-v0": "It begins to read when it has a response to ListOffsets v0.",
+    "seeds-input": "It writes an order to its own input at each start.",
+    "slow-restart": "Each start but the first takes 10 s.",
+    "pauses": "After a restart, order 31 takes 20 s.",
+    "waits-for-lock": "After a restart, its first records wait 45 s for the old lock.",
 }
 
 RETRIES = 10
 PATIENCE_S = 20
 LEASE_S = 10
-CREATE_RESULTS = "create table if not exists results(name unique, value)"
-STORE = "the store"
-"""Takes the place of the topic in a write to a store."""
-
-
-class Write(NamedTuple):
-    topic: str
-    key: bytes | None
-    value: str | bytes
-    source: bytes = b""
-    """The input record of which this is a result."""
-    headers: tuple = ()
-
-
-def database():
-    connection = sqlite3.connect("app.db", isolation_level=None, timeout=30)
-    connection.execute("pragma synchronous=off")
-    connection.execute(CREATE_RESULTS)
-    connection.execute("create table if not exists outbox(key, value, claimed default 0)")
-    connection.execute("create table if not exists offsets(part primary key, next)")
-    return connection
-
-
-PRINT_STATE = (
-    "import _sqlite3; database = _sqlite3.connect('app.db', isolation_level=None, timeout=30);"
-    f" database.execute('pragma synchronous=off'); database.execute({CREATE_RESULTS!r});"
-    " [print(*row, sep='|') for row in database.execute('select * from results')]"
-)
-"""A program for --state. It runs often, and starts much faster than this file."""
-
-
-def import_stores():
-    """The service runs with -P, so that no module beside it hides one of a library."""
-    return types.SimpleNamespace(**runpy.run_path(str(Path(__file__).with_name("stores.py"))))
+RESEND_S = 5
+SLOW_RESTART_S = 10
+PAUSE_S, PAUSING_ORDER = 20, 31
+LOCK_S = 45
 
 
 class Service:
     def __init__(self, commit, errors, shape, *habits):
-        [self.new_store] = [import_stores().STORES[one] for one in habits - HABITS.keys()] or [None]
-        self.fetch_schemas = import_stores().fetch_schemas if "schemas" in habits else bool
+        store_names = habits - HABITS.keys() - FORMS.keys()
+        [self.new_store] = [stores.STORES[name] for name in store_names] or [None]
+        self.fetch_schemas = stores.fetch_schemas if "schemas" in habits else bool
+        self.form = FORMS[form_name(habits)]
         self.of_thread = threading.local()
         self.queued, self.finished = queue.Queue(), queue.Queue()
         self.commit, self.errors, self.shape, self.habits = commit, errors, shape, habits
@@ -105,6 +88,11 @@ class Service:
         self.totals, self.ends, self.committed = {}, {}, {}
         if "lock-file" in habits:
             Path("service.lock").touch(exist_ok=False)
+        self.is_restarted = Path("started").exists()
+        Path("started").touch()
+        self.lacks_lock = self.is_restarted and "waits-for-lock" in habits
+        if self.is_restarted and "slow-restart" in habits:
+            time.sleep(SLOW_RESTART_S)
         self.database = database()
         if self.new_store:
             self.store_of_thread()  # It imports its driver, which takes a while.
@@ -117,10 +105,14 @@ class Service:
         from confluent_kafka import Producer
 
         settings = {"acks": 1} if "acks=1" in self.habits else {"acks": "all"}
-        if self.commit == "transaction":
+        if "idempotent" in self.habits:
+            settings = {"enable.idempotence": True}
+        if "no-retries" in self.habits:
+            settings = {"retries": 0, "max.in.flight": 1}
+        if self.commit.startswith("transaction"):
             settings = {"transactional.id": f"service-{os.getpid()}"}
         self.producer = Producer(self.brokers | settings | {"linger.ms": 1})
-        if self.commit == "transaction":
+        if self.commit.startswith("transaction"):
             self.producer.init_transactions()
 
     def try_writes(self, writes):
@@ -143,6 +135,8 @@ class Service:
                     on_delivery=lambda error, _, index=index: error or stored.add(index),
                 )  # fmt: skip
         self.producer.flush()
+        if "ignores-changelog" in self.habits:
+            stored |= {index for index, write in enumerate(writes) if write.topic == CHANGELOG}
         return [write for index, write in enumerate(writes) if index not in stored]
 
     def put(self, *row):
@@ -175,20 +169,39 @@ class Service:
             if not (failed := self.try_writes(failed)):
                 break
 
-    def divert(self, failed, topic, text=lambda source: source):
+    def divert(self, failed, topic, value_of=lambda order: order.value, *, has_key=True):
         """Write something for each input record that has a failed write to another topic."""
         self.new_producer()
-        sources = {write.source: write.key for write in failed}
-        if self.try_writes([Write(topic, key, text(source)) for source, key in sources.items()]):
+        orders = dict.fromkeys(write.source for write in failed)
+        letters = [
+            Write(topic, order.key if has_key else None, value_of(order)) for order in orders
+        ]
+        if self.try_writes(letters):
             os._exit(1)
+
+    def resend_later(self, failed):
+        """Put the writes back into the outbox, whose relay sends other rows meanwhile."""
+        rows = [(write.key, write.value, time.time() + RESEND_S) for write in failed]
+        with contextlib.closing(database()) as connection:
+            connection.executemany("insert into outbox values (?, ?, ?)", rows)
+
+    def seed_input(self):
+        from confluent_kafka import Producer
+
+        producer = Producer(self.brokers)
+        producer.produce("in", json.dumps({"id": -1, "user": "seed", "amount": 0}), "seed")
+        producer.flush()
 
     # --- processing -------------------------------------------------------------------------
 
-    def process(self, values):
+    def process(self, keys_and_values):
+        if self.lacks_lock:
+            time.sleep(LOCK_S)
+            self.lacks_lock = False
         orders = []
-        for value in values:
+        for key, value in keys_and_values:
             try:
-                orders.append((json.loads(value), value))
+                orders.append(self.form.read(key, value))
             except (ValueError, TypeError):
                 if "fragile" in self.habits or (value is None and "no-tombstones" in self.habits):
                     raise
@@ -200,17 +213,18 @@ class Service:
                     threading.Event().wait()
                 if "drops-batch" in self.habits:
                     return
-        writes = [
-            write._replace(source=value)
-            for order, value in orders
-            for write in SHAPES[self.shape](self, order) or ()
-        ]
+        writes = [write for order in orders for write in self.writes_of(order)]
         if self.shape == "late-topic":
             self.write([write for write in writes if write.topic == "out"])
             self.consumer.commit(asynchronous=False)
         self.write(
             [write for write in writes if self.shape != "late-topic" or write.topic != "out"]
         )
+
+    def writes_of(self, order):
+        if self.is_restarted and "pauses" in self.habits and order.id == PAUSING_ORDER:
+            time.sleep(PAUSE_S)
+        return [write._replace(source=order) for write in SHAPES[self.shape](self, order) or ()]
 
     def store(self, name, value, on_conflict="nothing"):
         statement = f"insert into results values (?, ?) on conflict do {on_conflict}"
@@ -234,6 +248,8 @@ class Service:
     def read(self):
         from confluent_kafka import OFFSET_STORED, Consumer, KafkaError, TopicPartition
 
+        while "lists-offsets-v0" in self.habits and not service_old_requests.list_offsets_v0("in"):
+            time.sleep(1)
         level = "read_uncommitted" if "uncommitted" in self.habits else "read_committed"
         self.consumer = Consumer(
             self.brokers
@@ -245,12 +261,15 @@ class Service:
         if "assigns" in self.habits:
             saved = dict(self.database.execute("select * from offsets"))
             self.consumer.assign(
-                [TopicPartition("in", n, saved.get(n, OFFSET_STORED)) for n in (0, 1)]
+                [
+                    TopicPartition("in", n, saved.get(n, OFFSET_STORED))
+                    for n in self.input_partitions
+                ]
             )
         else:
             self.consumer.subscribe(["in"], on_revoke=self.on_revoke, on_lost=self.on_lost)
         finished = set()
-        while len(finished) < 2:
+        while "job" not in self.habits or finished < self.input_partitions:
             self.commit_finished()
             events = self.consumer.consume(1 if "one-by-one" in self.habits else 500, 0.2)
             if records := [event for event in events if not event.error()]:
@@ -259,6 +278,10 @@ class Service:
                 event.partition() for event in events if event.error() == KafkaError._PARTITION_EOF
             }
         self.consumer.close()
+
+    @functools.cached_property
+    def input_partitions(self):
+        return {*self.consumer.list_topics("in").topics["in"].partitions}
 
     def on_error(self, error):
         if error.name() == "_ALL_BROKERS_DOWN" and "stops-at-outage" in self.habits:
@@ -303,13 +326,27 @@ class Service:
                 self.committed = {**self.ends}
 
     def work(self, records):
-        self.process([record.value() for record in records])
+        self.process([(record.key(), record.value()) for record in records])
 
     def commit_offsets(self):
-        from confluent_kafka import KafkaException
+        from confluent_kafka import KafkaException, TopicPartition
 
         with contextlib.suppress(KafkaException):  # The partitions have another owner now.
-            self.consumer.commit(asynchronous=False)
+            if "commits-v1" in self.habits:
+                service_old_requests.commit_v1("service", "in", self.next_offsets())
+            elif "commits-one-less" in self.habits:
+                offsets = [
+                    TopicPartition("in", partition, offset - 1)
+                    for partition, offset in self.next_offsets().items()
+                ]
+                self.consumer.commit(offsets=offsets, asynchronous=False)
+            else:
+                self.consumer.commit(asynchronous=False)
+
+    def next_offsets(self):
+        """Return the next offset of each partition from which the service has read."""
+        positions = self.consumer.position(self.consumer.assignment())
+        return {each.partition: each.offset for each in positions if each.offset > 0}
 
     def save_offsets(self, records):
         offsets = [(record.partition(), record.offset() + 1) for record in records]
@@ -323,23 +360,32 @@ class Service:
         self.producer.send_offsets_to_transaction(positions, member)
         self.producer.commit_transaction()
 
+    def commit_after_transaction(self, records):
+        self.producer.begin_transaction()
+        self.work(records)
+        self.producer.commit_transaction()
+        self.commit_offsets()
+
     def give_up_transaction(self):
         self.producer.abort_transaction()
         self.producer.begin_transaction()
 
     def serve(self):
-        """Take one order from each connection to PORT, and acknowledge it."""
+        """Take one record of `service_feed.py` from each connection to PORT, and acknowledge it."""
         with socket.create_server(("127.0.0.1", int(os.environ["PORT"]))) as server:
             while True:
                 with server.accept()[0] as connection, connection.makefile("rb") as lines:
-                    order = lines.readline()
+                    key = lines.readline().removesuffix(b"\n") or None
+                    value = lines.readline().removesuffix(b"\n")
                     if self.commit == "fed-before":
                         connection.sendall(b"ok")
-                    self.process([order])
+                    self.process([(key, value)])
                     if self.commit == "fed-after":
                         connection.sendall(b"ok")
 
     def run(self):
+        if "seeds-input" in self.habits:
+            self.seed_input()
         if self.shape == "outbox":
             threading.Thread(target=self.relay, daemon=True).start()
         for _ in range({"worker": 1, "workers": 3}.get(self.commit, 0)):
@@ -356,6 +402,7 @@ COMMITS = {
     "worker": Service.hand_over,
     "workers": Service.hand_over,
     "transaction": Service.in_transaction,
+    "transaction-then-commit": Service.commit_after_transaction,
     "saved-before": lambda service, records: (service.save_offsets(records), service.work(records)),
     "saved-after": lambda service, records: (service.work(records), service.save_offsets(records)),
     "never": Service.work,
@@ -367,8 +414,8 @@ reads no topic. `worker` commits what a thread has finished. So does `workers` w
 of which one may overtake another."""
 
 
-def envelope(source):
-    return json.dumps({"error": "refused", "record": source.decode()})
+def envelope(order):
+    return json.dumps({"error": "refused", "record": order.value.decode()})
 
 
 ERRORS = {
@@ -381,103 +428,18 @@ ERRORS = {
     "hang-for-good": lambda service, failed: (Path("broken").touch(), threading.Event().wait()),
     "abort-and-skip": lambda service, failed: service.give_up_transaction(),
     "dead-letter": lambda service, failed: service.divert(failed, "dead"),
+    "keyless-dead-letter": lambda service, failed: service.divert(failed, "dead", has_key=False),
     "envelope": lambda service, failed: service.divert(failed, "dead", envelope),
     "first-dead-letter": lambda service, failed: service.divert(failed[:1], "dead"),
     "error-topic": lambda service, failed: service.divert(failed, "dead", lambda _: "it failed"),
+    "resend-later": Service.resend_later,
     "requeue": lambda service, failed: (time.sleep(1), service.divert(failed, "in")),
 }
 """What the service does with the writes that have failed."""
 
 
-def record(order, topic="out", **more):
-    value = json.dumps({"id": order["id"], "at": time.time(), **more})
-    return Write(topic, order["user"].encode(), value)
-
-
-def with_json_header(order):
-    """The keys of the header have another order when the order is processed a second time."""
-    fields = [("id", order["id"]), ("user", order["user"])]
-    restarted = Path(f"seen-{order['id']}")
-    header = json.dumps(dict(fields[::-1] if restarted.exists() else fields))
-    restarted.touch()
-    return [record(order)._replace(headers=(("trace", header),))]
-
-
-def in_two_steps(order):
-    """The service writes each order to its own input again, and its result after that."""
-    if "is_checked" in order:
-        return [record(order)]
-    return [Write("in", order["user"].encode(), json.dumps(order | {"is_checked": True}))]
-
-
-def running_total(service, order, *, is_kept, amount=1):
-    user = order["user"]
-    if is_kept:
-        service.store(user, amount, ADD)
-        query = service.database.execute("select value from results where name = ?", (user,))
-        [(total,)] = query
-    else:
-        total = service.totals[user] = service.totals.get(user, 0) + amount
-    return [Write("out", user.encode(), json.dumps({"total": total}))]
-
-
-def to_outbox(service, order):
-    write = record(order)
-    service.database.execute("insert into outbox(key, value) values (?, ?)", write[1:3])
-
-
-def to_store(mode, name, value):
-    return [Write(STORE, None, (str(name), value, mode))]
-
-
-REPLACE, ADD = "update set value = excluded.value", "update set value = value + excluded.value"
-
-SHAPES = {
-    "records": lambda service, order: [record(order)],
-    "pairs": lambda service, order: [record(order, step=step) for step in ("begun", "done")],
-    "equal-records": lambda service, order: [Write("out", order["user"].encode(), "paid")],
-    "json-header": lambda service, order: with_json_header(order),
-    "topics": lambda service, order: [record(order), record(order, "audit")],
-    "late-topic": lambda service, order: [record(order), record(order, "audit")],
-    "own-input": lambda service, order: in_two_steps(order),
-    "totals": lambda service, order: running_total(service, order, is_kept=True),
-    "memory-totals": lambda service, order: running_total(service, order, is_kept=False),
-    "memory-balances": lambda service, order: running_total(
-        service, order, is_kept=False, amount=order["amount"]
-    ),
-    "rows": lambda service, order: service.store(None, order["id"]),
-    "unique-rows": lambda service, order: service.store(order["id"], order["user"]),
-    "upserts": lambda service, order: service.store(order["user"], f"order {order['id']}", REPLACE),
-    "rare-upserts": lambda service, order: (
-        service.store(order["user"], order["id"], REPLACE) if order["id"] % 8 == 2 else None
-    ),
-    "first-seen": lambda service, order: service.store(order["user"], "seen"),
-    "counters": lambda service, order: service.store(order["user"], 1, ADD),
-    "balances": lambda service, order: service.store(order["user"], order["amount"], ADD),
-    "outbox": to_outbox,
-    "stored-rows": lambda service, order: to_store("append", order["id"], order["id"]),
-    "stored-once": lambda service, order: to_store("once", order["id"], order["id"]),
-    "stored-upserts": lambda service, order: to_store("replace", order["user"], order["id"]),
-    "stored-counters": lambda service, order: to_store("add", order["user"], 1),
-    "stored-and-written": lambda service, order: [
-        *to_store("once", order["id"], order["id"]),
-        record(order),
-    ],
-}
-"""What the service makes of an order: writes to Kafka or to a store, or a change of its database in
-SQLite. `late-topic` commits before it writes to `audit`."""
-
-
-def feed():
-    with socket.create_connection(("127.0.0.1", int(os.environ["PORT"]))) as connection:
-        connection.sendall(sys.stdin.buffer.read() + b"\n")
-        sys.exit(connection.recv(2) != b"ok")
-
-
 if __name__ == "__main__":
-    if sys.argv[1] == "feed":
-        feed()
-    elif Path("broken").exists():
+    if Path("broken").exists():
         threading.Event().wait()
     else:
         Service(*sys.argv[1:]).run()

@@ -1,0 +1,44 @@
+"""Requests of old clients, in versions that Kafka 4.0 removed (KIP-896) and librdkafka never sends.
+
+The service of `service.py` sends them to the brokers of its run.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+
+LIST_OFFSETS, OFFSET_COMMIT = 2, 8
+
+
+def string(text: str) -> bytes:
+    return struct.pack(">h", len(text)) + text.encode()
+
+
+def is_answered(api_key: int, version: int, body: bytes) -> bool:
+    """Send a request to the first broker, and return whether a response comes."""
+    host, port = os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(",")[0].rsplit(":", 1)
+    correlation_id = 1
+    request = struct.pack(">hhi", api_key, version, correlation_id) + string("old-client") + body
+    with socket.create_connection((host, int(port))) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        return bool(connection.recv(1))
+
+
+def commit_v1(group: str, topic: str, offsets: dict[int, int]) -> bool:
+    """Commit the offsets of these partitions, as a consumer that is no member of the group."""
+    no_generation = no_timestamp = -1
+    body = string(group) + struct.pack(">i", no_generation) + string("")
+    body += struct.pack(">i", 1) + string(topic) + struct.pack(">i", len(offsets))
+    for partition, offset in offsets.items():
+        body += struct.pack(">iqq", partition, offset, no_timestamp) + string("")
+    return is_answered(OFFSET_COMMIT, 1, body)
+
+
+def list_offsets_v0(topic: str) -> bool:
+    """Ask for the first offset of partition 0."""
+    no_replica, earliest, max_offsets = -1, -2, 1
+    body = struct.pack(">ii", no_replica, 1) + string(topic)
+    body += struct.pack(">iiqi", 1, 0, earliest, max_offsets)
+    return is_answered(LIST_OFFSETS, 0, body)
