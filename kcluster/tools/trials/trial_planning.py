@@ -57,7 +57,7 @@ def trials_of(scenario_id: str, profile: Profile) -> list[Trial]:
     scenario = SCENARIOS[scenario_id]
     trials = []
     if TargetKind.TOPIC in scenario.targets:
-        outputs = [Target(TargetKind.TOPIC, name) for name in profile.output_topics[:TOPICS_MAX]]
+        outputs = [Target(TargetKind.TOPIC, name) for name in profile.target_topics[:TOPICS_MAX]]
         if TargetKind.COMMITS in scenario.targets and STATE in profile.first.results:
             outputs.append(Target(TargetKind.COMMITS, STATE))
         if scenario.fails_output and len(outputs) > 1:

@@ -305,7 +305,7 @@ EASILY_MISJUDGED = [
     Entry("fed-after exit equal-records slow-restart identical", HELD, "refuse", "", SOON),
     # The cause of duplicates follows from what the service has done.
     Entry(
-        "transaction exit records seeds-input", HELD, "no-commit", "duplicates",
+        "transaction exit records seeds-input", HELD, "hold-one no-commit", "duplicates",
         says="its own input", never_says=OUTSIDE,
     ),
     Entry(

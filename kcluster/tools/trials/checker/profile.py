@@ -64,11 +64,19 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         return sorted(names, key=lambda name: -len(self.first.results.get(name, ())))
 
     @property
+    def target_topics(self) -> list[str]:
+        """The output topics, without those to which the program writes only when it starts."""
+        at_start = self.first.written_at_start
+        written = self.first.written
+        return [name for name in self.output_topics if written.get(name, 0) > at_start.get(name, 0)]
+
+    @property
     def main_target(self) -> Target:
         """The topic with the most results, or else the state, or else an HTTP sink."""
-        if topics := self.output_topics:
+        if topics := self.target_topics:
             return Target(TargetKind.TOPIC, topics[0])
-        return Target(TargetKind.COMMITS, self.outputs[-1].name)
+        others = [out.name for out in self.outputs if out.name not in self.output_topics]
+        return Target(TargetKind.COMMITS, (others or self.output_topics)[-1])
 
     def differs(self, results: Results, names: Container[str]) -> bool:
         """Whether `results` differ from those of the whole input, in one of the named outputs."""

@@ -115,7 +115,7 @@ class TrialContext(msgspec.Struct, kw_only=True):
         return self._fail_writes([self.trial.target.name], partition=partition, **effect)
 
     def fail_all_writes(self, **effect: Any) -> Faults:
-        return self._fail_writes(self.profile.output_topics, **effect)
+        return self._fail_writes(self.profile.target_topics, **effect)
 
     def _fail_writes(self, topics: Iterable[str], **effect: Any) -> Faults:
         return self.inject_faults(

@@ -36,7 +36,7 @@ def kill_before_commit(context: TrialContext) -> None:
     run = context.run
     context.run_until_fault_point()
     with contextlib.ExitStack() as stack:
-        if topics := context.profile.output_topics:
+        if topics := context.profile.target_topics:
             # Commits fail only from the first write on. Input before it may have no results.
             with context.fail_all_writes(delay=UNTIL_HEALED_S) as writes:
                 context.feed_until_write_fault(writes)
@@ -82,7 +82,7 @@ def resume_zombie(context: TrialContext) -> None:
     run = context.run
     old = run.instance
     context.run_until_fault_point()
-    if context.profile.output_topics:
+    if context.profile.target_topics:
         with context.fail_all_writes(error="NOT_ENOUGH_REPLICAS") as faults:
             context.feed_until_write_fault(faults)
             old.signal(signal.SIGSTOP)

@@ -22,7 +22,7 @@ def _hold_writes_or_commits(context: TrialContext) -> Iterator[None]:
     """During the `with` block, the brokers stall the program's writes, or its commits if it writes
     no topic. The program is fed input until one of these requests is stalled."""
     context.run_until_fault_point()
-    if context.profile.output_topics:
+    if context.profile.target_topics:
         with context.fail_all_writes(delay=UNTIL_HEALED_S) as faults:
             context.feed_until_write_fault(faults)
             context.run.note("its write waits")

@@ -60,6 +60,13 @@ def test_the_pace_is_that_of_the_slower_reference():
     assert (pace.commits, pace.commit_s) == (CommitExtent.PART, 5)
 
 
+def test_a_topic_that_the_program_writes_only_at_its_start_is_compared_but_no_target():
+    program = Program(lambda records: copies(records) | {"hello": copies(ORDERS * 2)["out"]})
+    program.references[0].written_at_start = {"hello": 40}
+    profile = program.profile
+    assert (profile.output_topics, profile.target_topics) == (["hello", "out"], ["out"])
+
+
 def test_a_state_alone_gives_no_verdict_if_the_program_commits_nothing():
     with pytest.raises(Unhealthy, match="commits no offsets and writes no topic"):
         _ = Program(rows, commits=CommitExtent.NONE).profile
