@@ -1,0 +1,15 @@
+"""Recognises the same request of a program again: with other parameters, on another connection, in
+another run, and whether or not the driver has prepared its statement. It has no I/O and no clock.
+
+reader       finds the protocol of a connection, and reads unknown protocols: begin here
+shape        the shape of a request, and of several statements together
+byte_stream  lets a parser read bytes that arrive in chunks
+sql          the shapes of SQL statements, and the prepared statements of a connection
+postgres, mysql, redis, http
+             as much of each protocol as it takes to find a statement
+"""
+
+from kcluster.tools.trials.request_shapes.reader import ShapeReader
+from kcluster.tools.trials.request_shapes.shape import RequestShape
+
+__all__ = ["RequestShape", "ShapeReader"]

@@ -1,0 +1,44 @@
+"""The protocol of Redis: redis.io/docs/latest/develop/reference/protocol-spec. A command is an
+array of bulk strings, and only the first of them counts."""
+
+from __future__ import annotations
+
+import re
+import zlib
+from typing import Final
+
+from kcluster.tools.trials.request_shapes.byte_stream import ByteStream, Parser
+from kcluster.tools.trials.request_shapes.shape import CONNECT, RequestShape
+
+START: Final = re.compile(rb"\*\d{1,10}\r\n\$")
+INCOMPLETE_START: Final = re.compile(rb"\*\d{0,10}\r?\n?")
+
+_ARRAY: Final = re.compile(rb"\*([1-9]\d{0,9})")
+_BULK_STRING: Final = re.compile(rb"\$(\d{1,10})")
+_COMMAND_BYTES: Final = 32
+_COMMAND: Final = re.compile(rb"[A-Z][A-Z._]*")
+_HANDSHAKE_COMMANDS: Final = (b"HELLO", b"AUTH", b"CLIENT", b"SELECT")
+
+
+def parse_requests(stream: ByteStream) -> Parser[None]:
+    is_first = True
+    while array := _ARRAY.fullmatch((yield from stream.read_line())):
+        for position in range(int(array[1])):
+            bulk_string = _BULK_STRING.fullmatch((yield from stream.read_line()))
+            if not bulk_string:
+                return
+            size = int(bulk_string[1])
+            head = yield from stream.read(min(size, _COMMAND_BYTES) if position == 0 else 0)
+            if position == 0 and (shape := _find_shape(head.upper(), is_first=is_first)):
+                yield shape
+            yield from stream.skip(size - len(head) + len(b"\r\n"))
+        is_first = False
+
+
+def _find_shape(command: bytes, *, is_first: bool) -> RequestShape | None:
+    if command in _HANDSHAKE_COMMANDS:
+        return CONNECT if is_first else None
+    if command == b"QUIT":
+        return None
+    name = command.decode() if _COMMAND.fullmatch(command) else ""
+    return RequestShape(name, zlib.crc32(command))

@@ -1,0 +1,37 @@
+"""The shape of a request is what remains of it without its parameters."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+VERBS_MAX: Final = 3
+"""A name has at most this many verbs."""
+
+
+class RequestShape(msgspec.Struct, frozen=True):
+    name: str
+    """The verbs for the report, such as "BEGIN+INSERT", or "" if they are unknown. It never has a
+    parameter, a key, a path, a user name or a password."""
+    digest: int
+    """It is equal for the same statement with other parameters, in every process."""
+
+
+CONNECT: Final = RequestShape("connect", zlib.crc32(b"connect"))
+UNKNOWN: Final = RequestShape("", 0)
+
+
+def combine_shapes(shapes: Iterable[RequestShape]) -> RequestShape | None:
+    """Return the shape of statements that are sent together, or None if there are none. A repeated
+    statement counts once, so the size of a batch does not matter. A handshake counts only if it is
+    alone, so a statement has the same shape on a new connection."""
+    distinct = list(dict.fromkeys(shapes))
+    statements = [shape for shape in distinct if shape != CONNECT] or distinct
+    if len(statements) <= 1:
+        return statements[0] if statements else None
+    verbs = list(dict.fromkeys(shape.name for shape in statements if shape.name))
+    digests = b"".join(shape.digest.to_bytes(4) for shape in statements)
+    return RequestShape("+".join(verbs[:VERBS_MAX]), zlib.crc32(digests))
