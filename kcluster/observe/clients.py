@@ -64,12 +64,16 @@ def client_requests(control: ControlClient, servers: BusClient) -> monitoring.Cl
     running = running_brokers(control.process_states())
     refused: dict[monitoring.RefusedRequest, None] = {}
     served: set[tuple[str, str]] = set()
+    unknown_topics: set[str] = set()
     responses = servers.request_all(running, monitoring.DescribeRequests, POLL_TIMEOUT_MS)
     for _, (response, _) in sorted(responses.items()):
         assert isinstance(response, monitoring.Requests)
         refused |= dict.fromkeys(response.requests.refused)
         served.update(response.requests.served)
-    return monitoring.ClientRequests(refused=list(refused), served=sorted(served))
+        unknown_topics.update(response.requests.unknown_topics)
+    return monitoring.ClientRequests(
+        refused=list(refused), served=sorted(served), unknown_topics=sorted(unknown_topics)
+    )
 
 
 def client_rows(

@@ -12,7 +12,14 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.errors import DENIALS, ErrorCode
-from kcluster.wire.apis import API_VERSIONS, APIS, PRODUCE, SASL_AUTHENTICATE, SASL_HANDSHAKE
+from kcluster.wire.apis import (
+    API_VERSIONS,
+    APIS,
+    METADATA,
+    PRODUCE,
+    SASL_AUTHENTICATE,
+    SASL_HANDSHAKE,
+)
 from kcluster.wire.bus.monitoring import ClientRequests, RefusedRequest
 from kcluster.wire.error_responses import errors_in
 from kcluster.wire.offered_apis import is_removed_in_kafka_4
@@ -95,6 +102,7 @@ class RequestOutcomes:
         self._served: dict[tuple[str, int], None] = {}
         """Pairs of a client id and an API key, the oldest first."""
         self._refused: dict[RefusedRequest, None] = {}
+        self._unknown_topics: dict[str, None] = {}
 
     def record_served(self, header: RequestHeader) -> None:
         """Record a request in a version that the broker has."""
@@ -135,6 +143,8 @@ class RequestOutcomes:
         name = header.api.name
         preposition = "to" if header.api_key == PRODUCE else "for"
         for code, topic in dict.fromkeys(errors_in(response, self._state.image.topic_names)):
+            if header.api_key == METADATA and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                _add_bounded(self._unknown_topics, topic[:TOPIC_CHARACTERS], REFUSED_MAX)
             if code not in PERMANENT_ERRORS or code == injected_error:
                 continue
             error = ErrorCode(code).name
@@ -152,7 +162,9 @@ class RequestOutcomes:
 
     def describe(self) -> ClientRequests:
         served = [(client_id, APIS[key].name) for client_id, key in self._served]
-        return ClientRequests(refused=list(self._refused), served=served)
+        return ClientRequests(
+            refused=list(self._refused), served=served, unknown_topics=list(self._unknown_topics)
+        )
 
 
 def _client_id(header: RequestHeader) -> str:

@@ -227,6 +227,8 @@ class ClientRequests(msgspec.Struct, frozen=True):
     served: list[tuple[str, str]] = []
     """(client id, API name) of the requests in a version that the broker has, whatever their
     responses were."""
+    unknown_topics: list[str] = []
+    """The topics whose metadata was requested while they did not exist."""
 
 
 class Requests(msgspec.Struct, frozen=True, tag=True):

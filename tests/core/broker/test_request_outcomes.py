@@ -90,6 +90,13 @@ def send(broker: Member, frame: bytes) -> None:
     broker.hangs_up(9)
 
 
+def test_a_topic_that_does_not_exist_is_remembered_but_is_no_refusal(broker: Member) -> None:
+    topics = [MetadataRequestTopic(name=name) for name in ("orders", "billing")]
+    request = MetadataRequest(topics=topics, allow_auto_topic_creation=False)
+    send(broker, raw_frame(3, 4, encode(request, 4)))
+    assert (outcomes(broker).unknown_topics, outcomes(broker).refused) == (["billing"], [])
+
+
 # --- APIs and versions that the broker does not have ----------------------------------------
 
 
