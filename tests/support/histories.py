@@ -14,13 +14,14 @@ from types import SimpleNamespace
 
 from kcluster.tools.trials.checker import history as events
 from kcluster.tools.trials.checker.causes import ClientProfile
-from kcluster.tools.trials.checker.check import check, find_reference, needed_references
+from kcluster.tools.trials.checker.check import check
 from kcluster.tools.trials.checker.history import CommitExtent, History
 from kcluster.tools.trials.checker.options import CheckOptions, InputText, Line
 from kcluster.tools.trials.checker.profile import Profile, learn_profile
 from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultRecord, Results
+from kcluster.tools.trials.checker.run_comparison import find_reference, needed_references
 from kcluster.tools.trials.checker.scenarios import Trial
-from kcluster.tools.trials.checker.waiting import Progress
+from kcluster.tools.trials.checker.waiting import Pace, Progress
 from kcluster.tools.trials.finishing import finish_run
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.trial_planning import InputPhases
@@ -63,6 +64,7 @@ class At:
     dead_letters: list[ResultRecord] | None = None
     exits: int | None = None
     prints: str = ""
+    ends_transactions: bool = False
 
 
 def finishes(results: Results, seconds: float = 1) -> list[At]:
@@ -99,16 +101,16 @@ def reference_history(
 class SimulatedRun:
     """Stands in for the `ProgramRun` of a trial. Each start of the program has the next life."""
 
-    def __init__(self, history: History, profile: Profile, lives: Iterable[Sequence[At]]) -> None:
+    def __init__(self, history: History, pace: Pace, lives: Iterable[Sequence[At]] = ()) -> None:
         self.history = history
-        self.pace = profile.pace
+        self.pace = pace
         self.progress = Progress()
         self.now_s = 0.0
         self.recorder = self.instance = self
         self.instances = [self]
-        self.plan = SimpleNamespace(inputs=["in"])
+        self.plan = SimpleNamespace(inputs=["in"], settle=SETTLE_S)
         self.setup = SimpleNamespace(cluster_spec=SimpleNamespace(seed_records={}))
-        self._lives = iter(lives)
+        self.lives = iter(lives)
         self._steps: list[tuple[float, At]] = []
         self._outputs: Results = {}
         self._printed: list[str] = []
@@ -118,8 +120,27 @@ class SimulatedRun:
         self.history.events.append(event)
         self.progress.apply(event)
 
+    def begin_history(self, history: History) -> None:
+        lines = self.history.lines_given()
+        self.history = history
+        self.progress = Progress()
+        if lines:
+            self.send_input(lines)
+            self.await_processed(0)
+
+    def send_input(self, lines: Sequence[Line]) -> None:
+        self.record(events.InputGiven, lines=list(lines))
+
+    def await_processed(self, settle_s: float) -> bool:
+        self.record(events.Committed, extent=CommitExtent.ALL)
+        return True
+
+    @property
+    def is_all_committed(self) -> bool:
+        return self.progress.extent is CommitExtent.ALL
+
     def begin_life(self) -> None:
-        self._steps = [(self.now_s + step.seconds, step) for step in next(self._lives, ())]
+        self._steps = [(self.now_s + step.seconds, step) for step in next(self.lives, ())]
 
     def restart(self) -> None:
         self.record(events.Started, cause="restart")
@@ -149,10 +170,15 @@ class SimulatedRun:
                 self.record(events.Written)
             if step.commits is not None:
                 self.record(events.Committed, extent=step.commits)
+            if step.ends_transactions:
+                self.record(events.TransactionsEnded)
             if step.prints:
                 self._printed = [step.prints]
             if step.exits is not None:
-                self.record(events.Exited, code=step.exits, is_orderly=step.exits == 0)
+                is_orderly = step.exits == 0
+                self.record(
+                    events.Exited, code=step.exits, is_orderly=is_orderly, printed=self._printed
+                )
 
     def read_results(self, output: str) -> list[ResultRecord]:
         return self._outputs.get(output, [])
@@ -166,6 +192,7 @@ class SimulatedRun:
         return ""
 
     note = report_wait = with_offsets = expire_client_sessions = observe_clients = _do_nothing
+    start_first_time = _do_nothing
 
 
 def run_trial(
@@ -178,10 +205,11 @@ def run_trial(
     rejected: Iterable[Line] = (),
     results_under_fault: Results | None = None,
     is_killed_after_commit: bool = False,
+    further_events: Iterable[tuple[type, dict]] = (),
 ) -> None:
     """Fill in the history of a trial. The first of the `lives` begins when the fault has ended."""
     scenario_id = history.trial.scenario_id
-    run = SimulatedRun(history, profile, lives)
+    run = SimulatedRun(history, profile.pace, lives)
     run.record(events.Started, cause="first")
     run.record(events.Reading)
     run.record(events.InputGiven, lines=phases.before)
@@ -202,10 +230,32 @@ def run_trial(
         run.record(events.Committed, extent=CommitExtent.ALL)
     run.record(events.Killed, "it is killed")
     run.restart()
+    for kind, fields in further_events:
+        run.record(kind, **fields)
     run.record(events.FaultEnded)
     if phases.after:
         run.record(events.InputGiven, lines=phases.after)
     finish_run(run, profile, references)
+
+
+def fail_point(
+    run: SimulatedRun,
+    phases: InputPhases,
+    lives: Iterable[Sequence[At]],
+    *,
+    refusal: events.Refusal | None = None,
+    results_under_fault: Results | None = None,
+    has_later_input: bool = False,
+) -> None:
+    """Record the fault at a point. The first of the `lives` begins when it has ended."""
+    run.send_input(phases.under)
+    if results_under_fault is not None:
+        run.record(events.ResultsRead, results=results_under_fault)
+    run.record(events.FaultEnded, "the fault ends", refusal=refusal)
+    if has_later_input:
+        run.send_input(phases.after)
+    run.lives = iter(lives)
+    run.begin_life()
 
 
 @dataclass

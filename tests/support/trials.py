@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -12,14 +13,16 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.cli import main
-from kcluster.tools.trials import dependencies, engine
-from kcluster.tools.trials.checker.check import find_reference
-from kcluster.tools.trials.checker.history import Histories, History
+from kcluster.tools.trials import dependencies, engine, sweeps, trial_runner
+from kcluster.tools.trials.checker.fault_points import FaultPoint, Target
+from kcluster.tools.trials.checker.history import CommitExtent, Committed, Histories, History
 from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.results import ResultRecord
-from kcluster.tools.trials.checker.scenarios import Target
+from kcluster.tools.trials.checker.results import ResultRecord, Results
+from kcluster.tools.trials.checker.run_comparison import find_reference
 from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.scenario_steps.context import Patience
 from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.tracing import Trace, TracedRecord
 from kcluster.tools.trials.trial_planning import InputPhases
 from kcluster.wire.bus.monitoring import RefusedRequest
 from tests.support import histories
@@ -56,6 +59,8 @@ class Scripted:
         self.acks = -1
         self.isolation_level = "read_committed"
         self.has_group = True
+        self.broker_count = 1
+        self.missing_topics: list[str] = []
         self.dependencies: list[Target] = []
         self.refused: set[RefusedRequest] = set()
         """The requests that the brokers refuse in each run without faults."""
@@ -66,6 +71,15 @@ class Scripted:
         """The names of all runs with the whole input."""
         self.phases: list[tuple[str, bool, InputPhases]] = []
         """For each run of a trial: its name, whether it has a single record, and its input."""
+        self.paths: list[list[FaultPoint]] = []
+        """The requests of each traced record."""
+        self.batch_path: list[FaultPoint] = []
+        self.opaque: list[str] = []
+        self.at_points: dict[str, Callable[[Results, Results], dict[str, Any]] | Exception] = {}
+        """By the description of a fault at a point: a function from the results before and after
+        its record to arguments of `histories.fail_point`, or an error to raise."""
+        self.sweep_runs: list[list[tuple[str, int, Patience]]] = []
+        """For each run of a sweep: each fault, with the line of its record and its patience."""
 
     def leaves(self, trial: str, found: list[ResultRecord], **more: Any) -> None:
         """In the next run of the trial, the program commits its input, and has these results."""
@@ -106,6 +120,8 @@ class Scripted:
             replace(LIBRDKAFKA, acks=self.acks, isolation_level=self.isolation_level)
         }
         history.dependencies = self.dependencies
+        history.broker_count = self.broker_count
+        history.unknown_topics = {"out", *self.missing_topics}
         history.has_group = self.has_group
         history.refused_requests = self.refused
         return history
@@ -125,6 +141,40 @@ class Scripted:
         arguments = {"lives": [finishes(expected)], **script}
         history.refused_requests = arguments.pop("refused_requests", set())
         histories.run_trial(history, profile, references, phases, **arguments)
+
+    def trace_requests(self, setup, profile) -> Trace:
+        lines = setup.input_slice(0, 1)
+        first = COUNT // 5
+        for count in range(first, first + len(self.paths) + 1):
+            setup.histories.references.append(self.run_reference(setup, None, lines=lines[:count]))
+        records = [TracedRecord(index, path) for index, path in enumerate(self.paths, first)]
+        if self.batch_path:
+            records.append(TracedRecord(first, self.batch_path, is_batch=True))
+        return Trace(lines, records, self.opaque)
+
+    @contextlib.contextmanager
+    def open_run(self, setup, history, pace) -> Iterator[histories.SimulatedRun]:
+        run = histories.SimulatedRun(history, pace)
+        run.faults = []
+        self.sweep_runs.append(run.faults)
+        run.references = setup.histories.references
+        yield run
+
+    def fail_point(self, context, patience) -> None:
+        run = context.run
+        phases = context.phases
+        description = context.trial.point_fault.description
+        run.faults.append((description, phases.under[0][1], patience))
+        script = self.at_points.get(description, lambda before, after: {})
+        if isinstance(script, Exception):
+            histories.fail_point(run, phases, [])
+            run.record(Committed, extent=CommitExtent.ALL)
+            raise script
+        before = find_reference(run.references, phases.before).results
+        after = find_reference(run.references, phases.before + phases.under).results
+        arguments = {"lives": [finishes(after)], **script(before, after)}
+        context.refusal = arguments.get("refusal")
+        histories.fail_point(run, phases, **arguments)
 
     def command(self, *options: str, program: str = "true") -> tuple[int, str, str]:
         """The exit code, the output and the notes of `kcluster test-app`."""
@@ -147,5 +197,9 @@ def app(
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     Path("in.jsonl").write_text("".join(f'{{"id": {n}}}\n' for n in range(COUNT)))
     monkeypatch.setattr(engine, "run_reference", scripted.run_reference)
-    monkeypatch.setattr(engine, "run_scenario", scripted.run_scenario)
+    monkeypatch.setattr(trial_runner, "run_reference", scripted.run_reference)
+    monkeypatch.setattr(trial_runner, "run_scenario", scripted.run_scenario)
+    monkeypatch.setattr(trial_runner, "trace_requests", scripted.trace_requests)
+    monkeypatch.setattr(sweeps, "open_run", scripted.open_run)
+    monkeypatch.setattr(sweeps, "fail_point", scripted.fail_point)
     return scripted

@@ -51,8 +51,8 @@ def test_app(
     strict: bool = flag("--strict", "Fail at warnings, too."),
     fail_on: list[str] | None = option(
         "--fail-on KIND",
-        "Fail at this kind of warning, too: stuck, crash-loop, dead-letters, duplicates,"
-        " wrong-totals, reordered, stale or aborted-processed. Can be repeated.",
+        "Fail at this kind of warning, too: stuck, crash-loop, rebalance-exit, dead-letters,"
+        " duplicates, wrong-totals, reordered, stale or aborted-processed. Can be repeated.",
     ),
     trial: list[str] | None = option("--trial NAME", "Run only this trial; can be repeated."),
     keep: bool = flag(
@@ -129,11 +129,10 @@ def test_app(
         " committed their input.",
         "2s",
     ),
-    refuse_for: str = option(
+    refuse_for: str | None = option(
         "--refuse-for TIME",
-        "Longest time for which the trial refuse lets a write fail. Raise it for a program that"
-        " retries longer before it gives up.",
-        "40s",
+        "Longest time for which the trial refuse lets a write fail. By default 40s, and one request"
+        " to each target fails on until the program has made 20 attempts, for at most 3m.",
     ),
     jobs: int | None = option(
         "-j, --jobs N",
@@ -211,7 +210,7 @@ def test_app(
         cluster=start.cluster_arguments(context),
         timeout=parse_duration_ms(timeout) / 1000,
         settle=parse_duration_ms(settle) / 1000,
-        refuse_for=parse_duration_ms(refuse_for) / 1000,
+        refuse_for=None if refuse_for is None else parse_duration_ms(refuse_for) / 1000,
         jobs=jobs,
         keep=keep,
     )

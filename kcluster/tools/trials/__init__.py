@@ -3,15 +3,19 @@
 The program runs twice without faults, and then once for each trial, each time on a new cluster.
 Each run records a history, and `checker/` judges the histories without any process.
 
-engine            runs the references and the trials in parallel: begin here
+engine            runs the references, then the trials, and reports the verdict: begin here
+trial_runner      runs the trials and the sweeps in parallel
 checker/          the histories, and the pure functions from them to a verdict
 plan              what the user has asked for, and the records of the input files
 shared_setup      what all runs share
 reference_runs    runs the program without faults
 trial_planning    chooses the trials, and divides the input around the fault of each
+tracing           learns the requests that one record causes, which are the fault points
+sweeps            fails one fault point after the other
 scenario_steps/   which fault each scenario triggers, and at which moment
 finishing         lets the program finish after a fault, as the rule for waiting says
 run               one cluster with the program: starts it, waits for it, and reads its results
+open_transactions aborts the transactions that the program has left open and will not finish
 recorder          writes the history of a run
 program_instance  one instance of the program, with its directory and its output
 feeders           give the program its input, through topics or a command, and see what it has
@@ -21,6 +25,8 @@ dependencies      the databases and HTTP services of a run, with their relays
 dependency_addresses
                   finds the host and the port in the address of a dependency
 relay             the TCP relay to a dependency, which holds, resets or refuses on demand
+request_shapes    tells the requests to a dependency apart
+request_selector  picks the request of a fault point, and its repetitions
 http_sink         the HTTP service of --http-sink, whose requests are results
 history_file      keeps the histories as a file for a bug report
 report            the outcome as one value, which is also the JSON output

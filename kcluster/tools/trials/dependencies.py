@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.errors import InvalidInput, Unhealthy
 from kcluster.tools.trials import dependency_addresses
-from kcluster.tools.trials.checker.scenarios import REGISTRY, Target, TargetKind
+from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.http_sink import BYTES_MAX, HttpSink
 from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
 from kcluster.tools.trials.relay import TcpRelay

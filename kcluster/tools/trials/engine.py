@@ -3,20 +3,19 @@ judge the histories of these runs.
 
     two references --> the profile --> all trials --> a third reference, if a trial has new values
 
-Each run has a thread, a cluster and a directory of its own. A trial that gives the program only a
-part of the input, or that requires only a part, gets a further reference for that part.
 """
 
 from __future__ import annotations
 
+import contextlib
+import math
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import psutil
 from msgspec.structs import replace
@@ -25,38 +24,24 @@ from kcluster.basics.model import printable, similar_names
 from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import Cluster
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
-from kcluster.errors import CheckFailed, InvalidInput, TimedOut, Unhealthy, UsageError
+from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy, UsageError
 from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.trials import dependencies, report_formats
 from kcluster.tools.trials.checker import refusals, verdict
-from kcluster.tools.trials.checker.check import check, find_reference, needed_references
-from kcluster.tools.trials.checker.history import Abandoned, Histories, History
-from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.history import Histories, History
 from kcluster.tools.trials.checker.profile import Profile, initial_pace, learn_profile
-from kcluster.tools.trials.checker.results import Results
-from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS, TargetKind, Trial
+from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.dependency_addresses import without_passwords
 from kcluster.tools.trials.history_file import save_histories
 from kcluster.tools.trials.plan import TrialPlan, read_input_file
 from kcluster.tools.trials.reference_runs import run_reference
 from kcluster.tools.trials.report import Report
-from kcluster.tools.trials.run import POLL_S, ProgramExited, run_title
-from kcluster.tools.trials.scenario_steps import run_scenario
-from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from kcluster.tools.trials.run import ProgramExited
 from kcluster.tools.trials.shared_setup import SharedSetup
-from kcluster.tools.trials.trial_planning import (
-    InputPhases,
-    TrialInconclusive,
-    TrialNotApplicable,
-    check_applies,
-    split_input,
-    trials_of,
-)
+from kcluster.tools.trials.trial_runner import TrialRunner, run_in_parallel
 from kcluster.world import platform
-
-T = TypeVar("T")
 
 CLUSTER_BYTES: Final = 150 << 20
 RUNS_PER_PROCESSOR: Final = 5
@@ -65,6 +50,8 @@ STARTS_PER_TIMEOUT: Final = 4
 """All programs that run at once have to be able to start this many times within the timeout."""
 DATABASES_MAX: Final = 15
 """The most runs with a database of their own. Redis has the databases 0 to 15 by default."""
+STOP_AFTER_LOSS_S: Final = 210
+"""From this time on, a lost record ends the other runs, because they cannot change the verdict."""
 
 CONFIG: Final = {
     "num.partitions": 2,  # One partition would hide the bugs that need two.
@@ -103,23 +90,26 @@ def run_test_plan(
     setup = _prepare(plan, on_progress)
     histories = setup.histories
     profile = None
+    reported: set[str] = set()
     try:
         on_progress("running the program twice without faults")
         is_alone = _run_first_references(setup)
         profile = learn_profile(histories.options, histories.references)
         jobs = 1 if is_alone else _max_parallel_runs(setup, profile.first)
-        trials = [trial for key in scenario_ids for trial in trials_of(key, profile)]
-        TrialRunner(setup, profile).run_all(trials, jobs)
+        stop_s = math.inf if plan.trials else begun_s + STOP_AFTER_LOSS_S
+        TrialRunner(setup, profile, stop_s).run_all(scenario_ids, jobs)
         if verdict.needs_third_reference(histories, profile):
             on_progress("some values are new; running the program once more without faults")
             histories.references.append(run_reference(setup, profile.pace, number=2))
         report = verdict.judge(histories)
+        reported = {trial.cluster for trial in report.trials}
     except (Unhealthy, TimedOut) as error:
         report = _report_without_verdict(histories, profile, error)
-    # Of two runs of a trial, only the one that is reported keeps its cluster.
-    reported = {trial.cluster for trial in report.trials}
-    for name in {history.kept_cluster for history in histories.trials} - reported - {""}:
-        Workdir.lock_and_load(name).purge()
+    finally:
+        # Of the runs of a trial, only the one that is reported keeps its cluster.
+        for name in setup.kept_clusters - reported:
+            with contextlib.suppress(NotFound):  # It has not started.
+                Workdir.lock_and_load(name).purge()
     return replace(
         report,
         program=[without_passwords(word, setup.passwords) for word in plan.program],
@@ -190,7 +180,7 @@ def _report_without_verdict(
 def _keep_histories(setup: SharedSetup) -> str:
     """Save the histories, and return the path of their file; empty if it cannot be written."""
     try:
-        return str(save_histories(setup.histories, setup.passwords))
+        return str(save_histories(setup.histories, setup.passwords, setup.plan.program))
     except OSError as error:
         setup.on_progress(f"warning: the histories cannot be kept: {error}")
         return ""
@@ -207,7 +197,7 @@ def _run_first_references(setup: SharedSetup) -> bool:
         calls = [partial(run_reference, setup, pace, number) for number in (0, 1)]
         try:
             for batch in ([calls[0]], [calls[1]]) if is_alone else (calls,):
-                references += _run_in_parallel(setup, batch, len(batch))
+                references += run_in_parallel(setup, batch, len(batch))
         except ProgramExited as error:
             if error.is_success and not (is_job or setup.plan.feed):
                 is_job = True
@@ -219,76 +209,6 @@ def _run_first_references(setup: SharedSetup) -> bool:
             setup.stops.clear()
         else:
             return is_alone
-
-
-class TrialRunner:
-    """Runs the trials of one program in several threads, and adds their histories to the setup."""
-
-    def __init__(self, setup: SharedSetup, profile: Profile) -> None:
-        self._setup = setup
-        self._profile = profile
-        self._references = setup.histories.references
-        self._locks: dict[frozenset[Line], threading.Lock] = {}
-
-    def run_all(self, trials: Sequence[Trial], jobs: int) -> None:
-        """Run the trials, up to `jobs` in parallel. Trials of `--break` run one at a time, because
-        that command may break something for all runs."""
-        alone = [trial for trial in trials if trial.target.kind is TargetKind.COMMANDS]
-        others = [trial for trial in trials if trial not in alone]
-        for part, what, at_once in (
-            (others, "trials", min(jobs, len(others))),
-            (alone, "trials of --break", 1),
-        ):
-            if part:
-                self._setup.on_progress(f"running the {what}, {at_once} at a time")
-                calls = [partial(self._run_trial, trial) for trial in part]
-                _run_in_parallel(self._setup, calls, at_once)
-        positions: dict[Trial | None, int] = {trial: index for index, trial in enumerate(trials)}
-        self._setup.histories.trials.sort(key=lambda history: positions[history.trial])
-
-    def _results_without_faults(self, lines: Sequence[Line]) -> Results:
-        """Return the results of a part of the input. Trials share the reference that has them."""
-        with self._locks.setdefault(frozenset(lines), threading.Lock()):
-            reference = find_reference(self._references, lines)
-            if reference is None:
-                reference = run_reference(self._setup, self._profile.pace, lines=lines)
-                self._references.append(reference)
-        return reference.results
-
-    def _run_trial(self, trial: Trial) -> None:
-        setup = self._setup
-        try:
-            check_applies(trial, self._profile, setup)
-            phases = split_input(trial, self._profile, setup, self._results_without_faults)
-            history = self._try(trial, phases, is_second_try=False)
-            if history.abandoned:
-                setup.histories.discarded.append(history)
-                history = self._try(trial, phases, is_second_try=True)
-        except TrialNotApplicable as error:
-            history = History(trial=trial, abandoned=Abandoned("not-applicable", str(error)))
-        except TrialInconclusive as error:
-            history = History(trial=trial, abandoned=Abandoned("inconclusive", str(error)))
-        except ProgramExited as error:  # in a reference that `split_input` needed
-            history = History(trial=trial, abandoned=Abandoned("not-provoked", str(error)))
-        setup.histories.trials.append(history)
-        report = check(history, self._profile, self._references)
-        setup.on_progress(f"{run_title(history)}: {report_formats.describe_outcome(report)}")
-
-    def _try(self, trial: Trial, phases: InputPhases, *, is_second_try: bool) -> History:
-        """Run a trial once, with the references that the checker needs for it. They run before and
-        after the trial, because the program may be unable to run twice at once."""
-        history = History(trial=trial)
-        under = [] if trial.scenario.aborts_input else phases.under
-        try:
-            self._results_without_faults(phases.before + under + phases.after)
-            if trial.is_single:
-                self._results_without_faults(phases.before)
-            run_scenario(self._setup, self._profile, history, phases, is_second_try=is_second_try)
-            for lines in needed_references(history, self._profile):
-                self._results_without_faults(lines)
-        except (FaultNotTriggered, ProgramExited) as error:
-            history.abandoned = Abandoned("not-provoked", str(error))
-        return history
 
 
 def _max_parallel_runs(setup: SharedSetup, reference: History | None = None) -> int:
@@ -309,22 +229,3 @@ def _max_parallel_runs(setup: SharedSetup, reference: History | None = None) -> 
     starts = plan.timeout / STARTS_PER_TIMEOUT / max(reference.processor_s, 0.1)
     per_processor = min(max(starts, 1), RUNS_PER_PROCESSOR)
     return plan.jobs or max(min(fitting, int(per_processor * platform.usable_cpu_count())), 1)
-
-
-def _run_in_parallel(setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs: int) -> list[T]:
-    """Run the calls in up to `jobs` threads, and return their results. The first error, also
-    Ctrl-C, ends the others and is raised."""
-    with ThreadPoolExecutor(jobs, "run") as threads:
-        try:
-            futures = [threads.submit(call) for call in calls]
-            pending = set(futures)
-            while pending:
-                # The kernel may deliver a signal to any thread. Python runs its handler only when
-                # the main thread wakes up, so this wait needs a timeout.
-                done, pending = wait(pending, POLL_S, FIRST_EXCEPTION)
-                for future in done:
-                    future.result()
-        except BaseException:
-            setup.stops.set()
-            raise
-    return [future.result() for future in futures]

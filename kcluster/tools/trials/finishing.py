@@ -10,15 +10,16 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from kcluster.tools.trials.checker.check import RunComparison, Shortfall
 from kcluster.tools.trials.checker.history import Ended, History, NewResults, Stopped, Written
 from kcluster.tools.trials.checker.profile import Profile, result_topics
 from kcluster.tools.trials.checker.results import STATE, ResultRecord, Results
+from kcluster.tools.trials.checker.run_comparison import RunComparison, Shortfall
 from kcluster.tools.trials.checker.waiting import Completeness, Status, assess
 from kcluster.tools.trials.run import ProgramRun
 
 READ_S: Final = 2
-"""How often the results are read while the run waits."""
+QUIET_READ_S: Final = 6
+"""How often the results are read while the run waits; less often when the program is quiet."""
 READ_SHARE: Final = 0.2
 """Large results are read less often, so that this takes at most this share of the time."""
 
@@ -77,13 +78,13 @@ def _stop_program(run: ProgramRun, reader: _ResultReader, *, is_stalled: bool) -
 
 
 def read_dead_letters(run: ProgramRun, profile: Profile) -> Results:
-    """Return the records in the topics that are empty without faults."""
+    """Return the records in the topics that have nothing but dead letters without faults."""
     return {topic: run.read_results(topic) for topic in dead_letter_topics(run, profile)}
 
 
 def dead_letter_topics(run: ProgramRun, profile: Profile) -> list[str]:
     seeded = [topic for topic, records in run.setup.cluster_spec.seed_records.items() if records]
-    used = {*profile.first.written, *run.plan.inputs, *seeded}
+    used = {*profile.first.written, *run.plan.inputs, *seeded} - profile.usual_letters.keys()
     return [topic for topic in result_topics(profile.options, run.history) if topic not in used]
 
 
@@ -124,4 +125,5 @@ class _ResultReader:
             run.record(NewResults)
         self._fewest_missing = min(self._fewest_missing, self._shortfall.missing_count)
         now_s = run.recorder.now_s
-        self._due_s = now_s + max(READ_S, (now_s - begun_s) / READ_SHARE)
+        pause_s = min(max(READ_S, run.progress.quiet_s(now_s) / 2), QUIET_READ_S)
+        self._due_s = now_s + max(pause_s, (now_s - begun_s) / READ_SHARE)

@@ -7,11 +7,10 @@ same verdict from it.
 from __future__ import annotations
 
 import gzip
-import json
 import os
 import re
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -19,14 +18,21 @@ import msgspec
 
 from kcluster.supervisor_client.find import data_home
 from kcluster.tools.trials.checker.history import Histories
-from kcluster.tools.trials.dependency_addresses import find_passwords, without_passwords
+from kcluster.tools.trials.dependency_addresses import find_passwords
 
 FILES_MAX: Final = 10
 """Older files are deleted."""
 
 SECRET_LENGTH_MIN: Final = 6
 """A shorter value of a variable such as `USE_TOKEN=1` would be found all over the results."""
-_SECRET_VARIABLE: Final = re.compile(r"PASS(WORD|WD|PHRASE)?$|PASSWORD|SECRET|TOKEN|_KEY$|_PWD$")
+_SECRET_VARIABLE: Final = re.compile(r"PASS|SECRET|TOKEN|CREDENTIAL|_(KEY|PW|PWD|AUTH)$")
+_SECRET_SETTING: Final = re.compile(
+    r"(?i)(?:password|secret|token)\"?\s*[=:]\s*(?:\"([^\"]+)|(\S+))"
+)
+"""A secret inside a text, as in JSON, in a JAAS configuration, or on a command line."""
+_WORD: Final = re.compile(r"[A-Za-z0-9]+")
+_ENCODED_CHARACTERS: Final = 24
+"""How long another character may become, when it is escaped several times."""
 
 _TEXT_FIELDS: Final = frozenset(
     {"key", "value", "fields", "headers", "printed", "text", "reason", "client_id", "client_ids"}
@@ -34,20 +40,19 @@ _TEXT_FIELDS: Final = frozenset(
 """The fields of the histories that hold text of the program or of its input."""
 
 
-def save_histories(histories: Histories, passwords: Collection[str]) -> Path:
+def save_histories(
+    histories: Histories, passwords: Collection[str], program: Sequence[str]
+) -> Path:
     """Write the histories to a new file that only the user can read. Besides `passwords`, it leaves
-    out the secrets in the environment, which the program may have printed. Raises OSError."""
+    out the secrets in the environment and in the words of the `program`, which may have printed
+    them. Raises OSError."""
     directory = data_home() / ".histories"
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for old in sorted(directory.glob("*.json.gz"), reverse=True)[FILES_MAX - 1 :]:
         old.unlink(missing_ok=True)
     path = directory / f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}-{os.getpid()}.json.gz"
-    secrets = {
-        form
-        for secret in (*passwords, *_secrets_in_environment())
-        for form in _written_forms(secret)
-    }
-    content = msgspec.json.encode(_without_secrets(msgspec.to_builtins(histories), secrets))
+    mask = _Mask({*passwords, *_find_secrets(program)})
+    content = msgspec.json.encode(mask.apply(msgspec.to_builtins(histories)))
     path.write_bytes(gzip.compress(content, compresslevel=1))
     return path
 
@@ -56,29 +61,50 @@ def load_histories(path: Path) -> Histories:
     return msgspec.json.decode(gzip.decompress(path.read_bytes()), type=Histories)
 
 
-def _secrets_in_environment() -> set[str]:
+def _find_secrets(program: Sequence[str]) -> set[str]:
     secrets = {value for name, value in os.environ.items() if _SECRET_VARIABLE.search(name.upper())}
-    secrets |= {password for value in os.environ.values() for password in find_passwords(value)}
+    for text in (*os.environ.values(), *program):
+        secrets |= {password.strip('"') for password in find_passwords(text)}
+        secrets |= {quoted or bare for quoted, bare in _SECRET_SETTING.findall(text)}
     return {secret for secret in secrets if len(secret) >= SECRET_LENGTH_MIN}
 
 
-def _written_forms(secret: str) -> set[str]:
-    """Return a secret as it is, in a JSON string, and in a field of a result."""
-    in_json = {json.dumps(secret, ensure_ascii=is_ascii)[1:-1] for is_ascii in (True, False)}
-    in_fields = {repr(secret)[1:-1], repr(f'{secret}"')[1:-2]}
-    return {secret, *in_json, *in_fields}
+class _Mask:
+    """Hides secrets in the texts that come from the program or its input. Other strings stay,
+    because a password such as `topic` would make the file unreadable."""
 
+    def __init__(self, secrets: Collection[str]) -> None:
+        self._words = {word for secret in secrets for word in _WORD.findall(secret)}
+        # Escapes and percent-encoding change the other characters, but not the words between them.
+        patterns = []
+        for secret in sorted(secrets, key=len, reverse=True):
+            patterns.append(re.escape(secret))
+            words = _WORD.findall(secret)
+            if sum(map(len, words)) >= SECRET_LENGTH_MIN:
+                gap = f".{{1,{_ENCODED_CHARACTERS * (len(secret) - sum(map(len, words)))}}}?"
+                patterns.append(gap.join(words))
+        self._pattern = re.compile("|".join(patterns) or "(?!)", re.DOTALL)
 
-def _without_secrets(value: object, secrets: Collection[str], *, is_text: bool = False) -> object:
-    """Return a copy in which the texts that come from the program or its input have no secrets.
-    Other strings stay, because a password such as `topic` would make the file unreadable."""
-    if isinstance(value, str) and is_text:
-        return without_passwords(value, secrets).encode(errors="backslashreplace").decode()
-    if isinstance(value, list | tuple):
-        return [_without_secrets(member, secrets, is_text=is_text) for member in value]
-    if isinstance(value, dict):
-        return {
-            name: _without_secrets(member, secrets, is_text=is_text or name in _TEXT_FIELDS)
+    def _hide(self, text: str) -> str:
+        return self._pattern.sub("***", text).encode(errors="backslashreplace").decode()
+
+    def apply(self, value: object, *, is_text: bool = False) -> object:
+        """Return a copy of a JSON value without the secrets."""
+        if isinstance(value, str) and is_text:
+            return self._hide(value)
+        if isinstance(value, list | tuple):
+            return [self.apply(member, is_text=is_text) for member in value]
+        if not isinstance(value, dict):
+            return value
+        masked = {
+            name: self.apply(member, is_text=is_text or name in _TEXT_FIELDS)
             for name, member in value.items()
         }
-    return value
+        fields = masked.get("fields")
+        if isinstance(fields, dict) and masked.get("value") != value.get("value"):
+            # A value that is not JSON is divided into fields, and so is a secret in it.
+            masked["fields"] = {
+                name: "***" if self._words.intersection(_WORD.findall(text)) else text
+                for name, text in fields.items()
+            }
+        return masked

@@ -76,8 +76,9 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
     """How long the program may take to start, to commit again, or to bring a new result."""
     settle: float = 2
     """For how long the program must write nothing before its results count as complete."""
-    refuse_for: float = 40
-    """For how long the trial `refuse` goes on while the program retries its write."""
+    refuse_for: float | None = None
+    """For how long the trial `refuse` goes on while the program retries its write. None for 40 s,
+    and for 20 attempts at one fault point of each target."""
     jobs: int | None = None
     """How many runs there are at once; None for as many as the machine allows."""
     keep: bool = False
@@ -104,7 +105,7 @@ class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
             problem = "dependencies and http_sinks are lists of names"
         elif self.keep and len(self.trials) != 1:
             problem = "--keep keeps the cluster of one trial, which --trial names"
-        elif min(self.timeout, self.settle, self.refuse_for) <= 0:
+        elif min(self.timeout, self.settle, 1 if self.refuse_for is None else self.refuse_for) <= 0:
             problem = "--timeout, --settle and --refuse-for must be above 0"
         elif unknown := self._failing_kinds - {*FindingKind}:
             problem = f"--fail-on takes one of {', '.join(FindingKind)}, and not {min(unknown)!r}"

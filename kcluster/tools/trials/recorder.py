@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import itertools
 import time
 from collections import Counter
@@ -11,7 +12,16 @@ from kcluster.basics.model import TopicPartition
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError
 from kcluster.tools.trials.checker.causes import ClientProfile
-from kcluster.tools.trials.checker.history import Committed, Event, History, Written
+from kcluster.tools.trials.checker.history import (
+    Committed,
+    Event,
+    Exited,
+    History,
+    InputGiven,
+    Reading,
+    Started,
+    Written,
+)
 from kcluster.tools.trials.checker.waiting import Progress
 from kcluster.tools.trials.dependencies import DependencyRelays
 from kcluster.tools.trials.feeders import Feeder
@@ -19,9 +29,24 @@ from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.shared_setup import SharedSetup
 
 CLIENTS_S: Final = 1.0
-"""How often the clients are listed."""
+"""How often the clients are listed; less often when the program is quiet."""
 
 REGISTRY_TOPIC: Final = "_schemas"
+
+_LASTING_FIELDS: Final = (
+    "is_job",
+    "kept_cluster",
+    "written",
+    "partition_counts",
+    "groups",
+    "has_group",
+    "is_share_group",
+    "clients",
+    "client_ids",
+    "served_requests",
+    "refused_requests",
+)
+"""The fields of a history that hold for the whole run."""
 
 
 class Recorder:
@@ -55,6 +80,26 @@ class Recorder:
         """The time since the run began."""
         return round(time.monotonic() - self._begun_s, 3)
 
+    def begin_history(self, history: History) -> None:
+        """Go on in a new history. It begins with all input so far as one portion, and with what is
+        known of the program."""
+        earlier = self.history
+        progress = self.progress
+        for name in _LASTING_FIELDS:
+            setattr(history, name, copy.copy(getattr(earlier, name)))
+        self.history = history
+        self.progress = Progress()
+        if earlier.events_of(Started):
+            self.record(Started, cause="first")
+        if progress.is_reading:
+            self.record(Reading)
+        if lines := earlier.lines_given():
+            self.record(InputGiven, lines=lines)
+        if progress.has_committed:
+            self.record(Committed, extent=progress.extent)
+        if progress.exit:
+            self.record(Exited, code=progress.exit.code, is_orderly=progress.exit.is_orderly)
+
     def record(self, kind: type[Event], text: str = "", **fields: Any) -> None:
         """Add an event that happens now. Of several writes in a row, only the last one is kept."""
         event = kind(at_s=self.now_s, text=text, **fields)
@@ -77,7 +122,7 @@ class Recorder:
         except ApiError:  # A leader is being elected, so a write may go unseen.
             self.record(Written)
             return
-        if self.now_s - self._listed_s >= CLIENTS_S:
+        if self.now_s - self._listed_s >= max(CLIENTS_S, self.progress.quiet_s(self.now_s) / 2):
             self.observe_clients()
 
     def _observe_commits(self) -> None:
@@ -136,3 +181,4 @@ class Recorder:
         requests = self._cluster._client_requests()
         history.served_requests.update(requests.served)
         history.refused_requests.update(requests.refused)
+        history.unknown_topics.update(requests.unknown_topics)

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from kcluster.basics import clock
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker import refusals
+from kcluster.tools.trials.checker.fault_points import BREAK, Target, TargetKind
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     Ended,
@@ -25,10 +26,10 @@ from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import (
     COMMIT_PROBE_S,
     commit_interval_s,
+    may_have_dead_letters,
     result_topics,
 )
 from kcluster.tools.trials.checker.results import STATE
-from kcluster.tools.trials.checker.scenarios import BREAK, Target, TargetKind
 from kcluster.tools.trials.checker.waiting import Pace
 from kcluster.tools.trials.feeders import CommandFeeder, TopicFeeder
 from kcluster.tools.trials.run import QUIET_S, ProgramRun, never, open_run
@@ -53,8 +54,9 @@ def run_reference(
                 _send_in_two_portions(run, BORDERS[number])
             else:
                 run.send_input(lines)
-            _finish(run)
+            finish_reference(run)
             if lines is None:
+                history.broker_count = len(run.cluster.own_admin.cluster().brokers)
                 history.dependencies = [*run.dependencies.used_dependencies()]
                 if run.plan.break_command:
                     history.dependencies.append(Target(TargetKind.COMMANDS, BREAK))
@@ -93,7 +95,12 @@ def _await_first_commit(run: ProgramRun) -> None:
         may_commit = run.feeder.has_group or progress.has_committed or run.pace.is_fed
         return progress.extent is not CommitExtent.NONE or (is_quiet and not may_commit)
 
+    sent_s = run.recorder.now_s
     is_over = run.wait(has_committed_or_never_will)
+    if progress.extent is CommitExtent.PART:
+        # A program that reads in batches has to end one here, or the references would be alike.
+        limit_s = max(run.recorder.now_s - sent_s, run.plan.settle)
+        run.wait(lambda: run.is_all_committed, limit_s)
     run.recorder.observe_clients()
     is_working = run.has_exited_orderly if run.pace.is_job else progress.exit is None
     if is_working and is_over and progress.has_committed:
@@ -106,7 +113,7 @@ def _await_first_commit(run: ProgramRun) -> None:
     run.pace = replace(run.pace, commits=CommitExtent.NONE)
 
 
-def _finish(run: ProgramRun) -> None:
+def finish_reference(run: ProgramRun) -> None:
     """Wait until the program has processed its input, and read the results."""
     history = run.history
     if not run.await_processed(run.plan.settle):
@@ -118,6 +125,11 @@ def _finish(run: ProgramRun) -> None:
         raise Unhealthy(what, run.feeder.refusal)
     run.recorder.observe_clients()
     history.results = {name: run.read_results(name) for name in _outputs(run)}
+    history.dead_letters = {
+        topic: run.read_results(topic)
+        for topic in _written_topics(run)
+        if may_have_dead_letters(topic, history, run.setup.histories.options)
+    }
     history.rss_bytes = run.programs.rss_bytes()
     history.processor_s = run.programs.cpu_time_s()
     run.record(Ended)

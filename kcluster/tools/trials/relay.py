@@ -1,7 +1,8 @@
 """A TCP relay between the program and a database or an HTTP service, which fails on demand.
 
-The relay knows no protocol: a *request* is any bytes that the program sends, and a *response* any
-bytes that it gets. So it also works with TLS. It listens on loopback, and connects to one address.
+A failure of all requests needs no protocol: a *request* is then any bytes that the program sends,
+and a *response* any bytes that it gets. So it also works with TLS. To fail only one request, the
+relay tells them apart by their shapes. It listens on loopback, and connects to one address.
 """
 
 from __future__ import annotations
@@ -17,7 +18,11 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final, TypeVar
 
+import msgspec
+
 from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
+from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader
 
 T = TypeVar("T")
 
@@ -25,6 +30,8 @@ CONNECTIONS_MAX: Final = 1000
 """A further connection is reset."""
 CHUNK_BYTES: Final = 64 << 10
 """Each direction of a connection buffers a few times this much, and then stops reading."""
+WATCHED_MAX: Final = 1000
+"""The most requests that `watch` lists."""
 
 _HTTP_REQUEST: Final = re.compile(rb"[A-Z]{3,7} (/|https?://)")
 _UNAVAILABLE: Final = (
@@ -42,6 +49,17 @@ class RelayFailure(enum.Enum):
     """Requests get the HTTP status 503."""
     LOSE_RESPONSE = enum.auto()
     """Once, all connections are reset in place of a response."""
+    HOLD_RESPONSE = enum.auto()
+    """Requests are forwarded, and their responses wait in the relay."""
+
+
+class _Link(msgspec.Struct):
+    """What the two directions of one connection share."""
+
+    task: asyncio.Task[Any]
+    shapes: ShapeReader = msgspec.field(default_factory=ShapeReader)
+    response_failure: RelayFailure | None = None
+    """The failure of the next response, if a selector has picked its request."""
 
 
 class TcpRelay:
@@ -58,11 +76,15 @@ class TcpRelay:
         """How many requests the program has sent."""
         self.is_http = False
         """Whether a connection has begun with a request of plain HTTP/1."""
+        self.is_opaque = False
+        """Whether a connection has requests that cannot be told apart, as with TLS."""
         self.error = ""
         """Why the relay cannot connect to the address, if it never could."""
         self._has_connected = False
         self._failure: RelayFailure | None = None
         self._is_due: Callable[[], bool] | None = None
+        self._selector: RequestSelector | None = None
+        self._watched: list[RequestShape] = []
         self._deciding = asyncio.Lock()
         self._held: dict[asyncio.Task[Any], asyncio.Event] = {}
         """The connections whose request waits, each with the event that releases it."""
@@ -76,13 +98,26 @@ class TcpRelay:
         self._thread.start()
         self.end_failure()
 
+    def watch(self) -> list[RequestShape]:
+        """Return a list to which the relay adds the requests from now on, until the next call."""
+        self._watched = []
+        return self._watched
+
     @contextlib.contextmanager
     def inject_failure(
-        self, failure: RelayFailure, is_due: Callable[[], bool] | None = None
+        self,
+        failure: RelayFailure,
+        is_due: Callable[[], bool] | None = None,
+        *,
+        selector: RequestSelector | None = None,
     ) -> Iterator[None]:
         """Apply a failure during the `with` block. For LOSE_RESPONSE, each response waits until
-        `is_due` has said whether it is lost. Without that function, the first one is."""
-        self.hit_count, self._is_due, self._failure = 0, is_due, failure
+        `is_due` has said whether it is lost. Without that function, the first one is. With a
+        `selector`, only the requests that it picks fail, and only their connections."""
+        self.hit_count = 0
+        self._is_due = is_due
+        self._selector = selector
+        self._failure = failure
         try:
             yield
         finally:
@@ -126,6 +161,10 @@ class TcpRelay:
     def _call_in_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
+    @property
+    def _refuses_all(self) -> bool:
+        return self._failure is RelayFailure.RESET and self._selector is None
+
     async def _serve_connection(
         self, requests: asyncio.StreamReader, client: asyncio.StreamWriter
     ) -> None:
@@ -133,18 +172,19 @@ class TcpRelay:
         assert connection is not None
         self._connections.add(connection)
         try:
-            if self._failure is RelayFailure.RESET or len(self._connections) > CONNECTIONS_MAX:
-                self.hit_count += self._failure is RelayFailure.RESET
+            if self._refuses_all or len(self._connections) > CONNECTIONS_MAX:
+                self.hit_count += self._refuses_all
                 raise _ResetConnection
             responses, server = await self._connect()
             sides.append(server)
+            link = _Link(connection)
             async with asyncio.TaskGroup() as directions:
-                directions.create_task(self._forward_requests(connection, requests, *sides))
-                directions.create_task(self._forward_responses(responses, client))
+                directions.create_task(self._forward_requests(link, requests, client, server))
+                directions.create_task(self._forward_responses(link, responses, client))
         except* (_ResetConnection, asyncio.CancelledError):
             for side in sides:
                 _abort_with_reset(side)
-            if self._failure is RelayFailure.RESET and self._servers:
+            if self._refuses_all and self._servers:
                 while self._servers:
                     self._servers.pop().close()
                 self._bound = _bind_loopback_sockets(self.port)
@@ -167,39 +207,69 @@ class TcpRelay:
         self._has_connected, self.error = True, ""
         return streams
 
+    def _failure_of(self, link: _Link, chunk: bytes) -> RelayFailure | None:
+        """Note a chunk that the program has sent, and return the failure that applies to it."""
+        shape = link.shapes.read_request(chunk)
+        self.is_opaque |= link.shapes.is_opaque
+        if shape and len(self._watched) < WATCHED_MAX:
+            self._watched.append(shape)
+        if self._failure is None or self._selector is None:
+            return self._failure
+        return self._failure if shape and self._selector.selects(shape, chunk) else None
+
+    async def _hold(self, link: _Link) -> None:
+        await self._held.setdefault(link.task, asyncio.Event()).wait()
+
     async def _forward_requests(
-        self, connection: asyncio.Task[Any], requests: asyncio.StreamReader,
-        client: asyncio.StreamWriter, server: asyncio.StreamWriter,
-    ) -> None:  # fmt: skip
+        self,
+        link: _Link,
+        requests: asyncio.StreamReader,
+        client: asyncio.StreamWriter,
+        server: asyncio.StreamWriter,
+    ) -> None:
         is_first = True
         while chunk := await requests.read(CHUNK_BYTES):
             self.requests += 1
             self.is_http |= is_first and bool(_HTTP_REQUEST.match(chunk))
             is_first = False
-            self.hit_count += self._failure not in (None, RelayFailure.LOSE_RESPONSE)
-            if self._failure is RelayFailure.HOLD:
-                await self._held.setdefault(connection, asyncio.Event()).wait()
-            elif self._failure is RelayFailure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):
+            failure = self._failure_of(link, chunk)
+            if failure in (RelayFailure.LOSE_RESPONSE, RelayFailure.HOLD_RESPONSE):
+                link.response_failure = failure if self._selector else None
+            elif failure:
+                self.hit_count += 1
+            if failure is RelayFailure.HOLD:
+                await self._hold(link)
+            elif failure is RelayFailure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):
                 client.write(_UNAVAILABLE)
                 # A client may read the response only when it has sent its whole body.
                 while await requests.read(CHUNK_BYTES):
                     pass
                 break
-            elif self._failure in (RelayFailure.RESET, RelayFailure.UNAVAILABLE):
+            elif failure in (RelayFailure.RESET, RelayFailure.UNAVAILABLE):
                 raise _ResetConnection
             server.write(chunk)
             await server.drain()
         server.write_eof()
 
     async def _forward_responses(
-        self, responses: asyncio.StreamReader, client: asyncio.StreamWriter
+        self, link: _Link, responses: asyncio.StreamReader, client: asyncio.StreamWriter
     ) -> None:
         while chunk := await responses.read(CHUNK_BYTES):
+            link.shapes.read_response(chunk)
+            self.is_opaque |= link.shapes.is_opaque
+            failure = link.response_failure
+            link.response_failure = None
+            if failure and failure is self._failure:
+                self.hit_count += 1
+                if failure is RelayFailure.LOSE_RESPONSE:
+                    raise _ResetConnection
+                await self._hold(link)
             async with self._deciding:
-                may_lose = self._failure is RelayFailure.LOSE_RESPONSE
+                may_lose = self._failure is RelayFailure.LOSE_RESPONSE and self._selector is None
                 if may_lose and (self._is_due is None or await asyncio.to_thread(self._is_due)):
                     # The response to the write may be that of another connection.
-                    self._failure, self.hit_count = None, 1
+                    self._failure = None
+                    self.hit_count = 1
                     for connection in self._connections:
                         connection.cancel()
                     return

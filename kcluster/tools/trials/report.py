@@ -28,6 +28,10 @@ class TrialFinding(msgspec.Struct, frozen=True):
     """Some of them. If the results were not compared, the last lines that the program printed."""
     cause: str
     cure: str
+    point: str = ""
+    """The first fault point that has shown it, and what happened there; empty for none."""
+    steps: list[Step] = []
+    """The timeline at that point. It is empty if `count` and `examples` are of another run."""
 
 
 class TrialReport(msgspec.Struct, frozen=True):
@@ -47,7 +51,7 @@ class TrialReport(msgspec.Struct, frozen=True):
     topic: str = ""
     """The dependency for which the trial was run, or the output if it has run once for each."""
     variant: str = ""
-    """Names a further run: "503" or "timeout" of `refuse`, or "SIGTERM" of `deploy`."""
+    """Names a further run, such as "503" of `refuse`, or "SIGTERM" of `deploy`."""
     is_compared: bool = True
     """False if the program could not finish its work, so that its results were not compared."""
     outlasted_s: float = 0
@@ -81,13 +85,27 @@ class DependencyReport(msgspec.Struct, frozen=True):
     """The trials that made it fail, and compared the results."""
 
 
+class PointReport(msgspec.Struct, frozen=True):
+    """One of the requests that a record causes."""
+
+    request: str
+    tried: list[str]
+    """The failures of this request after which the results were compared."""
+    not_tried: dict[str, str]
+    """The other failures, each with the reason."""
+    attempts: int
+    """The most attempts that have failed in a row."""
+    seconds: float
+    """The longest time for which the request has failed."""
+
+
 class UncomparedTopic(msgspec.Struct, frozen=True):
-    """A topic to which the program has written, and whose records are not compared."""
+    """A topic to which the program has written or wanted to, and whose records are not compared."""
 
     name: str
-    reason: Literal["left-out", "library", "lookup", "no-reference"]
+    reason: Literal["left-out", "library", "lookup", "no-reference", "missing"]
     """`--results` leaves it out, a library such as Kafka Streams keeps it for itself, `--lookup`
-    fills it, or it has no results without faults, as a dead-letter topic."""
+    fills it, it has no results without faults, as a dead-letter topic, or it does not exist."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
@@ -114,6 +132,9 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     refused_requests: list[str] = []
     """The requests that the brokers have refused for good, although no fault was injected."""
     trials: list[TrialReport] = []
+    points: list[PointReport] = []
+    point_gaps: list[str] = []
+    """Why some requests are no fault points."""
     omitted_trials: list[str] = []
     """The trials that `--trial` leaves out."""
     seconds: float = 0

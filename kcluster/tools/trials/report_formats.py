@@ -10,9 +10,15 @@ from kcluster.basics.model import join_truncated, join_with_and, pluralize
 from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.trials.checker.expected_output import FIELDS_NAMED
+from kcluster.tools.trials.checker.fault_points import BREAK, REGISTRY
 from kcluster.tools.trials.checker.results import STATE, FindingKind
-from kcluster.tools.trials.checker.scenarios import BREAK, REGISTRY
-from kcluster.tools.trials.report import OutputReport, Report, TrialFinding, TrialReport
+from kcluster.tools.trials.report import (
+    OutputReport,
+    PointReport,
+    Report,
+    TrialFinding,
+    TrialReport,
+)
 
 WORDS: Final = {
     FindingKind.LOST: "lost",
@@ -24,6 +30,7 @@ WORDS: Final = {
     FindingKind.DEAD_LETTERS: "sent to a dead-letter topic",
     FindingKind.STUCK: "stuck",
     FindingKind.CRASH_LOOP: "crash loop",
+    FindingKind.REBALANCE_EXIT: "exits at a rebalance",
 }
 
 UNDECIDED: Final = {
@@ -37,9 +44,12 @@ UNCOMPARED: Final = {
     "left-out": "--results leaves out {}",
     "library": "the library's own {} was not compared",
     "lookup": "the program's writes to the lookup {} were not compared",
+    "missing": "the program asks for {}, which does not exist",
     "no-reference": "the program writes to {} only under faults, so that was not compared",
 }
 """The words for each reason why a topic is not compared."""
+
+POINTS_NAMED: Final = 3
 
 MARKS: Final = {"failure": "✗", "error": "?", "system-out": "!", "skipped": "-", "": "✓"}
 STYLES: Final = {"ok": "ok", "broken": "violated", "incomplete": "incomplete"}
@@ -93,7 +103,30 @@ def verdict_sentence(report: Report) -> str:
         parts.append(f"{report.expect} held in {pluralize(compared, 'trial')}{warnings}")
     if unfinished:
         parts.append(f"in {join_with_and(unfinished)}, the program did not finish its work")
+    if points := [point for point in report.points if point.tried]:
+        parts.append(_describe_withstood(points))
     return "; ".join(parts)
+
+
+def _describe_withstood(points: list[PointReport]) -> str:
+    faults = pluralize(sum(len(point.tried) for point in points), "fault")
+    text = f"withstood {faults} at {pluralize(len(points), 'point')}"
+    if attempts := max(point.attempts for point in points):
+        seconds = max(point.seconds for point in points)
+        text += f", and failures of up to {pluralize(attempts, 'attempt')} and {seconds:.0f} s"
+    return text
+
+
+def _point_gaps(report: Report) -> Iterator[str]:
+    """Yield the requests at which some failure was not triggered or not compared, by the reason."""
+    yield from report.point_gaps
+    by_reason: dict[str, dict[str, None]] = {}
+    for point in report.points:
+        for reason in point.not_tried.values():
+            by_reason.setdefault(reason.splitlines()[0], {})[point.request] = None
+    for reason, requests in by_reason.items():
+        names = join_truncated([f'"{request}"' for request in requests], POINTS_NAMED)
+        yield f"some faults at {names} showed nothing ({reason})"
 
 
 def _no_verdict_reasons(report: Report) -> Iterator[str]:
@@ -137,6 +170,7 @@ def describe_coverage(report: Report) -> Iterator[str]:
     undecided = ("not-provoked", "inconclusive")
     if titles := [trial.title for trial in report.trials if trial.outcome in undecided]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
+    gaps += _point_gaps(report)
     if seconds := max(trial.outlasted_s for trial in report.trials):
         gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
     for reason, sentence in UNCOMPARED.items():
@@ -176,8 +210,13 @@ def _describe_program(report: Report) -> Iterator[str]:
 
 
 def _finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tuple[str, list[str]]]:
+    at_point = [f"{WORDS[finding.kind]} when {finding.point}"]
+    if finding.steps:
+        yield "point", at_point
     yield "such as" if finding.count else "it printed", finding.examples
-    yield "timeline", [f"{step.at_s:5.1f} s  {step.text}" for step in trial.steps]
+    yield "timeline", [f"{step.at_s:5.1f} s  {step.text}" for step in finding.steps or trial.steps]
+    if finding.point and not finding.steps:
+        yield "also", at_point
     yield "cause", [finding.cause]
     yield "fix", [finding.cure]
 
@@ -199,8 +238,9 @@ def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     yield from _describe_program(report)
     explained = set()
     for trial, finding in _sorted_findings(report):
-        if is_wide or (finding.kind, finding.cause) not in explained:
-            explained.add((finding.kind, finding.cause))
+        subject = finding.kind, finding.cause, finding.fails and bool(finding.point)
+        if is_wide or subject not in explained:
+            explained.add(subject)
             yield ""
             prefix = "" if finding.fails else "warning from "
             yield f"{prefix}{trial.title}: {summarize_finding(finding)}"
@@ -208,8 +248,8 @@ def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     if not report.trials:
         return
     yield ""
-    # A trial that has run for a dependency need not say that it does not apply to topics.
-    run = {trial.name for trial in report.trials if trial.topic and not trial.reason}
+    # A trial that has run need not say to which other targets it does not apply.
+    run = {trial.name for trial in report.trials if not trial.reason}
     listed = [
         trial
         for trial in report.trials

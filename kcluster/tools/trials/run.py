@@ -18,7 +18,6 @@ from kcluster.client import Consumer
 from kcluster.cluster import Cluster
 from kcluster.cluster.program_env import program_environment
 from kcluster.errors import ApiError, KclusterError, Unhealthy
-from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.user_programs import ProgramRunner
 from kcluster.supervisor_client.find import data_home
 from kcluster.tools.trials.checker.history import (
@@ -32,13 +31,16 @@ from kcluster.tools.trials.checker.history import (
     Reading,
     StartCause,
     Started,
+    TransactionsEnded,
+    TransactionsLeftOpen,
 )
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import dirty_database_error
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
-from kcluster.tools.trials.checker.waiting import Completeness, Pace, Status, assess
+from kcluster.tools.trials.checker.waiting import Completeness, Pace, Progress, Status, assess
 from kcluster.tools.trials.dependencies import DependencyRelays
 from kcluster.tools.trials.feeders import CommandFeeder, Feeder, Item, TopicFeeder
+from kcluster.tools.trials.open_transactions import OpenTransactions
 from kcluster.tools.trials.plan import TrialPlan
 from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.recorder import Recorder
@@ -102,7 +104,6 @@ class ProgramRun:
         """`plan` has the commands of this run."""
         self.setup = setup
         self.plan = plan
-        self.history = history
         self.pace = pace
         self.cluster = cluster
         self.programs = programs
@@ -113,6 +114,7 @@ class ProgramRun:
         """Whether this run holds a slot of the semaphore `SharedSetup.starts`."""
         self._started_at: object = None
         """The position at which the program was last started."""
+        self._left_open: OpenTransactions | None = None
         self.schemas = SchemaCodec(cluster)
         for file in setup.lookups:
             TopicFeeder(cluster, [file], setup.begun_ms).send(self.schemas.encode_file(file))
@@ -136,7 +138,15 @@ class ProgramRun:
             first_instance=self.instance,
         )
         self.record = self.recorder.record
-        self.progress = self.recorder.progress
+        self.begin_history = self.recorder.begin_history
+
+    @property
+    def history(self) -> History:
+        return self.recorder.history
+
+    @property
+    def progress(self) -> Progress:
+        return self.recorder.progress
 
     def note(self, text: str) -> None:
         """Add a step to the timeline."""
@@ -303,15 +313,32 @@ class ProgramRun:
         self.record(Killed, "the program is killed")
 
     def expire_client_sessions(self) -> None:
-        """Remove all members from their groups and abort all open transactions, as the cluster's
-        timeouts would do some time after the program has exited."""
+        """Remove all members from their groups, as the cluster's timeouts would do some time after
+        the program has exited. Its open transactions are aborted once it has abandoned them."""
         admin = self.cluster.own_admin
         for group in admin.groups():
             with contextlib.suppress(ApiError):  # the member has just left
                 admin.remove_members(group.group)
-        for transaction in admin.transactions():
-            if transaction.state == "Ongoing":
-                admin.fence_producer(transaction.transactional_id)
+        self._left_open = OpenTransactions(admin, self.plan.timeout)
+        if self._left_open:
+            self.record(TransactionsLeftOpen)
+
+    def abort_open_transactions(self) -> None:
+        """Abort at once the transactions that were open at `expire_client_sessions`."""
+        if self._left_open:
+            self._left_open.abort()
+            self.record(TransactionsEnded)
+
+    def _abort_abandoned_transactions(self) -> None:
+        if not self._left_open or not self.instance.is_started:
+            return
+        members = [member for group in self.feeder.groups for member in group.members]
+        needs_offsets = any(member.partitions for member in members) or not self.feeder.has_group
+        with contextlib.suppress(ApiError):  # A coordinator is loading.
+            if self._left_open.abort_if_abandoned(needs_offsets=needs_offsets):
+                self.record(TransactionsEnded, "the transaction that it had left open is aborted")
+            elif not self._left_open:
+                self.record(TransactionsEnded)
 
     def restart(self) -> None:
         """Start the program again, and wait until it reads."""
@@ -329,6 +356,7 @@ class ProgramRun:
         exit_code = self.instance.exit_code  # The commits that precede an exit are seen with it.
         self.dependencies.check_health()
         self.recorder.observe()
+        self._abort_abandoned_transactions()
         if isinstance(self.feeder, CommandFeeder):
             for line in self.feeder.take_rejected():
                 self.record(InputRejected, line=line)
@@ -340,7 +368,8 @@ class ProgramRun:
         elif exit_code == 0 and self._has_done_its_work():
             self.record(Exited, code=0, is_orderly=True)
         else:
-            self.record(Exited, f"the program exits with code {exit_code}", code=exit_code)
+            text = f"the program exits with code {exit_code}"
+            self.record(Exited, text, code=exit_code, printed=self.instance.output_tail())
 
     def _has_done_its_work(self) -> bool:
         """Kafka Streams exits with 0 after an error too, so only a job may leave something over."""
@@ -442,14 +471,16 @@ def run_title(history: History) -> str:
     """Return the name of a run in progress messages."""
     if history.trial is None:
         return "without faults"
-    return history.trial.title + (" with one record" if history.trial.is_single else "")
+    trial = history.trial
+    if trial.point_fault:
+        return f"{trial.title}, when {trial.point_fault.description}"
+    return f"{trial.title} with one record" if trial.is_single else trial.title
 
 
 @contextlib.contextmanager
 def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[ProgramRun]:
     """Start a new cluster with the topics for the program, and yield a run that fills in `history`,
-    and whose program is not started yet. With `--keep`, the data of a trial's cluster stays, unless
-    the block raises an exception."""
+    and whose program is not started yet. With `--keep`, the data of a trial's cluster stays."""
     plan = setup.plan
     is_kept = plan.keep and history.trial is not None
     prefix = history.trial.scenario.name if history.trial else "reference"
@@ -458,13 +489,14 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
     spec.name = name
     spec.directory = data_home() / name if is_kept else None
     history.is_job = pace.is_job
+    history.kept_cluster = name if is_kept else ""
     with contextlib.ExitStack() as stack:
         setup.starts.acquire()
         try:
             if setup.stops.is_set():
                 raise RunsCancelled
             if is_kept:
-                stack.push(lambda kind, *_: Workdir.lock_and_load(name).purge() if kind else None)
+                setup.kept_clusters.add(name)
             # The program ends first. Otherwise it could join the next cluster on the same ports.
             cluster = stack.enter_context(Cluster._from_spec(spec))
             number = stack.enter_context(setup.reserve_run_number())
@@ -490,4 +522,3 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
         if plan.reset:
             run.instance.run_shell_command("--reset", run.plan.reset, plan.timeout)
         yield run
-        history.kept_cluster = name if is_kept else ""

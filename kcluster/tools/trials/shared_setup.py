@@ -32,6 +32,8 @@ class SharedSetup(msgspec.Struct, frozen=True, kw_only=True):
     starts: threading.Semaphore
     """Limits how many programs start at once, because a start needs the most processor time."""
     stops: threading.Event = msgspec.field(default_factory=threading.Event)
+    kept_clusters: set[str] = set()
+    """The names of the clusters whose data stays after their run, for `--keep`."""
     _run_numbers: set[int] = set()
     """The numbers of the runs that go on now."""
     _numbering: threading.Lock = msgspec.field(default_factory=threading.Lock)

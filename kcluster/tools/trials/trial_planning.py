@@ -11,18 +11,12 @@ from msgspec.structs import replace
 
 from kcluster.basics.model import join_with_and
 from kcluster.errors import KclusterError
+from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile, early_results
 from kcluster.tools.trials.checker.results import STATE, Results
-from kcluster.tools.trials.checker.scenarios import (
-    REGISTRY,
-    SCENARIOS,
-    Requirement,
-    Target,
-    TargetKind,
-    Trial,
-)
+from kcluster.tools.trials.checker.scenarios import SCENARIOS, Requirement, Trial
 from kcluster.tools.trials.shared_setup import SharedSetup
 
 TOPICS_MAX: Final = 5
@@ -87,8 +81,8 @@ def watched_outputs(trial: Trial, profile: Profile) -> set[str]:
     return {trial.target.name} if trial.scenario.fails_output else names
 
 
-def check_applies(trial: Trial, profile: Profile, setup: SharedSetup) -> None:
-    """Raise TrialNotApplicable if the program does not meet a requirement of the trial."""
+def why_not_applicable(trial: Trial, profile: Profile, setup: SharedSetup) -> str:
+    """Return which requirement of the trial the program does not meet; empty if it meets all."""
     plan = setup.plan
     kind = trial.target.kind
     # Without a topic or a dependency, only a commit shows when the program stores its results.
@@ -100,11 +94,14 @@ def check_applies(trial: Trial, profile: Profile, setup: SharedSetup) -> None:
         Requirement.OTHER_TOPIC: trial.target.name not in plan.inputs,
         Requirement.JSON: all(file.is_json for file in setup.inputs),
         Requirement.SERVICE: not profile.pace.is_job,
+        Requirement.BROKERS: profile.first.broker_count > 1,
+        Requirement.TRANSACTIONS: any(client.is_transactional for client in profile.first.clients),
         Requirement.GROUP: profile.first.has_group,
     }
     for requirement in (*trial.scenario.needs, Requirement.OUTPUT_TOPIC):
         if not is_met[requirement]:
-            raise TrialNotApplicable(requirement.value)
+            return requirement.value
+    return ""
 
 
 def split_input(

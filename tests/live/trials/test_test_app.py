@@ -27,7 +27,7 @@ from tests.support.live.servers import PASSWORD, free_port
 from tests.support.pages import ROOT
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.live, pytest.mark.timeout(480)]
 
 EXAMPLE = ROOT / "examples" / "shipping"
 WAIT_S = 60
@@ -49,7 +49,7 @@ def project(tmp_path: Path, live_home: Path, monkeypatch: pytest.MonkeyPatch) ->
 def verdict(code: int, options: str, *program: str) -> dict[str, Any]:
     """The JSON output of a command that has to end with this exit code."""
     words = ["test-app", "--brokers", "1", "-o", "json", *shlex.split(options), "--", *program]
-    done = kcluster(*words, timeout_s=200)
+    done = kcluster(*words, timeout_s=420)
     assert done.returncode == code, done.stdout + done.stderr
     return json.loads(done.stdout)
 
@@ -97,7 +97,7 @@ def test_the_example_with_a_database_loses_records_and_its_fix_does_not(
 @pytest.mark.long
 def test_the_tests_of_the_example_pass() -> None:
     """They run all trials."""
-    line = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--timeout=200", str(EXAMPLE)]
+    line = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--timeout=400", str(EXAMPLE)]
     done = subprocess.run(line, capture_output=True, text=True, check=False)
     assert "2 passed" in done.stdout, done.stdout
 

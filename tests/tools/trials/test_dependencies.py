@@ -10,11 +10,12 @@ import pytest
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials import engine
 from kcluster.tools.trials.checker import causes
-from kcluster.tools.trials.checker.scenarios import REGISTRY, Target, TargetKind
+from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.dependencies import DependencyRelays
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
+DEPLOYS = "deploy deploySIGTERM deploySIGKILL"
 MISSED = FaultNotTriggered("no request has gone through the relay")
 
 
@@ -32,19 +33,19 @@ def variables(monkeypatch: pytest.MonkeyPatch) -> None:
         (
             "$DB",
             TargetKind.TCP,
-            "hold-one refuse refusetimeout lost-answer deploy deploySIGTERM",
+            f"hold-one refuse refusetimeout lost-answer {DEPLOYS}",
         ),
         (
             "$API",
             TargetKind.HTTP,
-            "hold-one refuse refuse503 refusetimeout lost-answer deploy deploySIGTERM",
+            f"hold-one refuse refuse503 refusetimeout lost-answer {DEPLOYS}",
         ),
         (
             REGISTRY,
             TargetKind.HTTP,
             "hold-one refuse refuse503 refusetimeout lost-answer",
         ),
-        ("--break", TargetKind.COMMANDS, "hold-one refuse deploySIGTERM"),
+        ("--break", TargetKind.COMMANDS, "hold-one refuse deploySIGTERM deploySIGKILL"),
     ],
 )
 def test_each_dependency_has_its_trials(app: Scripted, name, kind, trials) -> None:

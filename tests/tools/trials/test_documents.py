@@ -58,7 +58,7 @@ def test_the_text_explains_what_fails_first_and_has_a_line_for_each_trial(app: S
     assert lines[begin + 5].startswith("cause offsets are committed while")
     assert lines[begin + 6].startswith("fix set enable.auto.commit=false")
     assert lines.index("warning from no-commit: duplicates: 1 in out") > begin
-    assert "".join(line[0] for line in lines[-18:-4]) == "✗!✓✓✓-?✓✓✓✓✓✓✓"
+    assert "".join(line[0] for line in lines[-19:-4]) == "✗!✓✓✓-?✓✓✓✓✓✓✓✓"
     assert lines[-1] == "at-least-once failed in hold-one: lost"
 
 
@@ -94,15 +94,21 @@ def test_a_topic_that_is_written_only_under_a_fault_is_named(app: Scripted) -> N
     assert (code, "the program writes to alerts only under faults" in printed) == (0, True)
 
 
+def test_a_topic_that_the_program_asks_for_in_vain_is_named(app: Scripted) -> None:
+    app.missing_topics = ["billing"]
+    assert "the program asks for billing, which does not exist" in app.command()[1]
+
+
 def test_junit_has_a_case_for_each_trial(app: Scripted) -> None:
     with_each_outcome(app)
     code, printed, _ = app.command("-o", "junit")
     [suite] = ElementTree.fromstring(printed)
     counts = [suite.get(name) for name in ("tests", "failures", "errors", "skipped")]
-    assert (code, counts) == (11, ["15", "1", "1", "1"])
+    assert (code, counts) == (11, ["19", "1", "1", "4"])
     assert {case.attrib["name"].partition(":")[0]: case[0].tag for case in suite if len(case)} == {
         "hold-one": "failure", "no-commit": "system-out", "leader": "skipped", "overtake": "error",
-        "there is a verdict": "system-out",
+        "there is a verdict": "system-out", "outage (leader)": "skipped",
+        "outage (group coordinator)": "skipped", "outage (transaction coordinator)": "skipped",
     }  # fmt: skip
     assert "enable.auto.commit=false" in suite.findtext("*/failure", "")
 

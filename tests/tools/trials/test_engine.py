@@ -15,13 +15,14 @@ import pytest
 
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
-from kcluster.tools.trials import engine
-from kcluster.tools.trials.checker.history import CommitExtent, History
+from kcluster.tools.trials import engine, trial_runner
+from kcluster.tools.trials.checker.history import CommitExtent, History, Rebalanced
 from kcluster.tools.trials.checker.results import FindingKind, ResultRecord
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
-from kcluster.tools.trials.run import ProgramExited
+from kcluster.tools.trials.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.scenario_steps import STEPS
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from kcluster.tools.trials.trial_runner import run_in_parallel
 from tests.support.histories import At, finishes
 from tests.support.trials import COUNT, Scripted, results, setup_of
 from tests.support.waiting import wait_until
@@ -47,13 +48,14 @@ FINDINGS: dict[FindingKind, tuple[str, list[list[At]]]] = {
     FindingKind.DEAD_LETTERS: ("refuse", [leaving(ALL[2:], results(ALL[:2]))]),
     FindingKind.STUCK: ("refuse", [[], leaving(ALL)]),
     FindingKind.CRASH_LOOP: ("garbage", [[At(1, exits=1)]] * 3),
+    FindingKind.REBALANCE_EXIT: ("deploy", [[At(1, exits=1)], leaving(ALL)]),
 }
 """For each kind: a trial that finds it, and what the program does after each start."""
 
 
 def finds(app: Scripted, kind: FindingKind) -> str:
     trial, lives = FINDINGS[kind]
-    app.lives(trial, *lives)
+    app.lives(trial, *lives, further_events=[(Rebalanced, {})] * (trial == "deploy"))
     return trial
 
 
@@ -68,9 +70,9 @@ def kinds(report: dict[str, Any], name: str) -> dict[str, bool]:
 
 def test_a_program_with_the_same_results_passes_all_trials(app: Scripted) -> None:
     code, printed, notes = app.command("--expect", "exactly-once", "--strict")
-    assert (code, printed.splitlines()[-1]) == (0, "exactly-once held in 14 trials")
+    assert (code, printed.splitlines()[-1]) == (0, "exactly-once held in 15 trials")
     assert sorted(app.started) == sorted(
-        ["reference", "reference", "refuse", "garbage", "deploy", *NAMES]
+        ["reference", "reference", "refuse", "garbage", "deploy", "deploy", *NAMES]
     )
     assert all(f"{name}: same" in notes for name in NAMES)
 
@@ -127,10 +129,11 @@ def test_a_trial_of_an_ordinary_day_that_was_not_provoked_takes_no_verdict_away(
     app.raises(name, MISSED)
     code, printed, _ = app.command()
     *_, gaps, last = printed.splitlines()
-    assert (code, last) == (0, "at-least-once held in 13 trials")
+    assert (code, last) == (0, "at-least-once held in 14 trials")
     assert f"{name} could not be tried" in gaps
     app.raises(name, MISSED)
-    app.raises(f"{name} (SIGTERM)", MISSED)
+    for variant in ("SIGTERM", "SIGKILL"):
+        app.raises(f"{name} ({variant})", MISSED)
     assert app.command("--trial", name)[0] == 10
 
 
@@ -150,7 +153,7 @@ def test_a_program_that_ends_before_the_fault_has_not_passed_the_trial(app: Scri
 def test_the_verdict_does_without_leader_if_the_program_has_acks_all(app: Scripted) -> None:
     app.raises("leader", MISSED)
     code, printed, _ = app.command()
-    assert (code, printed.splitlines()[-1]) == (0, "at-least-once held in 13 trials")
+    assert (code, printed.splitlines()[-1]) == (0, "at-least-once held in 14 trials")
     app.raises("leader", MISSED)
     assert app.command("--trial", "leader")[0] == 10
 
@@ -179,12 +182,38 @@ def test_a_loss_counts_although_another_trial_was_not_provoked(app: Scripted) ->
     assert app.command()[0] == EXIT_CHECK_FAILED == 11
 
 
+@pytest.mark.parametrize(
+    ("options", "is_stopped"), [((), True), (("--trial=hold-one", "--trial=evict"), False)]
+)
+def test_a_loss_ends_a_long_test_unless_the_trials_are_named(
+    app: Scripted, monkeypatch: pytest.MonkeyPatch, options, is_stopped
+) -> None:
+    def run_scenario(setup, profile, history, *arguments, **more):
+        if history.trial.scenario_id == "evict" and is_stopped:
+            assert setup.stops.wait(10)
+            raise RunsCancelled
+        app.run_scenario(setup, profile, history, *arguments, **more)
+
+    monkeypatch.setattr(engine, "STOP_AFTER_LOSS_S", 0)
+    monkeypatch.setattr(trial_runner, "run_scenario", run_scenario)
+    finds(app, FindingKind.LOST)
+    code, report = app.report(*options)
+    assert (code, "a record was lost" in of_trial(report, "evict")["reason"]) == (11, is_stopped)
+
+
 def test_a_trial_that_does_not_apply_is_not_run_and_is_no_verdict_alone(app: Scripted) -> None:
     app.has_group = False
     code, report = app.report()
     assert (code, of_trial(report, "zombie")["outcome"]) == (0, "not-applicable")
     assert "zombie" not in app.started
     assert app.command("--trial", "zombie")[0] == 10
+
+
+@pytest.mark.parametrize(("broker_count", "roles"), [(1, []), (3, ["leader", "group coordinator"])])
+def test_a_broker_stays_down_only_if_there_are_others(app: Scripted, broker_count, roles) -> None:
+    app.broker_count = broker_count
+    trials = app.report("--trial", "outage")[1]["trials"]
+    assert [trial["variant"] for trial in trials if trial["outcome"] == "same"] == ["", *roles]
 
 
 def test_input_that_is_not_json_gets_only_the_tombstone(app: Scripted) -> None:
@@ -221,7 +250,8 @@ def test_a_program_that_was_restarted_after_a_stall_is_compared(app: Scripted) -
 def test_no_trial_passes_if_the_first_fifth_of_the_input_has_all_results(app: Scripted) -> None:
     app.references = [results(ALL[:4])] * 3
     code, report = app.report()
-    assert (code, {trial["outcome"] for trial in report["trials"]}) == (10, {"inconclusive"})
+    outcomes = {trial["outcome"] for trial in report["trials"]}
+    assert (code, outcomes) == (10, {"inconclusive", "not-applicable"})
     assert set(app.started) == {"reference"}
 
 
@@ -352,7 +382,7 @@ def test_a_misspelled_output_gives_no_verdict(app: Scripted, option: str) -> Non
         (["--keep"], "one trial"),
         (["--expect", "at-most-once"], "at-least-once"),
         (["--jobs", "0"], "--jobs"),
-        (["--fail-on", "stall"], "stuck, crash-loop, and not 'stall'"),
+        (["--fail-on", "stall"], "crash-loop, rebalance-exit, and not 'stall'"),
         (["--refuse-for", "0s"], "above 0"),
     ],
     ids=str,
@@ -400,5 +430,5 @@ def test_a_signal_that_the_thread_of_a_run_receives_stops_the_runs() -> None:
         was_stopped.append(setup.stops.wait(10))
 
     with pytest.raises(KeyboardInterrupt):
-        engine._run_in_parallel(setup, [run], 1)
+        run_in_parallel(setup, [run], 1)
     assert was_stopped == [True]

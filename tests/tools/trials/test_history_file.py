@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import urllib.parse
 from pathlib import Path
 
 import msgspec
@@ -38,19 +39,41 @@ def test_the_histories_of_a_run_without_verdict_are_kept(app: Scripted):
     assert load_histories(Path(app.report()[1]["histories_file"])).discarded
 
 
-@pytest.mark.parametrize("password", ["s3cret-word", "topic", "pä\\ß'w\"ort"])
-def test_the_file_has_no_password(app: Scripted, monkeypatch, password):
-    monkeypatch.setenv("DB", f"postgresql://shop:{password}@localhost/shop")
-    monkeypatch.setenv("PGPASSWORD", "other-secret")
-    text = f"<{password}> <other-secret>"
-    leak = ResultRecord.parse(0, text, json.dumps({"dsn": text}), {"dsn": text})
-    app.leaves("hold-one", [leak, *results(range(1, COUNT))])
-    app.crashes("garbage", prints=text)
-    _, report = app.report("--dependency", "DB")
-    file = Path(report["histories_file"])
-    content = gzip.decompress(file.read_bytes()).decode()
-    assert content.count("<***> <***>") == content.count("> <") > 0
-    assert judge(load_histories(file)).verdict == "broken"
+def test_a_password_that_is_also_a_word_of_the_file_leaves_it_readable(app: Scripted, monkeypatch):
+    monkeypatch.setenv("DB", "postgresql://shop:topic@localhost/shop")
+    app.crashes("hold-one", prints="<topic>")
+    file = Path(app.report("--dependency", "DB")[1]["histories_file"])
+    assert judge(load_histories(file)).trials[0].findings[0].examples == ["<***>"]
+
+
+@pytest.mark.parametrize("password", ["Zq1-word", "Zq1head;Zq1tail", "Zq1ä\\ß'Zq1,x|Zq1"])
+@pytest.mark.parametrize(
+    ("variable", "form"),
+    [
+        ("PGPASSWORD", "{}"),
+        ("REDISCLI_AUTH", "{}"),
+        ("SPRING_APPLICATION_JSON", '{{"db.password": "{}"}}'),
+        ("KAFKA_JAAS", 'Module required username="u" password="{}";'),
+        ("", "--password={}"),
+    ],
+)
+def test_the_file_has_no_password(app: Scripted, monkeypatch, password, variable, form):
+    if variable:
+        monkeypatch.setenv(variable, form.format(password))
+    texts = [
+        password,
+        urllib.parse.quote(password),
+        repr(password.encode()),
+        json.dumps({"settings": json.dumps({"pw": password})}),
+    ]
+    leaks = [ResultRecord.parse(0, text, text, {"dsn": text}) for text in texts]
+    app.leaves("hold-one", [*leaks, *results()])
+    app.crashes("garbage", prints=" ".join(texts))
+    options = ["--keep", "--trial"]
+    for trial in ("hold-one", "garbage"):
+        app.command(*options, trial, program="true" if variable else form.format(password))
+        content = gzip.decompress(max(Path("home").glob("*/*.json.gz")).read_bytes()).decode()
+        assert ("***" in content, "Zq1" in content) == (True, False)
 
 
 def test_only_the_last_files_are_kept(app: Scripted):

@@ -12,8 +12,10 @@ import pytest
 
 from kcluster.tools.trials import dependency_addresses, http_sink
 from kcluster.tools.trials import relay as relay_module
+from kcluster.tools.trials.checker.fault_points import FaultPoint, Target, TargetKind
 from kcluster.tools.trials.http_sink import HttpSink
 from kcluster.tools.trials.relay import RelayFailure, TcpRelay
+from kcluster.tools.trials.request_selector import RequestSelector
 from tests.support.waiting import wait_until
 
 
@@ -66,6 +68,35 @@ def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) ->
         status(first)
     assert status(send("4", on=second)) == 200
     assert bodies(sink) == ["2", "3", "4"]
+
+
+@pytest.mark.parametrize(
+    ("failure", "stored"),
+    [
+        (RelayFailure.RESET, ["1", "3"]),
+        (RelayFailure.HOLD, ["1", "3"]),
+        (RelayFailure.LOSE_RESPONSE, ["1", "2", "3"]),
+        (RelayFailure.HOLD_RESPONSE, ["1", "2", "3"]),
+    ],
+)
+def test_one_request_fails_while_all_others_work(relay, sink, send, failure, stored) -> None:
+    shapes = relay.watch()
+    assert [status(send("0", target=target)) for target in ("POST /a", "PUT /b")] == [200, 200]
+    assert [shape.name for shape in shapes] == ["POST", "PUT"]
+    point = FaultPoint(target=Target(TargetKind.HTTP, "$API"), name="PUT", digest=shapes[1].digest)
+    with relay.inject_failure(failure, selector=RequestSelector(point, is_repeated=True)):
+        other = send("1", target="POST /a")
+        assert status(other) == 200
+        failing = send("2", target="PUT /b")
+        wait_until(lambda: relay.hit_count == 1)
+        assert (
+            status(send("3", target="POST /a", on=other)),
+            status(send("", target="GET /")),
+        ) == (200, 200)
+        relay.reset_connections(only_held=True)
+        with pytest.raises(ConnectionError):
+            status(failing)
+    assert (bodies(sink)[2:], relay.hit_count) == (stored, 1)
 
 
 def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink, send) -> None:

@@ -9,12 +9,14 @@ This package has no clock, no process and no cluster, so tests can give it any h
 history          what has happened in one run: begin here
 options          what the user has asked for, and the input records
 results          a result and its fields, and the kinds of findings
+fault_points     the targets of faults, and the requests of a record at which they strike
 scenarios        the table of scenarios; a trial is a scenario and a target
 profile          what the runs without faults show of the program
 expected_output  learns which fields of an output vary, and how to compare it
 ledger           says of each input record whether it is required, optional or forbidden
 dead_letters     finds the input records that dead letters name
 comparison       compares the results of one output with those without faults
+run_comparison   compares all results of a run with those that its ledger requires and allows
 waiting          the rule that says whether a run waits, restarts the program, or ends
 refusals         the requests that the brokers have refused without a fault
 check            judges the history of one run

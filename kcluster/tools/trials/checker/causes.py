@@ -371,9 +371,23 @@ NO_RECONNECTION: Final = FindingCause(
     "the program commits nothing more, although its dependency works again",
     "open a new connection after an error, or exit, so that the program is restarted",
 )
+NO_FAILOVER: Final = FindingCause(
+    "the program commits nothing more while one broker is down, although others have taken over",
+    "give the client the addresses of all brokers, and try a newer release of its library; or exit"
+    " after a while, so that the program is restarted",
+)
+EXITS_AT_REBALANCE: Final = FindingCause(
+    "the program exits when an instance joins or leaves its group, as in each deployment",
+    "go on after a rebalance, also if it has made a commit fail",
+)
+UNFINISHED_TRANSACTION: Final = FindingCause(
+    "the program saves its position before the transaction with the results is committed",
+    "send the offsets in the transaction; or save the transaction's id and epoch with the position,"
+    " and commit that transaction after a restart",
+)
 ENDS: Final = FindingCause("the program exits each time it starts", "see what it printed")
 DEAD_LETTERS: Final = FindingCause(
-    "results are missing, and as many records went to a topic that is empty without faults",
+    "results are missing, and their input went to a dead-letter topic",
     "process that topic again when the fault is over",
 )
 

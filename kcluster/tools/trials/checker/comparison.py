@@ -91,8 +91,8 @@ def _compare_records(
     output: ExpectedOutput, results: list[ResultRecord], required: list[ResultRecord] | None
 ) -> Iterator[_Mismatch]:
     known = output.count_by_fields(output.results)
-    missing = _subtract_results(output, output.results if required is None else required, results)
-    surplus = _subtract_results(output, results, output.results)
+    missing = subtract_results(output, output.results if required is None else required, results)
+    surplus = subtract_results(output, results, output.results)
     taken_ids = _ids_of_present_results(output, results) if missing else set()
     repeated = []
     new: dict[object, list[ResultRecord]] = {}
@@ -156,7 +156,7 @@ def _ids_of_present_results(
     return {item for fields in present for item in fields if item[0] in id_fields}
 
 
-def _subtract_results(
+def subtract_results(
     output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
 ) -> list[ResultRecord]:
     """Return the results that are left when each of `others` has removed an equal one."""

@@ -27,10 +27,14 @@ Features = frozenset[Hashable]
 
 
 class DeadLetterMatches(msgspec.Struct, frozen=True):
-    named: set[Line]
-    """The input records that dead letters name."""
+    naming: list[tuple[ResultRecord, Line]]
+    """Each input record that is named, after its dead letter."""
     unclear: list[ResultRecord]
     """The dead letters that name no record, or that fit several different ones."""
+
+    @property
+    def named(self) -> set[Line]:
+        return {line for _, line in self.naming}
 
 
 def match_dead_letters(
@@ -39,14 +43,14 @@ def match_dead_letters(
     """Find the records among `inputs` that the letters name. Of records that are equal in all their
     parts, each letter names the last one that no other letter has named."""
     if not letters:
-        return DeadLetterMatches(set(), [])
+        return DeadLetterMatches([], [])
     equal_records: dict[InputText, list[Line]] = {}
     for record in inputs:
         content = msgspec.structs.replace(record, line=("", 0))
         equal_records.setdefault(content, []).append(record.line)
     by_fields = _RecordFinder([*equal_records], _fields_of)
     by_words = _RecordFinder([*equal_records], _words_of)
-    named: set[Line] = set()
+    naming = []
     unclear = []
     for letter in letters:
         value = letter.value or ""
@@ -56,10 +60,10 @@ def match_dead_letters(
         mentions = mentions or [by_words.find(value, marks)]
         for fitting in mentions:
             if len(fitting) == 1 and (lines := equal_records[fitting[0]]):
-                named.add(lines.pop())
+                naming.append((letter, lines.pop()))
         if any(len(fitting) != 1 for fitting in mentions):
             unclear.append(letter)
-    return DeadLetterMatches(named, unclear)
+    return DeadLetterMatches(naming, unclear)
 
 
 def _header_marks(record: InputText) -> list[Hashable]:
@@ -144,7 +148,7 @@ def _find_mentions(
 
 
 def _parts_of(text: str) -> list[str]:
-    """Return the members of a JSON object or array, or the text that base64 encodes."""
+    """Return the members of a JSON object or array, the text that base64 encodes, or the lines."""
     with contextlib.suppress(ValueError, RecursionError):
         value = json.loads(text)
         members = [*value.values()] if isinstance(value, dict) else value
@@ -155,7 +159,8 @@ def _parts_of(text: str) -> list[str]:
             return [*map(json.dumps, containers), *strings]
     with contextlib.suppress(ValueError):  # Go and Jackson write bytes in base64.
         return [base64.b64decode(text, validate=True).decode()] if text else []
-    return []
+    lines = text.splitlines()
+    return lines if len(lines) > 1 else []
 
 
 def _fields_of(text: str) -> Features:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kcluster.tools.trials.checker import causes
 from kcluster.tools.trials.checker.comparison import ResultDifference
+from kcluster.tools.trials.checker.fault_points import PointFailure
 from kcluster.tools.trials.checker.history import CommitExtent, History, Started
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import STATE, FindingKind
@@ -22,10 +23,14 @@ def diagnose(
     match difference.kind:
         case FindingKind.STUCK:
             return (
-                causes.NO_RECONNECTION if trial.target.has_relay else trial.scenario.cause_of_stall
+                causes.NO_RECONNECTION
+                if trial.fault_target.has_relay
+                else trial.scenario.cause_of_stall
             )
         case FindingKind.CRASH_LOOP:
             return trial.scenario.cause_of_crash_loop
+        case FindingKind.REBALANCE_EXIT:
+            return causes.EXITS_AT_REBALANCE
         case FindingKind.DEAD_LETTERS:
             return causes.DEAD_LETTERS
         case FindingKind.ABORTED:
@@ -39,11 +44,15 @@ def diagnose(
 def _cause_of_loss(
     trial: Trial, writers: list[causes.ClientProfile], *, is_fed: bool
 ) -> causes.FindingCause:
-    if trial.target.is_dependency:
-        return causes.ANSWER_BEFORE_RESPONSE if is_fed else trial.wording.cause_of_loss
+    cause = trial.wording_for(trial.fault_target).cause_of_loss
+    fault = trial.point_fault
+    if fault and fault.point.name == "EndTxn" and fault.failure is PointFailure.KILL_BEFORE:
+        return causes.UNFINISHED_TRANSACTION
+    if trial.fault_target.is_dependency:
+        return causes.ANSWER_BEFORE_RESPONSE if is_fed else cause
     if any(writer.acks in trial.scenario.losing_acks for writer in writers):
         return causes.WEAK_ACKS
-    return causes.EARLY_ANSWER if is_fed else trial.wording.cause_of_loss
+    return causes.EARLY_ANSWER if is_fed else cause
 
 
 def _cause_of_surplus(
@@ -56,7 +65,7 @@ def _cause_of_surplus(
     trial = history.trial
     assert trial is not None
     kind = difference.kind
-    is_dependency = trial.target.is_dependency
+    is_dependency = trial.fault_target.is_dependency
     # Input that is processed again gives a result of its own no other values.
     has_other_values = (
         kind is FindingKind.WRONG_TOTALS and difference.output not in profile.covering

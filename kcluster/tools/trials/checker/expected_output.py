@@ -206,7 +206,7 @@ def infer_expected_output(
         f"the results in {name} differ from run to run without any fault",
         "; ".join(reasons) or "the same values are combined in other ways",
         "--settle 30s if results come late, --last-value TOPIC if they are totals, or --results"
-        " TOPIC to compare only that topic",
+        " TOPIC to compare only that topic; a result for a batch of records cannot be compared",
     )
 
 

@@ -11,9 +11,10 @@ from typing import Literal, TypeVar
 import msgspec
 
 from kcluster.tools.trials.checker.causes import ClientProfile
+from kcluster.tools.trials.checker.fault_points import Target
 from kcluster.tools.trials.checker.options import CheckOptions, Line
 from kcluster.tools.trials.checker.results import ResultRecord, Results
-from kcluster.tools.trials.checker.scenarios import Target, Trial
+from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.wire.bus.monitoring import RefusedRequest
 
 
@@ -57,6 +58,7 @@ class Exited(_Event, frozen=True, kw_only=True):
     code: int
     is_orderly: bool = False
     """Whether it had done its work, as a job does."""
+    printed: list[str] = []
 
 
 class Killed(_Event, frozen=True, kw_only=True):
@@ -120,9 +122,33 @@ class FaultBegan(_Event, frozen=True, kw_only=True):
     """The scenario begins, after the input that comes before its fault."""
 
 
+class Refusal(msgspec.Struct, frozen=True, kw_only=True):
+    """How long a lasting failure has gone on."""
+
+    seconds: float
+    attempt_count: int
+    """How many requests have failed; 0 if nobody can see them."""
+    is_outlasted: bool
+    """Whether it has lasted for `--refuse-for`, and the program was still retrying."""
+
+
 class FaultEnded(_Event, frozen=True, kw_only=True):
-    outlasted_s: float = 0
-    """For how many seconds writes were refused, if the program was still retrying at the end."""
+    refusal: Refusal | None = None
+
+
+class Rebalanced(_Event, frozen=True, kw_only=True):
+    """A second instance has joined the group."""
+
+    exit_printed: list[str] | None = None
+    """If the first instance has exited at that, the last lines that it has printed."""
+
+
+class TransactionsLeftOpen(_Event, frozen=True, kw_only=True):
+    """The program has ended with open transactions, which it may finish after its restart."""
+
+
+class TransactionsEnded(_Event, frozen=True, kw_only=True):
+    """The program has finished these transactions, or kcluster has aborted them."""
 
 
 class Ended(_Event, frozen=True, kw_only=True):
@@ -147,6 +173,9 @@ Event = (
     | ResultsRead
     | FaultBegan
     | FaultEnded
+    | Rebalanced
+    | TransactionsLeftOpen
+    | TransactionsEnded
     | Ended
 )
 E = TypeVar("E", bound=_Event)
@@ -170,8 +199,10 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     results: Results = {}
     """The results at the end."""
+    earlier_results: Results = {}
+    """The results at the end of the previous fault point, if the run has gone on from there."""
     dead_letters: Results = {}
-    """The records in the topics that are empty without faults."""
+    """The records in the topics that may be dead-letter topics."""
     initial_state: list[ResultRecord] = []
     """What the command of `--state` has printed before any input."""
     written: dict[str, int] = {}
@@ -179,6 +210,7 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     written_at_start: dict[str, int] = {}
     """The same, before the program had any input."""
 
+    broker_count: int = 0
     partition_counts: dict[str, int] = {}
     groups: list[str] = []
     has_group: bool = False
@@ -190,6 +222,8 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The client id and the API of the requests that the brokers have served."""
     refused_requests: set[RefusedRequest] = set()
     """The requests that the brokers have refused for good, without an injected fault."""
+    unknown_topics: set[str] = set()
+    """The topics that the program has asked for while they did not exist."""
     dependencies: list[Target] = []
     """The dependencies that the program has used in a run without faults."""
     rss_bytes: int = 0
@@ -216,6 +250,8 @@ class Histories(msgspec.Struct, kw_only=True):
     references: list[History] = []
     """The runs without faults. The first two have all the input."""
     trials: list[History] = []
+    point_gaps: list[str] = []
+    """Why requests are no fault points, as sentences."""
     discarded: list[History] = []
     """The runs without faults that have failed, and the first tries of trials that were not
     triggered. They only show which requests the brokers have refused."""

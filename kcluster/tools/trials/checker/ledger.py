@@ -10,7 +10,8 @@ import msgspec
 
 from kcluster.tools.trials.checker.dead_letters import match_dead_letters
 from kcluster.tools.trials.checker.history import History, InputAborted, InputGiven, InputRejected
-from kcluster.tools.trials.checker.options import CheckOptions, Line
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import ResultRecord
 
 
@@ -21,6 +22,8 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     """Optional, because the program has not acknowledged them to `--feed`."""
     dead_lettered: set[Line]
     """Optional, because a dead letter names them."""
+    letters: list[ResultRecord]
+    """These dead letters. They are no results, also in a topic that has letters without faults."""
     malformed_count: int
     """How many optional records the scenario has made up. No reference has their results."""
     forbidden: set[Line]
@@ -38,16 +41,19 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
         return [line for line in self.given if line not in optional]
 
 
-def build_ledger(history: History, options: CheckOptions) -> Ledger:
+def build_ledger(history: History, profile: Profile) -> Ledger:
     given = history.lines_given()
     letters = [letter for of_topic in history.dead_letters.values() for letter in of_topic]
     given_set = set(given)
-    given_inputs = [record for record in options.inputs if record.line in given_set]
+    given_inputs = [record for record in profile.options.inputs if record.line in given_set]
     matches = match_dead_letters(letters, given_inputs)
+    usual = {line for lines in profile.usual_letters.values() for line in lines}
+    naming = [(letter, line) for letter, line in matches.naming if line not in usual]
     return Ledger(
         given=given,
         rejected={event.line for event in history.events_of(InputRejected)},
-        dead_lettered=matches.named,
+        dead_lettered={line for _, line in naming},
+        letters=[letter for letter, _ in naming],
         malformed_count=sum(event.has_malformed for event in history.events_of(InputGiven)),
         forbidden={line for event in history.events_of(InputAborted) for line in event.lines},
         unclear_letters=matches.unclear,

@@ -15,12 +15,14 @@ from msgspec.structs import replace
 from kcluster.basics.model import TopicPartition, join_truncated
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker import refusals
+from kcluster.tools.trials.checker.dead_letters import match_dead_letters
 from kcluster.tools.trials.checker.expected_output import (
     FIELDS_NAMED,
     ExpectedOutput,
     infer_expected_output,
     with_row_trends,
 )
+from kcluster.tools.trials.checker.fault_points import Target, TargetKind
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     Committed,
@@ -28,9 +30,8 @@ from kcluster.tools.trials.checker.history import (
     InputGiven,
     ResultsRead,
 )
-from kcluster.tools.trials.checker.options import CheckOptions
+from kcluster.tools.trials.checker.options import CheckOptions, Line
 from kcluster.tools.trials.checker.results import STATE, Results
-from kcluster.tools.trials.checker.scenarios import Target, TargetKind
 from kcluster.tools.trials.checker.waiting import Pace, Progress
 
 COMMIT_PROBE_S: Final = 10
@@ -55,6 +56,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
     covering: frozenset[str]
     """The outputs in which one record can hide the loss of another, because it overwrites a row, or
     because its duplicate equals the lost result."""
+    usual_letters: dict[str, set[Line]]
+    """The dead-letter topics that the program uses without faults too, as for invalid records, each
+    with the input records that it gets then."""
 
     @property
     def output_topics(self) -> list[str]:
@@ -92,10 +96,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         return TopicPartition(topic, max(sorted(counts), key=counts.__getitem__))
 
     def with_outputs_of(self, references: Sequence[History]) -> Profile:
-        """Return the profile with the outputs that all references with the whole input show. A
+        """Return the profile with the outputs that all references in two portions show. A
         third one may show further fields that vary."""
-        count = len(self.options.inputs)
-        whole = [history for history in references if len(history.lines_given()) == count]
+        whole = [history for history in references if history.events_of(ResultsRead)]
         return replace(self, outputs=_expected_outputs(self.options, whole))
 
 
@@ -116,7 +119,12 @@ def learn_profile(options: CheckOptions, references: Sequence[History]) -> Profi
         )
     covering = [output.name for output in outputs if _can_hide_losses(output, options)]
     return Profile(
-        options=options, pace=pace, first=first, outputs=outputs, covering=frozenset(covering)
+        options=options,
+        pace=pace,
+        first=first,
+        outputs=outputs,
+        covering=frozenset(covering),
+        usual_letters=_usual_letters(options, first),
     )
 
 
@@ -134,7 +142,7 @@ def learn_pace(options: CheckOptions, references: Sequence[History]) -> Pace:
     ends = [Progress.from_events(history.events) for history in references]
     if all(progress.extent is CommitExtent.ALL for progress in ends):
         commits = CommitExtent.ALL
-    elif any(progress.has_committed for progress in ends):
+    elif all(map(_has_committed_first_portion, references)):
         commits = CommitExtent.PART
     else:
         commits = CommitExtent.NONE
@@ -143,6 +151,12 @@ def learn_pace(options: CheckOptions, references: Sequence[History]) -> Pace:
         commits=commits,
         commit_s=max(commit_interval_s(options, history) for history in references),
     )
+
+
+def _has_committed_first_portion(reference: History) -> bool:
+    """A program that commits only after many records is judged like one that never does."""
+    given_s = reference.events_of(InputGiven)[-1].at_s
+    return any(event.at_s <= given_s for event in reference.events_of(Committed))
 
 
 def commit_interval_s(options: CheckOptions, reference: History) -> float:
@@ -171,6 +185,24 @@ def result_topics(options: CheckOptions, history: History) -> list[str]:
     """Return the topics to which the program has written results."""
     topics = [topic for topic in history.written if topic not in options.lookups]
     return sorted(topic for topic in topics if not is_library_topic(topic, history))
+
+
+def may_have_dead_letters(topic: str, reference: History, options: CheckOptions) -> bool:
+    """Whether a topic gets so few records without faults that they may be dead letters. The program
+    has to have other results."""
+    has_others = len(reference.written) > 1 or reference.results.keys() - {topic}
+    is_small = reference.written[topic] < len(options.inputs) / 2
+    return bool(has_others) and is_small and topic not in options.input_topics
+
+
+def _usual_letters(options: CheckOptions, reference: History) -> dict[str, set[Line]]:
+    """Return the small topics in which each record names an input record."""
+    usual = {}
+    for topic, letters in reference.dead_letters.items():
+        matches = match_dead_letters(letters, options.inputs)
+        if letters and not matches.unclear:
+            usual[topic] = matches.named
+    return usual
 
 
 def dirty_database_error() -> Unhealthy:

@@ -21,8 +21,9 @@ POSITION_APIS: Final = frozenset(
 """The APIs that decide where a program goes on after a restart. If one is refused, the program may
 read input again here that it would skip in production, and that hides a loss."""
 
-REFERENCE_APIS: Final = POSITION_APIS | {"Produce"}
-"""A write that is refused in a reference hides a loss too, because no trial expects its result."""
+REFERENCE_APIS: Final = POSITION_APIS | {"Produce", "Metadata"}
+"""A write that is refused in a reference hides a loss too, because no trial expects its result.
+A client does not even send a write to a topic whose metadata is refused."""
 
 
 def refused_requests(histories: Iterable[History]) -> list[RefusedRequest]:
@@ -52,7 +53,7 @@ def refusal_text(requests: Iterable[RefusedRequest]) -> str:
 
 def refusal_hint(requests: Iterable[RefusedRequest]) -> str:
     if all(request.error for request in requests):
-        return "other settings in the program, or --config NAME=VALUE with those of your brokers"
+        return "other settings in the program, or -X NAME=VALUE with those of your brokers"
     return (
         "a newer release of the client library, or a newer version of the protocol in its settings"
     )

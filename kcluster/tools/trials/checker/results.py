@@ -37,6 +37,7 @@ class FindingKind(enum.StrEnum):
     DEAD_LETTERS = "dead-letters"
     STUCK = "stuck"
     CRASH_LOOP = "crash-loop"
+    REBALANCE_EXIT = "rebalance-exit"
 
 
 class ResultRecord(msgspec.Struct, frozen=True):

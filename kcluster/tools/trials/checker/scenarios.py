@@ -14,38 +14,14 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.fault_points import (
+    REGISTRY,
+    PointFailure,
+    PointFault,
+    Target,
+    TargetKind,
+)
 from kcluster.tools.trials.checker.results import FindingKind
-
-REGISTRY: Final = "$SCHEMA_REGISTRY_URL"
-BREAK: Final = "--break"
-"""The name of the dependency that the command of `--break` makes fail."""
-
-
-class TargetKind(enum.StrEnum):
-    TOPIC = "topic"
-    COMMITS = "commits"
-    """The state or an HTTP sink, of which the brokers only see the commits that follow a write."""
-    TCP = "tcp"
-    """A dependency behind a relay."""
-    HTTP = "http"
-    """A dependency whose relay sees plain HTTP."""
-    COMMANDS = "commands"
-    """What `--break` and `--repair` act on."""
-
-
-class Target(msgspec.Struct, frozen=True):
-    """An output or a dependency whose requests a trial makes fail."""
-
-    kind: TargetKind
-    name: str
-
-    @property
-    def is_dependency(self) -> bool:
-        return self.kind not in (TargetKind.TOPIC, TargetKind.COMMITS)
-
-    @property
-    def has_relay(self) -> bool:
-        return self.kind in (TargetKind.TCP, TargetKind.HTTP)
 
 
 class Requirement(enum.Enum):
@@ -56,6 +32,8 @@ class Requirement(enum.Enum):
     OTHER_TOPIC = "the fault would also stop the input, to which the program writes"
     JSON = "the input is not JSON, so any value may be valid"
     SERVICE = "the program is a job, which runs only while it has input"
+    BROKERS = "the cluster has only one broker"
+    TRANSACTIONS = "the program has no transactions"
     GROUP = "the program assigns its partitions itself, so no other instance takes them over"
 
 
@@ -87,6 +65,8 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     needs_later_input: bool = False
     """Whether input has to follow the fault, even if its results could hide a loss."""
     aborts_input: bool = False
+    point_failures: Collection[PointFailure] = ()
+    """What it does at each fault point. That takes the place of its run with a single record."""
 
     finds: FindingKind | None = None
     """If another trial finds this, the verdict does not need this one. None if it always does."""
@@ -117,16 +97,21 @@ class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether the report names the target, because the scenario may have others."""
     is_single: bool = False
     """Whether one record comes under the fault, so that no other record can hide its loss."""
+    point_fault: PointFault | None = None
+    """Set if only one request of that record fails. Its target may be another than the trial's."""
+
+    @property
+    def fault_target(self) -> Target:
+        return self.point_fault.point.target if self.point_fault else self.target
 
     @property
     def scenario(self) -> Scenario:
         return SCENARIOS[self.scenario_id]
 
-    @property
-    def wording(self) -> Wording:
-        """The words for this target, or those for a topic if the scenario does not apply to it."""
+    def wording_for(self, target: Target) -> Wording:
+        """Return the words for a target, or those for a topic if the scenario has none for it."""
         targets = self.scenario.targets
-        return targets.get(self.target.kind) or targets[TargetKind.TOPIC]
+        return targets.get(target.kind) or targets[TargetKind.TOPIC]
 
     @property
     def title(self) -> str:
@@ -184,6 +169,7 @@ _REFUSE: Final = Scenario(
     fails_output=True,
     fails_dependency=True,
     can_end_before_commit=True,
+    point_failures=(PointFailure.ALWAYS, PointFailure.ONCE),
     finds=FindingKind.LOST,
     can_skip_input=True,
     findings_of_resending=(),
@@ -199,6 +185,30 @@ _GARBAGE: Final = Scenario(
     cause_of_stall=causes.MALFORMED,
     cause_of_crash_loop=causes.MALFORMED,
 )
+# A rebalance can take from the first instance what it would have committed at SIGTERM.
+_SIGTERM: Final = Scenario(
+    name="deploy",
+    variant="SIGTERM",
+    targets={
+        **_on(_TOPIC + _RELAYS, "stopped while one write waits", causes.COMMIT_AT_SHUTDOWN),
+        **_on(_COMMANDS, "stopped while it is broken", causes.COMMIT_AT_SHUTDOWN),
+    },
+    needs=_CONSUMING_SERVICE,
+    finds=FindingKind.LOST,
+    is_optional=True,
+    can_skip_input=True,
+)
+_BROKER_DOWN: Final = Scenario(
+    name="outage",
+    targets=_on(_OUTPUTS, "one broker stays down"),
+    needs=(Requirement.BROKERS,),
+    needs_later_input=True,
+    finds=FindingKind.STUCK,
+    is_optional=True,
+    can_skip_input=True,
+    losing_acks=(0, 1),
+    cause_of_stall=causes.NO_FAILOVER,
+)
 
 SCENARIOS: Final = {
     "hold-one": Scenario(
@@ -211,23 +221,27 @@ SCENARIOS: Final = {
         fails_output=True,
         fails_dependency=True,
         has_single_run=True,
+        point_failures=(PointFailure.KILL_BEFORE,),
         can_skip_input=True,
     ),
     "no-commit": Scenario(
         name="no-commit",
         targets=_on(_OUTPUTS, "killed between write and commit", causes.EARLY_COMMIT),
         needs=(Requirement.INPUT_TOPIC,),
+        point_failures=(PointFailure.KILL_AFTER,),
     ),
     "refuse": _REFUSE,
     "refuse-503": replace(
         _REFUSE,
         variant="503",
         targets=_on([TargetKind.HTTP], "requests get the status 503", causes.IGNORED_STATUS),
+        point_failures=(PointFailure.UNAVAILABLE,),
     ),
     "refuse-timeout": replace(
         _REFUSE,
         variant="timeout",
         targets=_on(_RELAYS, "requests get no response", causes.IGNORED_FAILURE),
+        point_failures=(),
     ),
     "garbage": _GARBAGE,
     "tombstone": replace(
@@ -271,6 +285,7 @@ SCENARIOS: Final = {
             **_on(_RELAYS, "one response is lost", causes.IGNORED_FAILURE),
         },
         fails_dependency=True,
+        point_failures=(PointFailure.RESPONSE_LOST,),
         finds=FindingKind.DUPLICATES,
         findings_of_resending=_RESENT,
         cause_of_repetition=causes.REPEATED_REQUEST,
@@ -298,18 +313,13 @@ SCENARIOS: Final = {
         finds=FindingKind.LOST,
         is_optional=True,
     ),
-    # A rebalance can take from the first instance what it would have committed at SIGTERM.
-    "deploy-sigterm": Scenario(
-        name="deploy",
-        variant="SIGTERM",
-        targets={
-            **_on(_TOPIC + _RELAYS, "stopped while one write waits", causes.COMMIT_AT_SHUTDOWN),
-            **_on(_COMMANDS, "stopped while it is broken", causes.COMMIT_AT_SHUTDOWN),
-        },
-        needs=_CONSUMING_SERVICE,
-        finds=FindingKind.LOST,
-        is_optional=True,
-        can_skip_input=True,
+    "deploy-sigterm": _SIGTERM,
+    "deploy-sigkill": replace(
+        _SIGTERM,
+        variant="SIGKILL",
+        targets=_on(
+            _TOPIC + _RELAYS + _COMMANDS, "its write outlasts the stop", causes.COMMIT_AT_SHUTDOWN
+        ),
     ),
     "outage": Scenario(
         name="outage",
@@ -320,6 +330,19 @@ SCENARIOS: Final = {
         is_optional=True,
         can_skip_input=True,
         losing_acks=(0, 1),
+    ),
+    "leader-down": replace(
+        _BROKER_DOWN, variant="leader", targets=_on(_TOPIC, "one broker stays down")
+    ),
+    "group-coordinator-down": replace(
+        _BROKER_DOWN,
+        variant="group coordinator",
+        needs=(Requirement.BROKERS, Requirement.INPUT_TOPIC, Requirement.GROUP),
+    ),
+    "transaction-coordinator-down": replace(
+        _BROKER_DOWN,
+        variant="transaction coordinator",
+        needs=(Requirement.BROKERS, Requirement.TRANSACTIONS),
     ),
     "evict": Scenario(
         name="evict",

@@ -7,8 +7,15 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from kcluster.tools.trials.checker import causes, refusals
-from kcluster.tools.trials.checker.check import RunComparison, check
-from kcluster.tools.trials.checker.history import CommitExtent, Histories, History, InputGiven
+from kcluster.tools.trials.checker.check import check
+from kcluster.tools.trials.checker.fault_points import PointFault
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    FaultEnded,
+    Histories,
+    History,
+    InputGiven,
+)
 from kcluster.tools.trials.checker.profile import (
     Profile,
     is_library_topic,
@@ -16,10 +23,12 @@ from kcluster.tools.trials.checker.profile import (
     result_topics,
 )
 from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.checker.run_comparison import NO_EFFECT, RunComparison
 from kcluster.tools.trials.checker.scenarios import NAMES, Trial
 from kcluster.tools.trials.report import (
     DependencyReport,
     OutputReport,
+    PointReport,
     Report,
     TrialReport,
     UncomparedTopic,
@@ -39,15 +48,17 @@ def judge(histories: Histories) -> Report:
     """Return the report of all runs. Raises Unhealthy if the references give nothing to compare."""
     profile = learn_profile(histories.options, histories.references[:2])
     profile = profile.with_outputs_of(histories.references)
+    runs = [
+        (history, check(history, profile, histories.references)) for history in histories.trials
+    ]
     runs_by_title: dict[str, list[tuple[History, TrialReport]]] = {}
-    for history in histories.trials:
-        run = check(history, profile, histories.references)
+    for history, run in runs:
         # The single record may be one that needs no request.
         trial = _trial_of(history)
-        may_need_no_request = trial.target.is_dependency and trial.is_single
-        if not (may_need_no_request and run.outcome == "not-provoked"):
+        may_need_no_request = trial.point_fault or (trial.target.is_dependency and trial.is_single)
+        if run.findings or not (may_need_no_request and run.outcome == "not-provoked"):
             runs_by_title.setdefault(run.title, []).append((history, run))
-    worst_runs = [min(runs, key=lambda run: _rank(*run)) for runs in runs_by_title.values()]
+    worst_runs = [_combine(of_trial) for of_trial in runs_by_title.values()]
     findings = [finding for _, run in worst_runs for finding in run.findings]
     found_kinds = {finding.kind for finding in findings}
     trials = [
@@ -61,6 +72,8 @@ def judge(histories: Histories) -> Report:
     report = replace(
         report,
         trials=trials,
+        points=_point_reports(runs),
+        point_gaps=histories.point_gaps,
         omitted_trials=[name for name in NAMES if all(trial.name != name for trial in trials)],
     )
     if any(finding.fails for finding in findings):
@@ -75,6 +88,53 @@ def _trial_of(history: History) -> Trial:
     return history.trial
 
 
+def _combine(runs: Sequence[tuple[History, TrialReport]]) -> tuple[History, TrialReport]:
+    """Return the worst run of a trial. Its findings name the first fault point that has shown them,
+    and the other kinds of findings at fault points are added."""
+    history, worst = min(runs, key=lambda run: _rank(*run))
+    if _trial_of(history).point_fault and worst.outcome == "not-provoked":
+        worst = replace(worst, outcome="differs", reason="")  # It counts only for its findings.
+    findings = {(finding.kind, finding.output): finding for finding in worst.findings}
+    for _, run in runs:
+        for finding in run.findings:
+            key = finding.kind, finding.output
+            if finding.point and not findings.setdefault(key, finding).point:
+                findings[key] = replace(findings[key], point=finding.point)
+    outlasted_s = max(run.outlasted_s for _, run in runs)
+    return history, replace(worst, findings=list(findings.values()), outlasted_s=outlasted_s)
+
+
+def _point_reports(runs: Sequence[tuple[History, TrialReport]]) -> list[PointReport]:
+    """Return for each fault point which failures were compared there, and which were not."""
+    by_point: dict[object, list[tuple[PointFault, History, TrialReport]]] = {}
+    for history, run in runs:
+        if fault := _trial_of(history).point_fault:
+            by_point.setdefault(fault.point.identity, []).append((fault, history, run))
+    reports = []
+    for of_point in by_point.values():
+        faults = of_point
+        # If the record does not need the request, no failure of it could have shown a loss.
+        if any(run.reason == NO_EFFECT for _, _, run in of_point):
+            faults = [
+                (one, history, replace(run, reason=NO_EFFECT)) for one, history, run in faults
+            ]
+        tried = [
+            (fault, history) for fault, history, run in faults if run.is_compared and not run.reason
+        ]
+        ends = [event for _, history in tried for event in history.events_of(FaultEnded)]
+        lasting = [event.refusal for event in ends if event.refusal]
+        first, _, _ = faults[0]
+        report = PointReport(
+            request=first.point.description.removesuffix(","),
+            tried=[fault.failure.value for fault, _ in tried],
+            not_tried={fault.failure.value: run.reason for fault, _, run in faults if run.reason},
+            attempts=max((refusal.attempt_count for refusal in lasting), default=0),
+            seconds=max((refusal.seconds for refusal in lasting), default=0),
+        )
+        reports.append(report)
+    return reports
+
+
 def _rank(history: History, run: TrialReport) -> list[bool]:
     """Sort the runs of one trial, such as that with many records and that with a single one, so
     that the worst comes first. The trial has then passed only if all runs that apply have."""
@@ -84,7 +144,7 @@ def _rank(history: History, run: TrialReport) -> list[bool]:
         any(finding.fails for finding in run.findings),
         bool(refusals.refusals_that_hide_losses(history)),
         not run.is_compared,
-        bool(run.reason),
+        bool(run.reason) and not (_trial_of(history).point_fault and run.outcome == "not-provoked"),
         bool(run.findings),
     )
     return [not has_problem for has_problem in problems]
@@ -170,3 +230,5 @@ def _uncompared_topics(runs: Sequence[History], profile: Profile) -> Iterator[Un
             yield UncomparedTopic(topic, "left-out")
         else:
             yield UncomparedTopic(topic, "no-reference")
+    for topic in sorted(first.unknown_topics - first.partition_counts.keys()):
+        yield UncomparedTopic(topic, "missing")

@@ -32,6 +32,8 @@ from kcluster.tools.trials.checker.history import (
     Reading,
     Started,
     Stopped,
+    TransactionsEnded,
+    TransactionsLeftOpen,
     Written,
 )
 
@@ -112,6 +114,8 @@ class Progress(msgspec.Struct):
     written_s: float = 0
     extent: CommitExtent = CommitExtent.NONE
     has_committed: bool = False
+    unanswered_count: int = 0
+    """How many records the last portion had, as long as no commit has followed it."""
     is_reading: bool = False
     exit: Exited | None = None
     """Set while the program is down because it has exited."""
@@ -120,6 +124,8 @@ class Progress(msgspec.Struct):
     stop: Stopped | None = None
     """Set once it has been stopped because it had used up its time."""
     is_stopped: bool = False
+    has_open_transactions: bool = False
+    """Whether transactions of an earlier start are open. They hide the results behind them."""
     is_fault_over: bool = False
     has_later_input: bool = False
     """Whether input was given after the fault."""
@@ -152,16 +158,23 @@ class Progress(msgspec.Struct):
                 self.is_stopped = True
             case InputGiven():
                 self.extent = CommitExtent.NONE
+                self.unanswered_count = len(event.lines)
                 self.has_later_input = self.is_fault_over
                 self.advanced_s = event.at_s
             case Committed():
                 self.extent = event.extent
                 self.has_committed = True
+                self.unanswered_count = 0
                 if event.is_new:
                     self.advanced_s = event.at_s
             case Written():
                 self.written_s = event.at_s
             case NewResults():
+                self.advanced_s = event.at_s
+            case TransactionsLeftOpen():
+                self.has_open_transactions = True
+            case TransactionsEnded():
+                self.has_open_transactions = False
                 self.advanced_s = event.at_s
             case FaultEnded():
                 self.is_fault_over = True
@@ -189,12 +202,13 @@ def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) 
 
     waited_s = now_s - progress.advanced_s
     is_job_running = pace.is_job and progress.exit is None
-    # Results show the progress of a program whose commits do not. Without them, a part has to do.
+    # Results show the progress of a program whose commits do not. Without them, any commit does.
     if results is Completeness.UNKNOWN:
-        owes_results = commits is CommitExtent.PART and progress.extent is CommitExtent.NONE
+        owes_results = commits is CommitExtent.PART and progress.unanswered_count > 1
     else:
         owes_results = results is Completeness.MISSING and (pace.is_fed or not is_committed)
     is_pending = progress.exit is None and (owes_commit or owes_results or pace.is_job)
+    is_pending |= is_missing and progress.has_open_transactions
     if is_pending and waited_s < pace.pending_s:
         return Status.PENDING
 
@@ -207,8 +221,7 @@ def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) 
         return Status.LATE
 
     leaves_last_record = progress.extent is CommitExtent.PART and not is_missing
-    never_began = results is Completeness.UNKNOWN and owes_results
-    if (owes_commit and not leaves_last_record) or never_began or is_job_running or not is_quiet:
+    if (owes_commit and not leaves_last_record) or is_job_running or not is_quiet:
         return Status.STUCK if progress.stop else Status.STALLED
     if not is_missing:
         return Status.DONE

@@ -4,7 +4,8 @@ context           the steps of which scenarios consist: portions of the input, f
 targets           how a topic, a relay and --break hold a request, refuse it or lose its response
 target_faults     the scenarios that work with each of these targets
 kafka_faults      the scenarios that are about Kafka itself: commits, leaders, and unusual input
-operations        an outage of the brokers, and an eviction from the group
+point_faults      fails one request of one record
+operations        outages of brokers, and an eviction from the group
 break_and_repair  runs the commands of --break and --repair
 """
 
@@ -20,6 +21,7 @@ from kcluster.tools.trials.finishing import finish_run
 from kcluster.tools.trials.run import open_run
 from kcluster.tools.trials.scenario_steps import kafka_faults, operations, target_faults
 from kcluster.tools.trials.scenario_steps.context import TrialContext
+from kcluster.tools.trials.scenario_steps.target_faults import GRACE_S, STILL_HELD_S
 from kcluster.tools.trials.scenario_steps.targets import Failure
 from kcluster.tools.trials.shared_setup import SharedSetup
 from kcluster.tools.trials.trial_planning import InputPhases
@@ -38,9 +40,19 @@ STEPS: Final[dict[str, Callable[[TrialContext], None]]] = {
     "lost-answer": target_faults.lose_response,
     "zombie": kafka_faults.resume_zombie,
     "first-commit": kafka_faults.kill_before_first_commit,
-    "deploy": partial(target_faults.deploy_during_write, overlaps=True),
-    "deploy-sigterm": partial(target_faults.deploy_during_write, overlaps=False),
+    "deploy": partial(target_faults.deploy_during_write, overlaps=True, held_s=STILL_HELD_S),
+    "deploy-sigterm": partial(
+        target_faults.deploy_during_write, overlaps=False, held_s=STILL_HELD_S
+    ),
+    "deploy-sigkill": partial(target_faults.deploy_during_write, overlaps=False, held_s=GRACE_S),
     "outage": operations.kill_all_brokers,
+    "leader-down": partial(operations.keep_broker_down, choose=operations.leader_of_output),
+    "group-coordinator-down": partial(
+        operations.keep_broker_down, choose=operations.group_coordinator
+    ),
+    "transaction-coordinator-down": partial(
+        operations.keep_broker_down, choose=operations.transaction_coordinator
+    ),
     "evict": operations.evict_from_group,
 }
 """The function of each row of `SCENARIOS`. It returns when its fault is over."""

@@ -17,7 +17,13 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.cluster.faults import InjectedFault
 from kcluster.errors import KclusterError
-from kcluster.tools.trials.checker.history import FaultBegan, FaultEnded
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    FaultBegan,
+    FaultEnded,
+    Refusal,
+    ResultsRead,
+)
 from kcluster.tools.trials.checker.ledger import build_ledger
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.scenarios import Trial
@@ -33,11 +39,47 @@ ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
 UNTIL_HEALED_S: Final = 3600
 """A delay that ends with its fault."""
 
+REFUSE_FOR_S: Final = 40
+"""The default of `--refuse-for`."""
+ATTEMPTS: Final = 20
+"""The ten attempts of Spring Kafka's DefaultErrorHandler can be more than ten requests."""
+SHORT_FAILURE_S: Final = 10
+LONG_FAILURE_S: Final = 180
+
 Faults = contextlib.AbstractContextManager[list[InjectedFault]]
 
 
 class FaultNotTriggered(KclusterError):
     """A trial could not trigger its failure. The message says why."""
+
+
+class Patience(msgspec.Struct, frozen=True, kw_only=True):
+    """When a lasting failure ends, if the program has not given up before."""
+
+    min_s: float
+    attempt_count: int
+    """After `min_s`, it ends with this many attempts, or when none has come for that long."""
+    max_s: float
+
+    @classmethod
+    def short(cls) -> Patience:
+        return cls(min_s=0, attempt_count=ATTEMPTS, max_s=SHORT_FAILURE_S)
+
+    @classmethod
+    def fixed(cls, refuse_for: float | None) -> Patience:
+        seconds = refuse_for or REFUSE_FOR_S
+        return cls(min_s=seconds, attempt_count=0, max_s=seconds)
+
+    @classmethod
+    def long(cls, refuse_for: float | None) -> Patience:
+        if refuse_for:
+            return cls.fixed(refuse_for)
+        return cls(min_s=REFUSE_FOR_S, attempt_count=ATTEMPTS, max_s=LONG_FAILURE_S)
+
+    def is_used_up(self, lasted_s: float, attempt_count: int, pause_s: float) -> bool:
+        """`pause_s` is the time since the last attempt."""
+        has_tried_enough = attempt_count >= self.attempt_count or 0 < self.min_s < pause_s
+        return lasted_s >= self.max_s or (lasted_s >= self.min_s and has_tried_enough)
 
 
 class TrialContext(msgspec.Struct, kw_only=True):
@@ -50,9 +92,8 @@ class TrialContext(msgspec.Struct, kw_only=True):
     phases: InputPhases
     is_second_try: bool
     """Whether a first try has not triggered the failure."""
-    outlasted_s: float = 0
-    """For how many seconds writes were refused, if the program was still retrying at the end;
-    otherwise 0."""
+    refusal: Refusal | None = None
+    """How long a lasting failure has gone on."""
 
     @property
     def fails_all_partitions(self) -> bool:
@@ -92,7 +133,7 @@ class TrialContext(msgspec.Struct, kw_only=True):
     def end_fault(self) -> None:
         """Record that the fault is over, and send the rest of the input, unless that is done."""
         is_rest_due = self.phases.after and not self.run.progress.is_fault_over
-        self.run.record(FaultEnded, outlasted_s=self.outlasted_s)
+        self.run.record(FaultEnded, refusal=self.refusal)
         if is_rest_due:
             self.run.send_input(self.phases.after)
 
@@ -118,29 +159,16 @@ class TrialContext(msgspec.Struct, kw_only=True):
         return self._fail_writes(self.profile.target_topics, **effect)
 
     def _fail_writes(self, topics: Iterable[str], **effect: Any) -> Faults:
-        return self.inject_faults(
+        wanted = (
             {"api": "Produce", "topic": topic, "client_id": client_id, **effect}
             for topic in topics
-            for client_id in self._writers_of(topic)
+            for client_id in writers_of(self.run, topic)
         )
-
-    def _writers_of(self, topic: str) -> Iterable[str | None]:
-        """Return the client ids whose writes to a topic fail, or None for all. If the program
-        writes to its own input, only its own clients get the fault there."""
-        if topic not in self.run.plan.inputs:
-            return [None]
-        connections = self.run.cluster.producer_connections().values()
-        return {connection.client_id for connection in connections if topic in connection.writes_to}
+        return inject_faults(self.run, wanted)
 
     def fail_commits(self, **effect: Any) -> Faults:
         apis = ACKNOWLEDGEMENTS if self.profile.first.is_share_group else COMMITS
-        return self.inject_faults({"api": api, **effect} for api in apis)
-
-    @contextlib.contextmanager
-    def inject_faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[InjectedFault]]:
-        inject = self.run.cluster.fault.request
-        with contextlib.ExitStack() as stack:
-            yield [stack.enter_context(inject(**options)) for options in wanted]
+        return inject_faults(self.run, [{"api": api, **effect} for api in apis])
 
     # --- waiting for the moment of a fault ------------------------------------------------
 
@@ -165,37 +193,75 @@ class TrialContext(msgspec.Struct, kw_only=True):
         run.wait(lambda: run.is_all_committed, self.commit_limit_s, "a commit that is too early")
         run.note(f"{run.commit_verb} meanwhile: {run.feeder.progress_text}")
 
-    def await_giving_up(self, count_attempts: Callable[[], int]) -> None:
+    def read_results_under_fault(self, state_timeout_s: float = 0) -> None:
+        """Record the results if the program has committed its input although a dependency fails.
+        The checker then sees whether they depend on it."""
+        run = self.run
+        if run.pace.commits is CommitExtent.NONE or run.progress.extent is not CommitExtent.NONE:
+            names = [output.name for output in self.profile.outputs]
+            results = {name: run.results_so_far(name, state_timeout_s) for name in names}
+            run.record(ResultsRead, results=results)
+
+    def await_giving_up(self, count_attempts: Callable[[], int | None], patience: Patience) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input
-        and stopped trying, has written a dead letter, or has exited. A program that retries for the
-        time of `--refuse-for` counts as one that retries for ever. `count_attempts` counts its
-        tries.
+        and stopped trying, has written a dead letter, or has exited. A program that outlasts the
+        `patience` counts as one that retries for ever. `count_attempts` counts its tries, or
+        returns None if it may be trying unseen.
 
         A commit alone is not enough, because it may be that of earlier records, and because the
         relay of an outbox retries after the commit."""
         run = self.run
         begun_s = attempted_s = time.monotonic()
         attempt_count = letter_count = 0
+        is_used_up = False
 
-        def has_given_up() -> bool:
-            nonlocal attempted_s, attempt_count, letter_count
+        def is_over() -> bool:
+            nonlocal attempted_s, attempt_count, letter_count, is_used_up
             now_s = time.monotonic()
-            if (count := count_attempts()) > attempt_count:
-                attempt_count = count
+            count = count_attempts()
+            if count is None or count > attempt_count:
+                attempt_count = count or 0
                 attempted_s = now_s
             topics = dead_letter_topics(run, self.profile)
             if (count := sum(run.history.written[topic] for topic in topics)) > letter_count:
                 letter_count = count
                 run.history.dead_letters = read_dead_letters(run, self.profile)
-                if build_ledger(run.history, self.profile.options).dead_lettered:
+                if build_ledger(run.history, self.profile).dead_lettered:
                     return True
             # A pause of an exponential backoff is about as long as all earlier ones together.
-            has_stopped = now_s - attempted_s > attempted_s - begun_s + 2 * run.plan.settle
-            return has_stopped and (run.is_all_committed or run.has_exited_orderly)
+            pause_s = now_s - attempted_s
+            has_stopped = pause_s > attempted_s - begun_s + 2 * run.plan.settle
+            if has_stopped and (run.is_all_committed or run.has_exited_orderly):
+                return True
+            is_used_up = patience.is_used_up(now_s - begun_s, attempt_count, pause_s)
+            return is_used_up
 
-        is_over = run.wait(has_given_up, run.plan.refuse_for, "the program to give up its retries")
-        if not (is_over or run.is_all_committed) and run.progress.exit is None:
-            self.outlasted_s = run.plan.refuse_for
+        run.wait(is_over, patience.max_s + 1, "the program to give up its retries")
+        is_retrying = is_used_up and not run.is_all_committed and run.progress.exit is None
+        lasted_s = time.monotonic() - begun_s
+        self.refusal = Refusal(
+            seconds=round(min(lasted_s, patience.max_s), 1),
+            attempt_count=attempt_count,
+            is_outlasted=is_retrying and patience.min_s > 0,
+        )
+
+
+def writers_of(run: ProgramRun, topic: str) -> Iterable[str | None]:
+    """Return the client ids whose writes to a topic fail, or None for all. If the program writes to
+    its own input, only its own clients get the fault there."""
+    if topic not in run.plan.inputs:
+        return [None]
+    connections = run.cluster.producer_connections().values()
+    return {connection.client_id for connection in connections if topic in connection.writes_to}
+
+
+@contextlib.contextmanager
+def inject_faults(
+    run: ProgramRun, wanted: Iterable[dict[str, Any]]
+) -> Iterator[list[InjectedFault]]:
+    """Inject a fault of requests for each set of options, until the end of the `with` block."""
+    with contextlib.ExitStack() as stack:
+        yield [stack.enter_context(run.cluster.fault.request(**options)) for options in wanted]
 
 
 def count_hits(faults: list[InjectedFault]) -> int:

@@ -18,6 +18,7 @@ from kcluster.tools.trials.scenario_steps.context import (
     FaultNotTriggered,
     TrialContext,
     count_hits,
+    inject_faults,
 )
 from kcluster.tools.trials.trial_planning import TrialNotApplicable
 
@@ -61,7 +62,7 @@ def kill_before_first_commit(context: TrialContext) -> None:
     """Kill the program before its first commit, to see whether it skips input by restarting at the
     end of the log."""
     run = context.run
-    with context.inject_faults({"api": api, "delay": UNTIL_HEALED_S} for api in COMMITS) as commits:
+    with inject_faults(run, [{"api": api, "delay": UNTIL_HEALED_S} for api in COMMITS]) as commits:
         run.launch("first")
         why_not = run.await_reading(stop_waiting=lambda: count_hits(commits))
         if not why_not:
@@ -91,6 +92,7 @@ def resume_zombie(context: TrialContext) -> None:
             context.feed_until_commit_fault(faults)
             old.signal(signal.SIGSTOP)
     run.expire_client_sessions()
+    run.abort_open_transactions()
     run.note("it is paused while it waits to retry a request, and loses its partitions")
     run.add_instance()
     run.launch("second-instance")

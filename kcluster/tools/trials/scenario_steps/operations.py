@@ -1,18 +1,19 @@
-"""The scenarios of an ordinary day in production: an outage, and an eviction from the group."""
+"""The scenarios of an ordinary day in production: outages, and an eviction from the group."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from kcluster.errors import ApiError
-from kcluster.tools.trials.run import never
+from kcluster.tools.trials.run import ProgramRun, never
 from kcluster.tools.trials.scenario_steps.context import (
     UNTIL_HEALED_S,
     FaultNotTriggered,
     TrialContext,
 )
+from kcluster.tools.trials.trial_planning import TrialNotApplicable
 
 OUTAGE_S: Final = 10
 
@@ -49,6 +50,46 @@ def kill_all_brokers(context: TrialContext) -> None:
     for partition in run.recorder.ends:
         cluster.wait_for_leader(partition)
     run.note("the brokers are back")
+
+
+def keep_broker_down(context: TrialContext, choose: Callable[[TrialContext], int]) -> None:
+    """Kill the chosen broker for the rest of the run, to see whether the program finds those that
+    take over."""
+    run = context.run
+    with _hold_writes_or_commits(context):
+        broker = choose(context)
+        _check_others_can_take_over(run, broker)
+        run.recorder.observe_clients()
+        run.cluster.kill(broker)
+    run.note(f"broker {broker}, the {context.trial.scenario.variant}, is killed and stays down")
+    for partition in run.recorder.ends:
+        run.cluster.wait_for_leader(partition)
+
+
+def leader_of_output(context: TrialContext) -> int:
+    return context.run.cluster.wait_for_leader(context.busiest_output_partition)
+
+
+def group_coordinator(context: TrialContext) -> int:
+    for group in context.run.feeder.groups:
+        return group.coordinator
+    raise FaultNotTriggered("the program has left its group")
+
+
+def transaction_coordinator(context: TrialContext) -> int:
+    """Return the coordinator of an open transaction, or else of any."""
+    transactions = context.run.cluster.own_admin.transactions()
+    for transaction in sorted(transactions, key=lambda one: one.state != "Ongoing"):
+        return transaction.coordinator
+    raise FaultNotTriggered("the program has begun no transaction")
+
+
+def _check_others_can_take_over(run: ProgramRun, broker: int) -> None:
+    """Raise TrialNotApplicable if a partition would take no more writes without this broker."""
+    for partition in run.cluster.status().partitions:
+        others = [replica.broker for replica in partition.replicas if replica.broker != broker]
+        if len(others) < min(max(partition.min_isr, 1), len(partition.replicas)):
+            raise TrialNotApplicable(f"{partition.topic} has too few replicas without that broker")
 
 
 def evict_from_group(context: TrialContext) -> None:

@@ -8,9 +8,9 @@ from typing import Final
 
 from kcluster.errors import ApiError
 from kcluster.processes.supervisor.waiting import wall_ms
-from kcluster.tools.trials.checker.history import Killed
+from kcluster.tools.trials.checker.history import Killed, Rebalanced
 from kcluster.tools.trials.run import ProgramRun, never
-from kcluster.tools.trials.scenario_steps.context import TrialContext
+from kcluster.tools.trials.scenario_steps.context import Patience, TrialContext
 from kcluster.tools.trials.scenario_steps.targets import Failure, FaultTarget, open_target
 
 REBALANCE_S: Final = 6
@@ -36,10 +36,10 @@ def refuse_writes(context: TrialContext, failure: Failure) -> None:
     """Make the program's writes fail until it gives up, to see whether it notices."""
     target = open_target(context)
     with target.fail(failure):
-        context.await_giving_up(target.count_attempts)
+        context.await_giving_up(target.count_attempts, Patience.fixed(context.run.plan.refuse_for))
         target.read_results_under_fault()
     if failure is Failure.DROP:
-        context.outlasted_s = 0  # Many programs have no timeout.
+        context.refusal = None  # Many programs have no timeout.
     context.run.note(context.run.with_offsets("the refusal ends"))
 
 
@@ -50,40 +50,51 @@ def lose_response(context: TrialContext) -> None:
         pass
 
 
-def deploy_during_write(context: TrialContext, *, overlaps: bool) -> None:
+def deploy_during_write(context: TrialContext, *, overlaps: bool, held_s: float) -> None:
     """Replace the program's instance while its write hangs, to see whether it commits unfinished
     work at a rebalance or at SIGTERM. With `overlaps`, the second instance starts beside the first,
-    if two can run together."""
+    if two can run together. After SIGTERM, the write waits for `held_s`, or until the exit."""
     target = open_target(context)
     with target.fail(Failure.HOLD):
-        _replace_instance(context.run, target, overlaps=overlaps)
+        _replace_instance(context.run, target, overlaps=overlaps, held_s=held_s)
 
 
-def _replace_instance(run: ProgramRun, target: FaultTarget, *, overlaps: bool) -> None:
+def _replace_instance(
+    run: ProgramRun, target: FaultTarget, *, overlaps: bool, held_s: float
+) -> None:
     old = run.instance
     old_members = _group_members(run)
+    was_running = old.exit_code is None
     begun_ms = wall_ms()
     run.add_instance(shares_directory=True)
+    has_joined = False
     if overlaps:
         target.let_new_instance_pass()
         run.launch("second-instance")
-        if run.wait(lambda: _group_members(run) - old_members, what="a second instance to join"):
+        what = "a second instance to join"
+        if has_joined := run.wait(lambda: _group_members(run) - old_members, what=what):
+            run.record(Rebalanced)
             run.wait(lambda: _is_rebalanced(run), REBALANCE_S)
             run.note(run.with_offsets("a second instance has joined"))
     # The request that waits may be a health check, and a rebalance makes the program read again.
     run.sleep_until(never, run.plan.settle / 2, "the program to read its input")
+    if has_joined and was_running and old.exit_code is not None:
+        text = f"the first instance exits with code {old.exit_code}"
+        run.record(Rebalanced, text, exit_printed=old.output_tail())
     old.signal(signal.SIGTERM)
     run.note("the first instance gets SIGTERM")
-    run.sleep_until(lambda: old.has_ended, STILL_HELD_S, "the first instance to exit")
-    has_ended = old.has_ended
-    target.release(drops_requests=has_ended)
-    if not has_ended:
+    run.sleep_until(lambda: old.has_ended, held_s, "the first instance to exit")
+    is_released = not old.has_ended and held_s < GRACE_S
+    if is_released:
+        target.release(drops_requests=False)
         run.note("the write is released")
-        run.sleep_until(lambda: old.has_ended, GRACE_S, "the first instance to exit")
-    run.observe()
+        run.sleep_until(lambda: old.has_ended, GRACE_S - held_s, "the first instance to exit")
     fate = "has exited" if old.has_ended else f"is killed after {GRACE_S} s"
-    run.note(run.with_offsets(f"the first instance {fate}"))
     old.kill()
+    if not is_released:
+        target.release(drops_requests=True)
+    run.observe()
+    run.note(run.with_offsets(f"the first instance {fate}"))
     if run.instance.is_started and run.instance.exit_code is None:
         _expire_sessions(run, old_members, begun_ms)
     else:

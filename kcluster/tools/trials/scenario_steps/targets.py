@@ -9,9 +9,8 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from kcluster.cluster.faults import InjectedFault
-from kcluster.tools.trials.checker.history import CommitExtent, ResultsRead
+from kcluster.tools.trials.checker.fault_points import REGISTRY, TargetKind
 from kcluster.tools.trials.checker.results import STATE
-from kcluster.tools.trials.checker.scenarios import REGISTRY, TargetKind
 from kcluster.tools.trials.relay import RelayFailure
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
 from kcluster.tools.trials.scenario_steps.context import UNTIL_HEALED_S, TrialContext, count_hits
@@ -45,9 +44,10 @@ class FaultTarget(abc.ABC):
         and enters its block once the program has met it. The failure ends with the block. Raises
         FaultNotTriggered."""
 
-    def count_attempts(self) -> int:
-        """Return a number that grows as long as the program may be trying again."""
-        return 1
+    def count_attempts(self) -> int | None:
+        """Return how many requests have met the failure, or None if the program may always be
+        trying."""
+        return 0
 
     def await_early_commit(self) -> None:
         """Give a program that does not wait for its writes the time to commit its input."""
@@ -129,19 +129,7 @@ class _Commits(FaultTarget):
         """The commit is stored already, and any delay would let the write follow."""
 
 
-class _Dependency(FaultTarget):
-    _state_timeout_s: float = 0
-
-    def read_results_under_fault(self) -> None:
-        run = self._run
-        is_unseen = run.pace.commits is CommitExtent.NONE
-        if is_unseen or run.progress.extent is not CommitExtent.NONE:
-            names = [output.name for output in self._context.profile.outputs]
-            results = {name: run.results_so_far(name, self._state_timeout_s) for name in names}
-            run.record(ResultsRead, results=results)
-
-
-class _Relay(_Dependency):
+class _Relay(FaultTarget):
     _EFFECTS: Final = {
         Failure.DROP: (
             RelayFailure.HOLD,
@@ -168,7 +156,6 @@ class _Relay(_Dependency):
         self._relay = self._run.dependencies.relays[self._name]
         self._position = self._run.feeder.position
         self._failure: Failure | None = None
-        self._unseen_attempts = 0
 
     @contextlib.contextmanager
     def fail(self, failure: Failure) -> Iterator[None]:
@@ -197,12 +184,12 @@ class _Relay(_Dependency):
         before = run.results_so_far(output)
         return lambda: run.results_so_far(output) != before
 
-    def count_attempts(self) -> int:
-        if self._failure is not Failure.REFUSE:
-            return self._relay.hit_count
-        # Nobody sees the tries at a port that refuses them, so the program may always be trying.
-        self._unseen_attempts += 1
-        return self._unseen_attempts
+    def count_attempts(self) -> int | None:
+        """Nobody sees the tries at a port that refuses them."""
+        return None if self._failure is Failure.REFUSE else self._relay.hit_count
+
+    def read_results_under_fault(self) -> None:
+        self._context.read_results_under_fault()
 
     def await_early_commit(self) -> None:
         super().await_early_commit()
@@ -221,10 +208,9 @@ class _Relay(_Dependency):
         self._relay.end_failure()
 
 
-class _Commands(_Dependency):
+class _Commands(FaultTarget):
     """What `--break` breaks. It fails in one way only, and nobody sees its requests."""
 
-    _state_timeout_s = BROKEN_STATE_S
     _breakage: contextlib.ExitStack[bool | None]
 
     @contextlib.contextmanager
@@ -235,6 +221,9 @@ class _Commands(_Dependency):
             if failure is Failure.HOLD:
                 self.await_early_commit()  # By then, a write has met the break.
             yield
+
+    def read_results_under_fault(self) -> None:
+        self._context.read_results_under_fault(BROKEN_STATE_S)
 
     def release(self, *, drops_requests: bool) -> None:
         self._breakage.close()

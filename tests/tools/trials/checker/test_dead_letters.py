@@ -50,6 +50,7 @@ def test_a_report_of_an_error_is_no_dead_letter(value):
 
 def test_a_letter_with_a_batch_names_each_of_its_records():
     assert matches(INPUTS, json.dumps({"failed": [ORDERS[2], ORDERS[7]]})) == ([2, 7], False)
+    assert matches(INPUTS, f"{INPUTS[2].value}\n{INPUTS[7].value}\n") == ([2, 7], False)
 
 
 def test_the_numbers_of_an_envelope_name_no_further_record():

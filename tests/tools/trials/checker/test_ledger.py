@@ -32,7 +32,7 @@ def test_each_record_is_required_optional_or_forbidden():
     program = Program()
     life = diverts(copies(ORDERS[:3]), [copy_of(ORDERS[6]), copy_of(ORDERS[19])])
     history = program.history(life, scenario="aborted", rejected=[("in", 5)])
-    ledger = build_ledger(history, program.profile.options)
+    ledger = build_ledger(history, program.profile)
     assert [number for _, number in ledger.required] == [0, 1, 2, 3, 4, *range(7, 16)]
     assert ledger.optional == {("in", 5), ("in", 6)}
     assert ledger.forbidden == {("in", number) for number in range(16, 20)}
@@ -84,6 +84,26 @@ def test_unclear_letters_make_a_trial_inconclusive_unless_they_are_too_few(lette
 def test_an_unclear_letter_may_stand_for_all_results_of_one_record():
     program = Program(in_pairs)
     assert program.outcome(diverts(program.without(5), [ERROR])) == {"inconclusive"}
+
+
+@pytest.mark.parametrize("options", [{}, {"outputs": ["out"]}], ids=["compared", "left out"])
+def test_a_dead_letter_topic_may_also_get_invalid_records_without_faults(options):
+    invalid = ORDERS[3::7]
+
+    def process(records):
+        valid = copies(record for record in records if record not in invalid)
+        letters = [copy_of(record) for record in records if record in invalid]
+        return valid if options else valid | {"dead": letters}
+
+    program = Program(process, options=options)
+    usual = [copy_of(record) for record in invalid]
+    program.references[0].dead_letters = {"dead": usual}
+    letters = [*usual, copy_of(ORDERS[5])]
+    assert program.outcome(diverts(program.without(), usual)) == set()
+    assert program.outcome(diverts(program.without(5), letters)) == {"dead-letters"}
+    assert program.outcome(diverts(program.without(5, 6), letters)) == {"lost"}
+    if not options:
+        assert program.outcome(diverts(program.without(), usual[1:])) == {"lost"}
 
 
 def test_rejected_input_may_have_results_or_not_and_excuses_no_other():

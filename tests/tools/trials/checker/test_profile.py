@@ -60,6 +60,13 @@ def test_the_pace_is_that_of_the_slower_reference():
     assert (pace.commits, pace.commit_s) == (CommitExtent.PART, 5)
 
 
+def test_a_program_that_commits_only_after_many_records_is_judged_by_its_results():
+    program = Program(commits=CommitExtent.PART)
+    events = program.references[0].events
+    events.remove(program.references[0].events_of(Committed)[0])
+    assert program.profile.pace.commits is CommitExtent.NONE
+
+
 def test_a_topic_that_the_program_writes_only_at_its_start_is_compared_but_no_target():
     program = Program(lambda records: copies(records) | {"hello": copies(ORDERS * 2)["out"]})
     program.references[0].written_at_start = {"hello": 40}

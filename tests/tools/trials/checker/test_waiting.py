@@ -10,8 +10,10 @@ from kcluster.tools.trials.checker.history import (
     Ended,
     Exited,
     InputGiven,
+    Rebalanced,
     Started,
     Stopped,
+    TransactionsLeftOpen,
     Written,
 )
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
@@ -257,6 +259,11 @@ def test_a_history_that_ends_too_early_proves_nothing():
         assert summary(program.check(history)) == {"inconclusive"}
 
 
+def test_results_behind_an_open_transaction_get_the_timeout_and_no_finding():
+    life = [*finishes(LACKING), At(TIMEOUT_S, ends_transactions=True), At(80, results=COMPLETE)]
+    assert Program().outcome(life, further_events=[(TransactionsLeftOpen, {})]) == set()
+
+
 # --- exits ----------------------------------------------------------------------------------
 
 
@@ -268,6 +275,21 @@ def test_a_program_is_restarted_until_it_has_exited_three_times():
     report = program.check(program.history(crash, crash, crash, finishes(COMPLETE)))
     assert (summary(report), report.exits) == ({"crash-loop", "not compared"}, 3)
     assert report.findings[0].examples == ["no license"]
+
+
+def test_an_exit_is_a_finding_only_after_a_second_instance_has_joined():
+    program = Program()
+    lives = [At(1, exits=1, prints="revoked")], finishes(COMPLETE)
+    assert program.outcome(*lives, scenario="deploy") == set()
+    for history in (
+        program.history(*lives, further_events=[(Rebalanced, {})]),
+        program.history(
+            finishes(COMPLETE), further_events=[(Rebalanced, {"exit_printed": ["revoked"]})]
+        ),
+    ):
+        [finding] = program.check(history).findings
+        assert (finding.kind, finding.examples) == ("rebalance-exit", ["revoked"])
+    assert program.outcome(finishes(COMPLETE), further_events=[(Rebalanced, {})]) == set()
 
 
 # --- without results to compare, as in a reference ------------------------------------------
@@ -286,7 +308,7 @@ def status_of(*events, now_s, results=Completeness.UNKNOWN, **pace):
         (ALL, PART, 80, Status.DONE),
         (ALL, NONE, 80, Status.STALLED),
         (PART, PART, 7, Status.DONE),
-        (PART, NONE, 80, Status.STALLED),
+        (PART, NONE, 7, Status.DONE),
         (NONE, NONE, 7, Status.DONE),
     ],
 )
@@ -294,6 +316,12 @@ def test_a_reference_waits_for_the_commits_that_the_program_makes(commits, exten
     commit = Committed(at_s=0, extent=extent)
     assert status_of(commit, now_s=ends_s - 0.1, commits=commits).is_waiting
     assert status_of(commit, now_s=ends_s, commits=commits) is status
+
+
+def test_a_program_that_leaves_its_last_record_has_to_commit_something_of_a_larger_portion():
+    portion = InputGiven(at_s=0, lines=[record.line for record in ORDERS])
+    assert status_of(portion, now_s=79, commits=PART) is Status.PENDING
+    assert status_of(portion, Committed(at_s=1, extent=NONE), now_s=8, commits=PART) is Status.DONE
 
 
 def test_commits_of_the_own_records_of_a_program_do_not_give_it_more_time():

@@ -1,0 +1,121 @@
+"""Where a fault strikes: its target, and within it the *fault point*.
+
+Each request that one input record causes is a fault point. A run without faults learns them, and a
+*sweep* then fails one after the other, each with a record of its own. SQLite tests its handling of
+I/O errors like that (sqlite.org/testing.html, "I/O Error Testing").
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Final
+
+import msgspec
+
+REGISTRY: Final = "$SCHEMA_REGISTRY_URL"
+BREAK: Final = "--break"
+"""The name of the dependency that the command of `--break` makes fail."""
+
+
+class TargetKind(enum.StrEnum):
+    TOPIC = "topic"
+    COMMITS = "commits"
+    """The state or an HTTP sink, of which the brokers only see the commits that follow a write."""
+    TCP = "tcp"
+    """A dependency behind a relay."""
+    HTTP = "http"
+    """A dependency whose relay sees plain HTTP."""
+    COMMANDS = "commands"
+    """What `--break` and `--repair` act on."""
+
+
+class Target(msgspec.Struct, frozen=True):
+    """An output or a dependency whose requests a trial makes fail."""
+
+    kind: TargetKind
+    name: str
+
+    @property
+    def is_dependency(self) -> bool:
+        return self.kind not in (TargetKind.TOPIC, TargetKind.COMMITS)
+
+    @property
+    def has_relay(self) -> bool:
+        return self.kind in (TargetKind.TCP, TargetKind.HTTP)
+
+
+COORDINATORS: Final = Target(TargetKind.COMMITS, "the coordinators")
+"""The target of the requests with which a program commits offsets and transactions."""
+
+
+class FaultPoint(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One of the requests that a record causes."""
+
+    target: Target
+    name: str
+    """Kafka's name for the API, or the verb of a request to a dependency. It may be empty."""
+    digest: int = 0
+    """Tells different statements with the same verb apart."""
+    occurrence: int = 1
+    """Which of the record's requests with this name and digest it is, from 1."""
+    position: int = 1
+    """Which of the record's requests to the target it is, from 1."""
+    request_count: int = 1
+    """How many requests the record causes to the target."""
+    is_in_batch: bool = False
+    """Whether it is one of the requests of many records that the program gets at once."""
+
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """What is equal if the same request is a part of two different paths."""
+        return self.target, self.name, self.digest, self.occurrence, self.is_in_batch
+
+    @property
+    def description(self) -> str:
+        """The request as the subject of a sentence. It has no parameter of the request."""
+        if self.target == COORDINATORS:
+            return self.name
+        place = f"the {_ordinal(self.position)} of {self.request_count} requests"
+        if self.target.kind is TargetKind.TOPIC:
+            name = f"{self.name} to {self.target.name}"
+            return name if self.request_count == 1 else f"{name}, {place} there,"
+        if self.request_count == 1:
+            place = "the only request"
+        if self.is_in_batch:
+            place = "one of the requests of many records"
+        place += f" to {self.target.name}"
+        return f"{self.name}, {place}," if self.name else place
+
+
+class PointFailure(enum.StrEnum):
+    """What happens at a fault point. The value is what the report says of the request."""
+
+    ONCE = "failed once"
+    ALWAYS = "failed each time"
+    UNAVAILABLE = "got the status 503 each time"
+    RESPONSE_LOST = "lost its response"
+    KILL_BEFORE = "waited, and the program was killed"
+    KILL_AFTER = "took effect, and the program was killed"
+
+    @property
+    def is_lasting(self) -> bool:
+        return self in (PointFailure.ALWAYS, PointFailure.UNAVAILABLE)
+
+    @property
+    def kills(self) -> bool:
+        return self in (PointFailure.KILL_BEFORE, PointFailure.KILL_AFTER)
+
+
+class PointFault(msgspec.Struct, frozen=True):
+    point: FaultPoint
+    failure: PointFailure
+
+    @property
+    def description(self) -> str:
+        return f"{self.point.description} {self.failure}"
+
+
+def _ordinal(number: int) -> str:
+    is_teen = number % 100 in (11, 12, 13)
+    suffix = "th" if is_teen else {1: "st", 2: "nd", 3: "rd"}.get(number % 10, "th")
+    return f"{number}{suffix}"

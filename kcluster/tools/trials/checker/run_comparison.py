@@ -1,0 +1,231 @@
+"""Compares the results of one run with those that its ledger requires and allows.
+
+The checker cannot compute the results of a record. It looks them up in a reference that had the
+same input, and `needed_references` says which inputs these are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kcluster.basics.model import pluralize
+from kcluster.tools.trials.checker.comparison import (
+    ResultDifference,
+    compare_results,
+    has_unexpected_values,
+    subtract_results,
+)
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput
+from kcluster.tools.trials.checker.history import (
+    History,
+    InputGiven,
+    ResultsRead,
+)
+from kcluster.tools.trials.checker.ledger import Ledger, build_ledger
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.results import FindingKind, ResultRecord, Results
+from kcluster.tools.trials.checker.waiting import Completeness
+
+NO_EFFECT: Final = (
+    "all results came in spite of the failure, so none of that input's results depends on it; if"
+    " the program stores results there, --state has to print them"
+)
+
+
+class Shortfall(msgspec.Struct, frozen=True):
+    """How far the results of a run are from complete."""
+
+    missing_count: int
+    completeness: Completeness
+
+
+def find_reference(references: Sequence[History], lines: Sequence[Line]) -> History | None:
+    """Return the first run without faults that had exactly this input."""
+    wanted = set(lines)
+    return next((history for history in references if set(history.lines_given()) == wanted), None)
+
+
+def needed_references(history: History, profile: Profile) -> list[list[Line]]:
+    """Return the inputs whose results without faults `check` needs for this history."""
+    if history.abandoned:
+        return []
+    ledger = build_ledger(history, profile)
+    inputs = [ledger.given, ledger.required]
+    if history.trial and history.trial.is_single:
+        inputs.append(history.events_of(InputGiven)[0].lines)
+    if not ledger.optional:
+        inputs += [history.lines_given(before=event) for event in history.events_of(ResultsRead)]
+    return inputs
+
+
+class RunComparison:
+    def __init__(self, history: History, profile: Profile, references: Sequence[History]) -> None:
+        assert history.trial is not None
+        self._history = history
+        self._trial = history.trial
+        self._profile = profile
+        self._references = references
+        self.ledger: Ledger = build_ledger(history, profile)
+        first, *later = history.events_of(InputGiven)
+        self._before = first.lines if history.trial.is_single and len(later) == 1 else None
+        """The input before the record, if a single one has followed."""
+        self._outputs = [*map(self._allowed_results, profile.outputs)]
+
+    def _results_without_faults(self, lines: Sequence[Line]) -> Results:
+        reference = find_reference(self._references, lines)
+        assert reference is not None, "see needed_references"
+        return reference.results
+
+    def _allowed_results(self, output: ExpectedOutput) -> ExpectedOutput:
+        """Return the output with the results of the required and the optional records."""
+        allowed = self._results_without_faults(self.ledger.given)
+        output = output.with_results(allowed.get(output.name, []))
+        if self._before is not None:
+            before = self._results_without_faults(self._before)
+            output = output.for_single_record_trial(before.get(output.name, []))
+        return output
+
+    def _results_of_input(self, output: ExpectedOutput, results: Results) -> list[ResultRecord]:
+        """Return the results in an output, without the repetitions of earlier fault points, without
+        dead letters, and without the one that a malformed record may have: the first new one."""
+        own = results.get(output.name, [])
+        earlier = self._history.earlier_results.get(output.name)
+        if earlier and output.name not in self._profile.covering:
+            surplus = subtract_results(output, own, output.results)
+            old_surplus = subtract_results(output, earlier, output.results)
+            new = subtract_results(output, surplus, old_surplus)
+            carried = subtract_results(output, surplus, new)
+            own = subtract_results(output, own[::-1], carried)[::-1]
+        if output.name in self._profile.usual_letters:
+            letters = {*map(output.compared_fields, self.ledger.letters)}
+            own = [result for result in own if output.compared_fields(result) not in letters]
+        if not self.ledger.malformed_count or output.by_last_value:
+            return own
+        identify = output.row_identity if output.trends else output.compared_fields
+        known = {*map(identify, output.results)}
+        new = next((result for result in own if identify(result) not in known), None)
+        return [result for result in own if result is not new]
+
+    def _results_of(self, record_count: int, output: ExpectedOutput) -> int:
+        """Return how many results so many input records have at most, if all have equally many."""
+        per_record = -(-len(output.results) // len(self.ledger.given))  # rounded up
+        return record_count * per_record
+
+    def shortfall(self) -> Shortfall:
+        """Compare the results with all that are allowed. This needs no reference of the required
+        records, so a run can ask it while it waits. Only that of a single record is at hand."""
+        if self.ledger.required == self._before:
+            if loss := find_loss(self.differences(self._history.results)):
+                return Shortfall(loss.count, Completeness.MISSING)
+            return Shortfall(0, Completeness.COMPLETE)
+        excuse_count = len(self.ledger.optional) + len(self.ledger.unclear_letters)
+        missing_count = 0
+        is_excusable = True
+        for output in self._outputs:
+            results = self._results_of_input(output, self._history.results)
+            count = sum(difference.missing_count for difference in compare_results(output, results))
+            missing_count += count
+            is_excusable &= count <= self._results_of(excuse_count, output)
+        if not missing_count:
+            return Shortfall(0, Completeness.COMPLETE)
+        completeness = Completeness.EXCUSABLE if is_excusable else Completeness.MISSING
+        return Shortfall(missing_count, completeness)
+
+    def has_unexpected_values(self) -> bool:
+        """Whether the run has values that the references lack. They may also vary without faults,
+        which a third reference shows."""
+        return any(
+            has_unexpected_values(output, self._results_of_input(output, self._history.results))
+            for output in self._outputs
+        )
+
+    def differences(self, results: Results) -> list[ResultDifference]:
+        return [
+            difference
+            for output in self._outputs
+            for difference in self._differences_in(output, results)
+        ]
+
+    def _differences_in(
+        self, output: ExpectedOutput, results: Results
+    ) -> Iterator[ResultDifference]:
+        ledger = self.ledger
+        if not (self._trial.scenario.can_skip_input or self._before is not None):
+            output = replace(output, trends={}, earlier=frozenset())
+        own = self._results_of_input(output, results)
+        required = None
+        if ledger.optional:
+            required = self._results_without_faults(ledger.required).get(output.name, [])
+        # A dead letter may also be a result that could not be written.
+        unwritten = self._unwritten_results(output)
+        differences = compare_results(output, own, required)
+        with_letters = compare_results(output, own + unwritten, required) if unwritten else None
+        if loss := find_loss(differences if with_letters is None else with_letters):
+            yield loss
+        elif ledger.dead_lettered or unwritten:
+            absent = find_loss(compare_results(output, own))
+            if absent:
+                yield replace(absent, kind=FindingKind.DEAD_LETTERS)
+        # A program that counts records also counts the malformed one.
+        excused = {FindingKind.WRONG_TOTALS} if ledger.malformed_count else set()
+        for difference in differences:
+            is_surplus = difference.kind in (FindingKind.DUPLICATES, FindingKind.WRONG_TOTALS)
+            if is_surplus and ledger.forbidden:
+                yield replace(difference, kind=FindingKind.ABORTED)
+            elif difference.kind not in {FindingKind.LOST, *excused}:
+                yield difference
+
+    def _unwritten_results(self, output: ExpectedOutput) -> list[ResultRecord]:
+        """Return the dead letters that name no input record, and equal a result of this output."""
+        if not self.ledger.unclear_letters:
+            return []
+        known = output.count_by_fields(output.results)
+        letters = self.ledger.unclear_letters
+        return [letter for letter in letters if output.compared_fields(letter) in known]
+
+    def why_losses_are_unclear(self, differences: Sequence[ResultDifference]) -> str:
+        """Return a reason if there are enough unclear dead letters for the missing results. They
+        may then stand for these results or not."""
+        losses = {one.output: one.count for one in differences if one.kind is FindingKind.LOST}
+        unwritten = {id(letter) for out in self._outputs for letter in self._unwritten_results(out)}
+        count = len(self.ledger.unclear_letters) - len(unwritten) - self.ledger.malformed_count
+        if not losses or any(
+            losses.get(output.name, 0) > self._results_of(max(count, 0), output)
+            for output in self._outputs
+        ):
+            return ""
+        return (
+            f"results are missing, and {pluralize(count, 'record')} went to another topic, without"
+            " showing for which input"
+        )
+
+    def why_fault_had_no_effect(self) -> str:
+        """Return a reason if all results were there while a dependency was failing."""
+        for event in () if self.ledger.optional else self._history.events_of(ResultsRead):
+            expected = self._results_without_faults(self._history.lines_given(before=event))
+            if all(_has_all(output, event.results, expected) for output in self._profile.outputs):
+                return NO_EFFECT
+        return ""
+
+    def why_loss_is_covered(self) -> str:
+        """Return a reason if later records have followed that of a fault point, and may have
+        overwritten its results."""
+        if self._trial.point_fault and self._before is None and self._profile.covering:
+            return "later records have followed, which can hide a loss"
+        return ""
+
+
+def _has_all(output: ExpectedOutput, results: Results, expected: Results) -> bool:
+    """Whether an output has the expected results, apart from repetitions."""
+    actual = output.count_run_by_fields(results)
+    wanted = output.count_run_by_fields(expected)
+    return not (wanted - actual or actual.keys() - wanted.keys())
+
+
+def find_loss(differences: Sequence[ResultDifference]) -> ResultDifference | None:
+    return next((one for one in differences if one.kind is FindingKind.LOST), None)

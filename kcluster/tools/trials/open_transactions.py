@@ -1,0 +1,66 @@
+"""The transactions that a program has left open when it ended.
+
+A cluster aborts them only after `transaction.timeout.ms`. Until then, a program with two-phase
+commit, such as Flink, may finish them after its restart. kcluster aborts them as soon as the
+program shows that it will not.
+"""
+
+from __future__ import annotations
+
+import time
+
+from kcluster.client import Admin
+from kcluster.client_core.results import Transaction
+
+_OFFSETS_TOPIC = "__consumer_offsets"
+
+
+class OpenTransactions:
+    def __init__(self, admin: Admin, timeout_s: float) -> None:
+        """Note the transactions that are open now. They are aborted after `timeout_s` at the
+        latest."""
+        self._admin = admin
+        self._deadline_s = time.monotonic() + timeout_s
+        self._before = {one.transactional_id: one for one in admin.describe_transactions()}
+        self._open = [one for one in self._before.values() if one.state == "Ongoing"]
+
+    def __bool__(self) -> bool:
+        return bool(self._open)
+
+    def abort_if_abandoned(self, *, needs_offsets: bool) -> bool:
+        """Abort the transactions that are still open if the program has begun a new one, or waits
+        for the offsets in one of them (KIP-447), or if their time is up. `needs_offsets` says
+        whether it has come to read its committed offsets. Return whether any was aborted."""
+        now = {one.transactional_id: one for one in self._admin.describe_transactions()}
+        self._open = [old for old in self._open if _is_same(now.get(old.transactional_id), old)]
+        has_offsets = any(tp.topic == _OFFSETS_TOPIC for old in self._open for tp in old.partitions)
+        is_late = time.monotonic() >= self._deadline_s
+        if is_late or (needs_offsets and has_offsets) or any(map(self._is_new, now.values())):
+            return self.abort()
+        return False
+
+    def abort(self) -> bool:
+        """Abort the transactions at once, and return whether there were any."""
+        aborted = self._open
+        self._open = []
+        for transaction in aborted:
+            self._admin.fence_producer(transaction.transactional_id)
+        return bool(aborted)
+
+    def _is_new(self, transaction: Transaction) -> bool:
+        """Whether this transaction has begun since the program ended. It may be over already."""
+        before = self._before.get(transaction.transactional_id)
+        if transaction.state == "Ongoing":
+            return before is None or not _is_same(transaction, before)
+        if transaction.state == "Empty":  # Its producer has only been initialised.
+            return False
+        # The end of an old transaction may raise the epoch too (KIP-890).
+        return before is None or (
+            not before.is_open and transaction.producer_epoch != before.producer_epoch
+        )
+
+
+def _is_same(transaction: Transaction | None, old: Transaction) -> bool:
+    """Whether the old transaction is still open."""
+    is_open = transaction is not None and transaction.state == "Ongoing"
+    return is_open and transaction is not None and transaction.started_ms == old.started_ms

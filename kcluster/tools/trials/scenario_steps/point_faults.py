@@ -1,0 +1,115 @@
+"""Fails one request of one record, while all other requests work."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+from kcluster.tools.trials.checker.fault_points import COORDINATORS, PointFailure, PointFault
+from kcluster.tools.trials.checker.history import FaultBegan, FaultEnded
+from kcluster.tools.trials.checker.run_comparison import RunComparison
+from kcluster.tools.trials.finishing import read_dead_letters
+from kcluster.tools.trials.relay import RelayFailure
+from kcluster.tools.trials.request_selector import RequestSelector
+from kcluster.tools.trials.scenario_steps.context import (
+    Patience,
+    TrialContext,
+    count_hits,
+    inject_faults,
+    writers_of,
+)
+
+KAFKA_ERRORS: Final = {
+    "AddPartitionsToTxn": "TOPIC_AUTHORIZATION_FAILED",
+    "Produce": "TOPIC_AUTHORIZATION_FAILED",
+    "AddOffsetsToTxn": "GROUP_AUTHORIZATION_FAILED",
+    "TxnOffsetCommit": "GROUP_AUTHORIZATION_FAILED",
+    "EndTxn": "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+    "OffsetCommit": "GROUP_AUTHORIZATION_FAILED",
+}
+"""The APIs that are fault points, each with an error that clients hand to the program and do not
+retry. Brokers send these when an ACL is missing (KIP-98, "Authorization")."""
+
+_RELAY_FAILURES: Final = {
+    PointFailure.ONCE: RelayFailure.RESET,
+    PointFailure.ALWAYS: RelayFailure.RESET,
+    PointFailure.UNAVAILABLE: RelayFailure.UNAVAILABLE,
+    PointFailure.RESPONSE_LOST: RelayFailure.LOSE_RESPONSE,
+    PointFailure.KILL_BEFORE: RelayFailure.HOLD,
+    PointFailure.KILL_AFTER: RelayFailure.HOLD_RESPONSE,
+}
+
+HitCounter = Callable[[], int]
+
+
+def fail_point(context: TrialContext, patience: Patience) -> None:
+    """Send the one record of the trial, and make its request fail. A lasting failure ends with the
+    `patience`. Raises FaultNotTriggered."""
+    run = context.run
+    fault = context.trial.point_fault
+    assert fault is not None
+    inject = _fail_in_relay if fault.point.target.has_relay else _fail_in_brokers
+    run.record(FaultBegan, f"{run.commit_verb}: {run.feeder.progress_text}")
+    with inject(context, fault) as count_attempts:
+        run.send_input(context.phases.under)
+        context.await_fault(count_attempts, "the record has not caused that request")
+        run.note(f"the fault hits {fault.point.description.removesuffix(',')}")
+        if fault.failure.is_lasting:
+            context.await_giving_up(count_attempts, patience)
+            if fault.point.target.is_dependency:
+                context.read_results_under_fault()
+        elif fault.failure.kills:
+            context.await_early_commit()
+            run.kill()
+    if fault.failure.kills:
+        run.restart()
+    run.record(FaultEnded, run.with_offsets("the fault ends"), refusal=context.refusal)
+    if context.phases.after and _may_have_skipped_record(context):
+        run.send_input(context.phases.after)
+
+
+def _may_have_skipped_record(context: TrialContext) -> bool:
+    """Whether the program has neither the results of the record nor its commit. Only later input
+    then shows whether it will come back to the record, or commit past it."""
+    run = context.run
+    run.wait(lambda: run.is_all_committed, context.commit_limit_s, "a commit")
+    if run.is_all_committed or run.progress.has_crashed:
+        return False
+    run.history.results = {
+        out.name: run.results_so_far(out.name) for out in context.profile.outputs
+    }
+    run.history.dead_letters = read_dead_letters(run, context.profile)
+    comparison = RunComparison(run.history, context.profile, run.setup.histories.references)
+    return comparison.shortfall().missing_count > 0
+
+
+@contextlib.contextmanager
+def _fail_in_relay(context: TrialContext, fault: PointFault) -> Iterator[HitCounter]:
+    relay = context.run.dependencies.relays[fault.point.target.name]
+    is_repeated = fault.failure.is_lasting or fault.failure.kills
+    selector = RequestSelector(fault.point, is_repeated=is_repeated)
+    with relay.inject_failure(_RELAY_FAILURES[fault.failure], selector=selector):
+        yield lambda: relay.hit_count
+        relay.reset_connections(only_held=True)
+
+
+@contextlib.contextmanager
+def _fail_in_brokers(context: TrialContext, fault: PointFault) -> Iterator[HitCounter]:
+    point = fault.point
+    error = KAFKA_ERRORS[point.name]
+    effects: dict[PointFailure, dict[str, Any]] = {
+        PointFailure.ONCE: {"error": error, "times": 1},
+        PointFailure.ALWAYS: {"error": error},
+        PointFailure.RESPONSE_LOST: {"after": True, "close": True, "times": 1},
+        PointFailure.KILL_BEFORE: {"no_answer": True},
+        PointFailure.KILL_AFTER: {"after": True, "no_answer": True},
+    }
+    options = {"api": point.name, "first": point.occurrence, **effects[fault.failure]}
+    wanted = [options]
+    if point.target != COORDINATORS:
+        topic = point.target.name
+        client_ids = writers_of(context.run, topic)
+        wanted = [{**options, "topic": topic, "client_id": client_id} for client_id in client_ids]
+    with inject_faults(context.run, wanted) as faults:
+        yield lambda: count_hits(faults)

@@ -1,0 +1,195 @@
+"""A *sweep* has one kind of failure at each fault point of a dependency, or of Kafka.
+
+Each point gets a traced record and a history of its own, and is judged before the next. The program
+and the cluster keep running in between. A new run begins when the traced records are used up, or
+when a point has left something that could hide a loss at the next.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from kcluster.tools.trials.checker.check import pace_of
+from kcluster.tools.trials.checker.fault_points import (
+    REGISTRY,
+    FaultPoint,
+    PointFailure,
+    PointFault,
+    Target,
+    TargetKind,
+)
+from kcluster.tools.trials.checker.history import Abandoned, CommitExtent, History, InputGiven
+from kcluster.tools.trials.checker.ledger import build_ledger
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.results import FindingKind
+from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.finishing import finish_run
+from kcluster.tools.trials.report import TrialReport
+from kcluster.tools.trials.run import ProgramRun, open_run
+from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered, Patience, TrialContext
+from kcluster.tools.trials.scenario_steps.point_faults import fail_point
+from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.tracing import Trace, TracedRecord
+from kcluster.tools.trials.trial_planning import InputPhases
+
+TRIES_PER_POINT: Final = 2
+
+
+class Sweep(msgspec.Struct, frozen=True):
+    failure: PointFailure
+    dependency: Target | None
+    """None for the requests to Kafka."""
+    trials: Sequence[Trial]
+    """The trials of the scenario that apply to the program. The points are reported in them."""
+
+    def covers(self, target: Target) -> bool:
+        return target == self.dependency if self.dependency else not target.is_dependency
+
+    def replaces(self, trial: Trial) -> bool:
+        """Whether this is a run with a single record that the fault points make needless."""
+        is_own = trial.scenario_id == self.trials[0].scenario_id
+        return is_own and trial.is_single and self.covers(trial.target)
+
+    def points(self, trace: Trace) -> list[FaultPoint]:
+        """Return the different requests of the traced records."""
+        points: dict[object, FaultPoint] = {}
+        for record in trace.records:
+            for point in record.path:
+                is_due = self.failure is PointFailure.ONCE or not point.is_in_batch
+                if is_due and self.covers(point.target):
+                    points.setdefault(point.identity, point)
+        return list(points.values())
+
+    def trial_at(self, point: FaultPoint) -> Trial:
+        """Return the trial of the point's target, or else the first, with the point's fault."""
+        own = [trial for trial in self.trials if trial.target == point.target]
+        trial = (own or self.trials)[0]
+        fault = PointFault(point, self.failure)
+        return replace(trial, is_single=not point.is_in_batch, point_fault=fault)
+
+
+def sweeps_of(trials: Sequence[Trial], profile: Profile) -> list[Sweep]:
+    """Return the sweeps of one scenario, given those of its trials that apply to the program."""
+    if not trials:
+        return []
+    relayed = [one for one in profile.first.dependencies if one.has_relay and one.name != REGISTRY]
+    http = [target for target in relayed if target.kind is TargetKind.HTTP]
+    return [
+        Sweep(failure, dependency, trials)
+        for failure in trials[0].scenario.point_failures
+        for dependency in (http if failure is PointFailure.UNAVAILABLE else [*relayed, None])
+    ]
+
+
+class SweepRunner:
+    def __init__(
+        self,
+        sweep: Sweep,
+        *,
+        setup: SharedSetup,
+        profile: Profile,
+        trace: Trace,
+        judge: Callable[[History], TrialReport | None],
+    ) -> None:
+        """`judge` takes the finished history of a point, and returns its report. It returns None if
+        that needs a further reference, which may have to wait for the end of the run."""
+        self._sweep = sweep
+        self._setup = setup
+        self._profile = profile
+        self._trace = trace
+        self._judge = judge
+        self._open = {point.identity: point for point in sweep.points(trace)}
+        self._tries: Counter[object] = Counter()
+        self._outlasted: set[Target] = set()
+        """The targets at one of whose points the program has retried for `--refuse-for`."""
+
+    def run(self) -> None:
+        limit = self._trace.affordable_count
+        self.leave_out("the program commits too rarely for so many points", keep_count=limit)
+        while self._open:
+            trial = self._sweep.trial_at(next(iter(self._open.values())))
+            with open_run(self._setup, History(trial=trial), self._profile.pace) as run:
+                run.start_first_time()
+                for record in self._trace.records:
+                    point = next((one for one in record.path if one.identity in self._open), None)
+                    is_ahead = record.index >= len(run.history.lines_given())
+                    if point and is_ahead and not self._try_point(run, record, point):
+                        break
+
+    def leave_out(self, reason: str, keep_count: int = 0) -> None:
+        """Record that the open points, but for the first ones, are not tried."""
+        for identity in list(self._open)[keep_count:]:
+            trial = self._sweep.trial_at(self._open.pop(identity))
+            self._judge(History(trial=trial, abandoned=Abandoned("not-provoked", reason)))
+
+    def _try_point(self, run: ProgramRun, record: TracedRecord, point: FaultPoint) -> bool:
+        """Fail the point with this record, and return whether the run can go on with another."""
+        lines = self._trace.lines
+        trial = self._sweep.trial_at(point)
+        end = len(lines) if record.is_batch else record.index + 1
+        phases = InputPhases(lines[: record.index], lines[record.index : end], lines[end:])
+        history = History(
+            trial=trial, earlier_results=run.history.results or run.history.earlier_results
+        )
+        self._catch_up(run, trial, phases.before)
+        run.begin_history(history)
+        run.pace = pace_of(trial, self._profile)
+        context = TrialContext(
+            run=run, profile=self._profile, trial=trial, phases=phases, is_second_try=False
+        )
+        self._tries[point.identity] += 1
+        try:
+            fail_point(context, self._patience_at(point))
+        except FaultNotTriggered as error:
+            history.abandoned = Abandoned("not-provoked", str(error))
+            if self._tries[point.identity] >= TRIES_PER_POINT:
+                del self._open[point.identity]
+                self._judge(history)
+            return run.is_all_committed and not run.progress.has_crashed
+        if context.refusal and context.refusal.is_outlasted:
+            self._outlasted.add(point.target)
+        finish_run(run, self._profile, self._setup.histories.references)
+        del self._open[point.identity]
+        report = self._judge(history)
+        if report and (not report.is_compared or any(one.fails for one in report.findings)):
+            self.leave_out("the trial has not passed at an earlier point")
+        return report is not None and self._can_go_on(run, report)
+
+    def _catch_up(self, run: ProgramRun, trial: Trial, lines: Sequence[Line]) -> None:
+        """Let the program process, without a fault, the records that it has not been given yet."""
+        if skipped := lines[len(run.history.lines_given()) :]:
+            run.begin_history(History(trial=trial))
+            run.pace = self._profile.pace
+            run.send_input(skipped)
+            if not run.await_processed(run.plan.settle):
+                raise run.unfinished_input_error()
+
+    def _patience_at(self, point: FaultPoint) -> Patience:
+        """The first point of a target at which the program keeps retrying gets the long failure. A
+        program that gives up a commit of offsets loses nothing by that."""
+        if point.target in self._outlasted or point.name == "OffsetCommit":
+            return Patience.short()
+        return Patience.long(self._setup.plan.refuse_for)
+
+    def _can_go_on(self, run: ProgramRun, report: TrialReport) -> bool:
+        """Whether the program and its results are as they would be without the fault, apart from
+        repeated results that can hide no loss."""
+        history = run.history
+        is_behind = self._profile.pace.commits is CommitExtent.ALL and not run.is_all_committed
+        has_later_input = len(history.events_of(InputGiven)) > 2
+        ledger = build_ledger(history, self._profile)
+        has_excuses = ledger.optional or ledger.unclear_letters
+        has_only_repetitions = all(
+            finding.kind is FindingKind.DUPLICATES and finding.output not in self._profile.covering
+            for finding in report.findings
+        )
+        is_stopped = run.progress.is_stopped
+        return has_only_repetitions and not (
+            is_behind or has_later_input or has_excuses or is_stopped
+        )

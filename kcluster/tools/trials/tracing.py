@@ -1,0 +1,261 @@
+"""Learns the fault points: gives the program one record at a time, and notes its requests.
+
+Each of these records leaves a reference with all input up to it. So a sweep can judge the fault at
+one record before it sends the next.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from kcluster.cluster.faults import InjectedFault
+from kcluster.tools.trials.checker.fault_points import (
+    COORDINATORS,
+    REGISTRY,
+    FaultPoint,
+    Target,
+    TargetKind,
+)
+from kcluster.tools.trials.checker.history import History, InputGiven
+from kcluster.tools.trials.checker.options import InputText, Line
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.reference_runs import finish_reference
+from kcluster.tools.trials.relay import WATCHED_MAX
+from kcluster.tools.trials.request_shapes import RequestShape
+from kcluster.tools.trials.run import ProgramRun, open_run
+from kcluster.tools.trials.scenario_steps.context import inject_faults, writers_of
+from kcluster.tools.trials.scenario_steps.point_faults import KAFKA_ERRORS
+from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.trial_planning import FAULT_BEGINS, TOPICS_MAX
+
+RECORDS_MIN: Final = 3
+RECORDS_MAX: Final = 6
+"""How many records in a row are traced: within these bounds, one for each request of a record."""
+TRIES_MAX: Final = 12
+"""The most records in a row that are sent, if some change no result."""
+OTHER_KINDS_MAX: Final = 3
+"""How many later records are traced too, because they may take another path."""
+KIND_VALUES_MAX: Final = 4
+"""A field with at most this many values, such as `type`, may choose the path of a record."""
+OCCURRENCES_MAX: Final = 3
+"""Of more equal requests, such as those of a poller, only the first are fault points."""
+BATCH_POINTS_MAX: Final = 8
+
+SWEEP_COMMITS_S: Final = 120
+"""Each record of a trace or a sweep takes a commit interval. They get this long together."""
+
+_PROBE_DELAY_S: Final = 0.001
+"""A fault with this delay only counts requests."""
+
+
+class TracedRecord(msgspec.Struct, frozen=True):
+    index: int
+    """Its place in `Trace.lines`."""
+    path: list[FaultPoint]
+    is_batch: bool = False
+    """Whether it stands for all records from there on, which the program gets at once."""
+
+
+class Trace(msgspec.Struct, frozen=True):
+    lines: list[Line] = []
+    """The whole input, in the order in which it is given."""
+    records: list[TracedRecord] = []
+    """The traced records whose loss would change the results."""
+    opaque: list[str] = []
+    """The dependencies whose requests cannot be told apart."""
+    commit_s: float = 0
+    """How long a single record waits for its commit. A portion of the input may take longer."""
+
+    @property
+    def affordable_count(self) -> int:
+        return _affordable_count(self.commit_s)
+
+
+def _affordable_count(commit_s: float) -> int:
+    """Return for how many records, one after the other, a run waits for a commit."""
+    return max(int(SWEEP_COMMITS_S / max(commit_s, 1)), 2)
+
+
+def trace_requests(setup: SharedSetup, profile: Profile) -> Trace:
+    """Run the program without faults, and add a reference for each record that is traced. Raises
+    Unhealthy when the program does not do its work."""
+    first_fifth = setup.input_slice(0, FAULT_BEGINS)
+    lines = first_fifth + setup.input_slice(FAULT_BEGINS, 1)
+    with open_run(setup, History(), profile.pace) as run, contextlib.ExitStack() as stack:
+        run.start_first_time()
+        tracer = _Tracer(run, profile, lines)
+        tracer.give_up_to(len(first_fifth))
+        tracer.add_probes(stack)
+        for index in range(len(first_fifth), len(lines))[:TRIES_MAX]:
+            tracer.trace(index)
+            longest = max((len(record.path) for record in tracer.records), default=0)
+            is_enough = len(tracer.records) >= min(max(longest, RECORDS_MIN), RECORDS_MAX)
+            if is_enough or not tracer.spare_count:
+                break
+        by_line = {record.line: record for record in profile.options.inputs}
+        inputs = [by_line[line] for line in lines]
+        later = _other_kinds(inputs, range(len(first_fifth), tracer.given_count))
+        for index in later[: min(OTHER_KINDS_MAX, tracer.spare_count // 2)]:
+            tracer.give_up_to(index)
+            tracer.trace(index)
+        if tracer.dependencies:
+            tracer.give_up_to(len(lines))
+            tracer.add_batch(len(first_fifth))
+        relays = run.dependencies.relays
+        opaque = [name for name in relays if relays[name].is_opaque and name != REGISTRY]
+    return Trace(
+        lines,
+        tracer.records,
+        opaque,
+        min(tracer.commit_times_s),
+    )
+
+
+class _Tracer:
+    def __init__(self, run: ProgramRun, profile: Profile, lines: list[Line]) -> None:
+        self._run = run
+        self._profile = profile
+        self._lines = lines
+        self._probes: dict[tuple[Target, str], list[InjectedFault]] = {}
+        self._batch_requests: Counter[tuple[Target, RequestShape]] = Counter()
+        """The requests of the records after the first fifth that were not given alone."""
+        self.dependencies = [
+            target
+            for target in profile.first.dependencies
+            if target.has_relay and target.name != REGISTRY
+        ]
+        self.given_count = 0
+        self.records: list[TracedRecord] = []
+        self.commit_times_s: list[float] = []
+        """How long each traced record has waited for its commit."""
+
+    @property
+    def spare_count(self) -> int:
+        """For how many further records there is time."""
+        return max(_affordable_count(min(self.commit_times_s)) - len(self.commit_times_s), 0)
+
+    def add_probes(self, stack: contextlib.ExitStack[bool | None]) -> None:
+        """Let the brokers count the requests that write results and commit."""
+        run = self._run
+        for topic in self._profile.target_topics[:TOPICS_MAX]:
+            wanted = [
+                {"api": "Produce", "topic": topic, "client_id": client_id, "delay": _PROBE_DELAY_S}
+                for client_id in writers_of(run, topic)
+            ]
+            faults = stack.enter_context(inject_faults(run, wanted))
+            self._probes[Target(TargetKind.TOPIC, topic), "Produce"] = faults
+        used = {api for _, api in self._profile.first.served_requests} - {"Produce"}
+        for api in (api for api in KAFKA_ERRORS if api in used):
+            wanted = [{"api": api, "delay": _PROBE_DELAY_S}]
+            self._probes[COORDINATORS, api] = stack.enter_context(inject_faults(run, wanted))
+
+    def give_up_to(self, count: int) -> None:
+        """Give the program the input up to this many records at once."""
+        is_warm_up = not self.given_count
+        if count > self.given_count:
+            requests = self._give_and_watch(count)
+            for target, shapes in () if is_warm_up else requests.items():
+                self._batch_requests.update((target, shape) for shape in shapes)
+
+    def _give_and_watch(self, count: int) -> dict[Target, list[RequestShape]]:
+        """Give the input up to this many records, and keep the reference. Return the requests to
+        each dependency whose requests can be told apart."""
+        run = self._run
+        relays = {target: run.dependencies.relays[target.name] for target in self.dependencies}
+        watched = {target: relay.watch() for target, relay in relays.items()}
+        if self.given_count:
+            run.begin_history(History())
+        run.send_input(self._lines[self.given_count : count])
+        finish_reference(run)
+        run.setup.histories.references.append(run.history)
+        self.given_count = count
+        return {target: list(watched[target]) for target in relays if not relays[target].is_opaque}
+
+    def add_batch(self, index: int) -> None:
+        """Add the points that only many records have. One is each request that no traced record
+        has caused. Another is the second of those that most records cause, because a program may
+        treat a failure inside a batch differently from that of the whole batch."""
+        known = {(point.target, point.digest) for record in self.records for point in record.path}
+        record_count = min(len(self._lines) - index - len(self.commit_times_s), WATCHED_MAX)
+        path = []
+        for (target, shape), count in self._batch_requests.items():
+            is_known = (target, shape.digest) in known
+            if not is_known or count > max(record_count / 4, 2):
+                point = FaultPoint(
+                    target=target,
+                    name=shape.name,
+                    digest=shape.digest,
+                    occurrence=2 if is_known else 1,
+                    is_in_batch=True,
+                )
+                path.append(point)
+        if path:
+            self.records.append(TracedRecord(index, path[:BATCH_POINTS_MAX], is_batch=True))
+
+    def trace(self, index: int) -> None:
+        run = self._run
+        before = run.history.results
+        hits_before = self._count_hits()
+        requests = self._give_and_watch(index + 1)
+        given_s = run.history.events_of(InputGiven)[-1].at_s
+        commit_s = run.progress.advanced_s - given_s
+        self.commit_times_s.append(commit_s if run.is_all_committed else run.pace.commit_s)
+        path = [point for target in requests for point in _points_of(target, requests[target])]
+        for (target, api), count in (self._count_hits() - hits_before).items():
+            request_count = 1 if target == COORDINATORS else count
+            shape = RequestShape(api, 0)
+            path += _points_of(target, [shape] * request_count)
+        if any(
+            output.count_run_by_fields(before) != output.count_run_by_fields(run.history.results)
+            for output in self._profile.outputs
+        ):
+            self.records.append(TracedRecord(index, path))
+
+    def _count_hits(self) -> Counter[tuple[Target, str]]:
+        return Counter(
+            {key: sum(fault.hit_count for fault in faults) for key, faults in self._probes.items()}
+        )
+
+
+def _points_of(target: Target, shapes: Sequence[RequestShape]) -> Iterator[FaultPoint]:
+    """Yield the fault points of the requests that one record has caused to a target."""
+    counts: Counter[RequestShape] = Counter()
+    for position, shape in enumerate(shapes, 1):
+        counts[shape] += 1
+        if counts[shape] <= OCCURRENCES_MAX:
+            yield FaultPoint(
+                target=target,
+                name=shape.name,
+                digest=shape.digest,
+                occurrence=counts[shape],
+                position=position,
+                request_count=len(shapes),
+            )
+
+
+def _other_kinds(inputs: Sequence[InputText], traced: range) -> list[int]:
+    """Return the places of the records after the traced ones that are the first to have something
+    that may choose another path: a topic, a field, or one of the few values of a field."""
+    fields = [ResultRecord.from_value(record.value or "null").fields for record in inputs]
+    value_counts = Counter(name for name, _ in {item for own in fields for item in own.items()})
+
+    def traits_of(index: int) -> set[object]:
+        traits: set[object] = {("topic", inputs[index].line[0])}
+        for name, value in fields[index].items():
+            if "[" not in name.removeprefix("value["):  # The length of a list chooses nothing.
+                traits.add((name, value) if value_counts[name] <= KIND_VALUES_MAX else name)
+        return traits
+
+    seen = {trait for index in traced for trait in traits_of(index)}
+    others = []
+    for index in range(traced.stop, len(inputs)):
+        if new := traits_of(index) - seen:
+            seen |= new
+            others.append(index)
+    return others

@@ -1,0 +1,269 @@
+"""Runs the trials of one program and their sweeps in parallel, and collects their histories.
+
+Each run has a thread, a cluster and a directory of its own. A trial that gives the program only a
+part of the input, or that requires only a part, gets a further reference for that part.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from functools import partial
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from kcluster.errors import Unhealthy
+from kcluster.tools.trials import report_formats
+from kcluster.tools.trials.checker.check import check
+from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
+from kcluster.tools.trials.checker.history import Abandoned, History
+from kcluster.tools.trials.checker.options import Line
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.results import FindingKind, Results
+from kcluster.tools.trials.checker.run_comparison import (
+    RunComparison,
+    find_reference,
+    needed_references,
+)
+from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.reference_runs import run_reference
+from kcluster.tools.trials.report import TrialReport
+from kcluster.tools.trials.run import POLL_S, ProgramExited, RunsCancelled, never, run_title
+from kcluster.tools.trials.scenario_steps import run_scenario
+from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.sweeps import Sweep, SweepRunner, sweeps_of
+from kcluster.tools.trials.tracing import Trace, trace_requests
+from kcluster.tools.trials.trial_planning import (
+    InputPhases,
+    TrialInconclusive,
+    TrialNotApplicable,
+    split_input,
+    trials_of,
+    why_not_applicable,
+)
+
+T = TypeVar("T")
+
+STOPPED: Final = "kcluster has stopped, because a record was lost"
+
+
+class TrialRunner:
+    def __init__(self, setup: SharedSetup, profile: Profile, stop_s: float) -> None:
+        """From the monotonic time `stop_s` on, a lost record ends all runs."""
+        self._setup = setup
+        self._profile = profile
+        self._stop_s = stop_s
+        self._has_loss = False
+        self._references = setup.histories.references
+        self._locks: dict[object, threading.Lock] = {}
+        self._trace: Trace | None = None
+        self._sweeps: list[Sweep] = []
+        self._finished_points: list[History] = []
+
+    def run_all(self, scenario_ids: Sequence[str], jobs: int) -> None:
+        """Run the trials of these scenarios, up to `jobs` in parallel. Trials of `--break` run one
+        at a time, because that command may break something for all runs."""
+        setup = self._setup
+        trials = [trial for key in scenario_ids for trial in trials_of(key, self._profile)]
+        applying = [one for one in trials if not why_not_applicable(one, self._profile, setup)]
+        for key in scenario_ids:
+            own = [trial for trial in applying if trial.scenario_id == key and not trial.is_single]
+            self._sweeps += sweeps_of(own, self._profile)
+        sweep_calls = {}
+        left = list(trials)
+        for sweep in self._sweeps:
+            singles = [trial for trial in left if trial in applying and sweep.replaces(trial)]
+            left = [trial for trial in left if trial not in singles]
+            sweep_calls[partial(self._run_sweep, sweep, singles)] = sweep
+        # The longest sweep begins first, and learns the fault points while the trials run.
+        first = [
+            call for call, sweep in sweep_calls.items() if sweep.failure is PointFailure.ALWAYS
+        ]
+        first = (first or list(sweep_calls))[:1]
+        alone = [trial for trial in left if trial.target.kind is TargetKind.COMMANDS]
+        calls = [*first, *(partial(self._run_trial, trial) for trial in left if trial not in alone)]
+        calls += [call for call in sweep_calls if call not in first]
+        for part, what, at_once in (
+            (calls, "trials", min(jobs, len(calls))),
+            ([partial(self._run_trial, trial) for trial in alone], "trials of --break", 1),
+        ):
+            if part:
+                setup.on_progress(f"running the {what}, {at_once} at a time")
+                run_in_parallel(setup, part, at_once, lambda: self._is_stopped)
+        setup.stops.clear()
+
+        def position(history: History) -> tuple[int, int]:
+            trial = history.trial
+            assert trial is not None
+            if trial.point_fault is None:
+                return trials.index(trial), -1
+            owner = replace(trial, is_single=False, point_fault=None)
+            return trials.index(owner), list(PointFailure).index(trial.point_fault.failure)
+
+        setup.histories.trials.sort(key=position)
+
+    @property
+    def _is_stopped(self) -> bool:
+        return self._has_loss and time.monotonic() >= self._stop_s
+
+    def _results_without_faults(self, lines: Sequence[Line]) -> Results:
+        """Return the results of a part of the input. Trials share the reference that has them."""
+        with self._locks.setdefault(frozenset(lines), threading.Lock()):
+            reference = find_reference(self._references, lines)
+            if reference is None:
+                reference = run_reference(self._setup, self._profile.pace, lines=lines)
+                self._references.append(reference)
+        return reference.results
+
+    def _add_needed_references(self, history: History) -> None:
+        """Run the references that the checker needs for a finished run. They do not run beside it,
+        because the program may be unable to run twice at once."""
+        try:
+            for lines in needed_references(history, self._profile):
+                self._results_without_faults(lines)
+        except (ProgramExited, RunsCancelled) as error:
+            history.abandoned = self._abandoned_by(error)
+
+    def _abandoned_by(self, error: Exception) -> Abandoned:
+        """Return why a run has ended early. Raises RunsCancelled unless a loss has stopped it."""
+        if not isinstance(error, RunsCancelled):
+            return Abandoned("not-provoked", str(error))
+        if not self._is_stopped:
+            raise error
+        return Abandoned("not-provoked", STOPPED)
+
+    def _report(self, history: History) -> TrialReport:
+        """Keep the history of a run, and show its outcome as progress."""
+        setup = self._setup
+        setup.histories.trials.append(history)
+        report = check(history, self._profile, self._references)
+        if any(finding.kind is FindingKind.LOST for finding in report.findings):
+            comparison = RunComparison(history, self._profile, self._references)
+            self._has_loss |= not comparison.has_unexpected_values()  # Those may be withdrawn.
+        text = f"{run_title(history)}: {report_formats.describe_outcome(report)}"
+        if self._trace and history.trial and history.trial.point_fault:
+            self._finished_points.append(history)
+            done = len(self._finished_points)
+            total = sum(len(sweep.points(self._trace)) for sweep in self._sweeps)
+            text += f" (faults at points: {done} done, {total - done} left)"
+        if report.reason != STOPPED:
+            setup.on_progress(text)
+        return report
+
+    # --- trials ---------------------------------------------------------------------------
+
+    def _run_trial(self, trial: Trial) -> None:
+        setup = self._setup
+        try:
+            if why := why_not_applicable(trial, self._profile, setup):
+                raise TrialNotApplicable(why)
+            phases = split_input(trial, self._profile, setup, self._results_without_faults)
+            history = self._try(trial, phases, is_second_try=False)
+            if history.abandoned:
+                setup.histories.discarded.append(history)
+                history = self._try(trial, phases, is_second_try=True)
+        except TrialNotApplicable as error:
+            history = History(trial=trial, abandoned=Abandoned("not-applicable", str(error)))
+        except TrialInconclusive as error:
+            history = History(trial=trial, abandoned=Abandoned("inconclusive", str(error)))
+        except (ProgramExited, RunsCancelled) as error:
+            history = History(trial=trial, abandoned=self._abandoned_by(error))
+        self._report(history)
+
+    def _try(self, trial: Trial, phases: InputPhases, *, is_second_try: bool) -> History:
+        history = History(trial=trial)
+        under = [] if trial.scenario.aborts_input else phases.under
+        try:
+            self._results_without_faults(phases.before + under + phases.after)
+            if trial.is_single:
+                self._results_without_faults(phases.before)
+            run_scenario(self._setup, self._profile, history, phases, is_second_try=is_second_try)
+        except (FaultNotTriggered, ProgramExited) as error:
+            history.abandoned = self._abandoned_by(error)
+        self._add_needed_references(history)
+        return history
+
+    # --- sweeps ---------------------------------------------------------------------------
+
+    def _traced(self) -> Trace:
+        """Return the fault points. The first sweep learns them, and the others wait for that."""
+        gaps = self._setup.histories.point_gaps
+        with self._locks.setdefault(Trace, threading.Lock()):
+            if self._trace is not None:
+                return self._trace
+            self._setup.on_progress("learning the requests that one record causes")
+            try:
+                self._trace = trace_requests(self._setup, self._profile)
+            except (Unhealthy, RunsCancelled) as error:
+                self._trace = Trace()
+                reason = self._abandoned_by(error).reason.splitlines()[0]
+                gaps.append(f"the requests of single records are unknown ({reason})")
+            else:
+                if not self._trace.records:
+                    gaps.append(
+                        "no request failed alone, because no single record changed a result"
+                    )
+            gaps += [
+                f"the requests to {name} cannot be told apart, as with TLS, so none failed alone"
+                for name in self._trace.opaque
+            ]
+            return self._trace
+
+    def _run_sweep(self, sweep: Sweep, singles: Sequence[Trial]) -> None:
+        """Run a sweep, and then those of the `singles` at whose target it has compared nothing."""
+        compared = set()
+        unjudged = []
+
+        def judge(history: History) -> TrialReport | None:
+            needed = needed_references(history, self._profile)
+            if not all(find_reference(self._references, lines) for lines in needed):
+                unjudged.append(history)
+                return None
+            report = self._report(history)
+            if history.trial and not report.reason:
+                compared.add(history.trial.fault_target)
+            return report
+
+        runner = SweepRunner(
+            sweep, setup=self._setup, profile=self._profile, trace=self._traced(), judge=judge
+        )
+        try:
+            runner.run()
+        except (Unhealthy, RunsCancelled) as error:
+            runner.leave_out(self._abandoned_by(error).reason)
+        for history in list(unjudged):
+            self._add_needed_references(history)
+            judge(history)
+        for trial in singles:
+            if trial.target not in compared:
+                self._run_trial(trial)
+
+
+def run_in_parallel(
+    setup: SharedSetup,
+    calls: Iterable[Callable[[], T]],
+    jobs: int,
+    should_stop: Callable[[], bool] = never,
+) -> list[T]:
+    """Run the calls in up to `jobs` threads, and return their results. The first error, also
+    Ctrl-C, ends the others and is raised. The calls are also ended once `should_stop` is true."""
+    with ThreadPoolExecutor(jobs, "run") as threads:
+        try:
+            futures = [threads.submit(call) for call in calls]
+            pending = set(futures)
+            while pending:
+                # The kernel may deliver a signal to any thread. Python runs its handler only when
+                # the main thread wakes up, so this wait needs a timeout.
+                done, pending = wait(pending, POLL_S, FIRST_EXCEPTION)
+                for future in done:
+                    future.result()
+                if should_stop():
+                    setup.stops.set()
+        except BaseException:
+            setup.stops.set()
+            raise
+    return [future.result() for future in futures]

@@ -1,0 +1,63 @@
+"""A transaction that the program has left open is aborted only when it has abandoned it."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kcluster.basics.model import TopicPartition
+from kcluster.client_core.results import Transaction
+from kcluster.tools.trials.open_transactions import OpenTransactions
+
+OPEN = Transaction("a", "Ongoing", 1, 0, 60_000, 1000, 1, [TopicPartition("out", 0)])
+OTHER_OPEN = replace(OPEN, transactional_id="b")
+WITH_OFFSETS = replace(OPEN, partitions=[TopicPartition("__consumer_offsets", 3)])
+IDLE = replace(OPEN, transactional_id="c", state="CompleteCommit", started_ms=None)
+
+
+class Admin:
+    def __init__(self, *transactions):
+        self.transactions = transactions
+        self.fenced = []
+
+    def describe_transactions(self):
+        return self.transactions
+
+    def fence_producer(self, transactional_id):
+        self.fenced.append(transactional_id)
+
+
+@pytest.mark.parametrize(
+    ("other", "is_aborted"),
+    [
+        (OTHER_OPEN, False),
+        (replace(OTHER_OPEN, state="CompleteCommit", started_ms=None, producer_epoch=1), False),
+        (replace(OTHER_OPEN, producer_epoch=2, started_ms=2000), True),
+        (IDLE, False),
+        (replace(IDLE, state="Empty", producer_epoch=1), False),
+        (replace(IDLE, producer_epoch=1), True),
+        (replace(IDLE, transactional_id="new", state="Empty"), False),
+        (replace(IDLE, transactional_id="new"), True),
+        (replace(OPEN, transactional_id="new"), True),
+    ],
+)
+def test_only_a_new_transaction_shows_that_the_old_one_is_abandoned(other, is_aborted):
+    admin = Admin(OPEN, OTHER_OPEN, IDLE)
+    left_open = OpenTransactions(admin, timeout_s=600)
+    admin.transactions = [OPEN, other]
+    assert left_open.abort_if_abandoned(needs_offsets=True) is is_aborted
+    assert (admin.fenced, bool(left_open)) == (["a"] * is_aborted, not is_aborted)
+
+
+@pytest.mark.parametrize("needs_offsets", [True, False])
+def test_a_program_that_waits_for_the_offsets_in_it_has_abandoned_it(needs_offsets):
+    left_open = OpenTransactions(Admin(WITH_OFFSETS), timeout_s=600)
+    assert left_open.abort_if_abandoned(needs_offsets=needs_offsets) is needs_offsets
+
+
+def test_it_is_aborted_at_the_timeout_unless_the_program_has_finished_it():
+    admin = Admin(OPEN, OTHER_OPEN)
+    left_open = OpenTransactions(admin, timeout_s=0)
+    admin.transactions = [OPEN, replace(OTHER_OPEN, state="CompleteCommit", started_ms=None)]
+    assert left_open.abort_if_abandoned(needs_offsets=False)
+    assert admin.fenced == ["a"]
