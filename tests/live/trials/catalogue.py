@@ -10,46 +10,20 @@ tests/support/live/service_inputs.py, and `ONE` and `FIVE` change the number of 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
-HELD, NO_VERDICT, BROKEN = 0, 10, 11
-ONCE = "--expect exactly-once"
-LAST = "--last-value out"
-
-ONE, FIVE = "-X num.partitions=1", "-X num.partitions=5"
-"""All topics have this many partitions, and not two."""
-
-SOON = "--timeout 25s"
-"""A service that hangs counts as stuck sooner, and input that is never committed as lost."""
-
-
-@dataclass(frozen=True)
-class Entry:
-    service: str
-    """The arguments of the service."""
-    code: int
-    trials: str
-    """The trials that concern it."""
-    finding: str = ""
-    """A kind of finding that one of these trials must have."""
-    options: str = ""
-    """The options of `test-app`. The expectation is at-least-once unless they name another."""
-    runs_all_trials: bool = False
-    """Whether the service must also get its exit code from all trials."""
-    is_quick: bool = False
-    """Whether CI runs it."""
-    title: str = ""
-    """The trial that must have the finding, if it matters."""
-    says: str = ""
-    """A text that the output must have."""
-    never_says: str = ""
-    """A text that the output must not have."""
-
-    def __str__(self) -> str:
-        return "_".join(f"{self.service} {self.options}".replace("--", "").split())
-
-
-ALL, QUICK = {"runs_all_trials": True}, {"is_quick": True}
+from tests.live.trials.catalogue_entry import (
+    ALL,
+    BROKEN,
+    FIVE,
+    HELD,
+    LAST,
+    NO_VERDICT,
+    ONCE,
+    ONE,
+    QUICK,
+    SOON,
+    Entry,
+)
+from tests.live.trials.catalogue_of_points import AT_EACH_POINT
 
 CATALOGUE = [
     # A service that commits before its results are stored loses them when it is killed.
@@ -81,7 +55,6 @@ CATALOGUE = [
     Entry("after skip equal-records identical", BROKEN, "refuse", "lost"),
     Entry("after first-dead-letter pairs", BROKEN, "refuse", "lost", **ALL),
     Entry("after skip outbox", BROKEN, "refuse", "lost", **ALL),
-    Entry("transaction abort-and-skip records", BROKEN, "refuse", "lost", ONCE, **ALL),
     # Other ways to lose records.
     Entry("after exit records acks=1", BROKEN, "leader", "lost", ONE),
     Entry("after exit records latest", BROKEN, "first-commit", "lost"),
@@ -318,4 +291,4 @@ EASILY_MISJUDGED = [
 ]  # fmt: skip
 """The services that look right and are wrong, or the other way round, and their twins."""
 
-CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED
+CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED + AT_EACH_POINT

@@ -14,7 +14,8 @@ import msgspec
 import pytest
 
 from kcluster.tools.trials.report import Report
-from tests.live.trials.catalogue import BROKEN, CATALOGUE, FIVE, HELD, ONE, Entry
+from tests.live.trials.catalogue import CATALOGUE
+from tests.live.trials.catalogue_entry import BROKEN, FIVE, HELD, ONE, THREE_BROKERS, Entry
 from tests.support.commands import program as kcluster_program
 from tests.support.fork_server import ROOT
 from tests.support.live import service, service_feed
@@ -22,7 +23,7 @@ from tests.support.live.servers import PASSWORD, free_port
 from tests.support.live.service_inputs import FORMS, form_name
 from tests.support.live.service_shapes import PRINT_STATE
 
-pytestmark = [pytest.mark.live, pytest.mark.timeout(600), pytest.mark.usefixtures("live_home")]
+pytestmark = [pytest.mark.live, pytest.mark.timeout(1200), pytest.mark.usefixtures("live_home")]
 
 LONG = [pytest.mark.long, pytest.mark.catalogue]
 IN_DATABASE = (
@@ -79,7 +80,7 @@ def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> No
         options += ["--input", "in=orders.jsonl"]
     if shape in IN_DATABASE:
         options += ["--state", shlex.join([sys.executable, "-ISc", PRINT_STATE])]
-    if "leader" not in trials:
+    if "leader" not in trials and THREE_BROKERS not in entry.options:
         options += ["--brokers", "1"]
     options += [f"--trial={name}" for name in trials]
     program = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-m", service.__name__, *words]
@@ -93,14 +94,18 @@ def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> No
     report = msgspec.json.decode(done.stdout, type=Report)
     if "refuse" in trials and words[1] in ("forever", "exit") and entry.code == HELD:
         assert any(trial.outlasted_s for trial in report.trials) is (words[1] == "forever")
-    kinds = {
-        finding.kind
+    findings = [
+        finding
         for trial in report.trials
         for finding in trial.findings
-        if entry.title in ("", trial.title) and (finding.fails or entry.code != BROKEN)
-    }
-    assert not entry.finding or entry.finding in kinds, done.stdout
-    assert entry.says in done.stdout
+        if finding.kind == entry.finding
+        and entry.title in ("", trial.title)
+        and (finding.fails or entry.code != BROKEN)
+    ]
+    assert findings or not entry.finding, done.stdout
+    # The steps of a trial may name a request at which nothing was found.
+    text = msgspec.json.encode(findings).decode() if findings else done.stdout
+    assert entry.says in text, done.stdout
     assert not entry.never_says or entry.never_says not in done.stdout
 
 

@@ -74,8 +74,8 @@ def redis() -> Iterator[str]:
 
 @pytest.fixture
 def http_store() -> Iterator[str]:
-    """The URL of a service in which POST adds a line to a path, GET prints its lines, and DELETE
-    removes them."""
+    """The URL of a service in which POST, PUT and PATCH add a line to a path, GET prints its
+    lines, and DELETE removes them."""
     lines: dict[str, list[bytes]] = {}
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -89,7 +89,7 @@ def http_store() -> Iterator[str]:
             self.end_headers()
             self.wfile.writelines(own if self.command == "GET" else [])
 
-        do_GET = do_POST = do_DELETE = respond  # noqa: N815
+        do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = respond  # noqa: N815
 
         def log_message(self, *_: object) -> None:
             pass

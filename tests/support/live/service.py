@@ -2,9 +2,9 @@
 
     python -m tests.support.live.service COMMIT ERRORS SHAPE [HABIT...]
 
-COMMIT is a key of `COMMITS`, ERRORS one of `ERRORS`, and SHAPE one of `service_shapes.py`. `HABITS`
-explains the further words, of which one may also be a store of `stores.py`, and one a form of the
-input of `service_inputs.py`.
+COMMIT is a key of `COMMITS`, ERRORS one of `ERRORS`, and SHAPE one of `service_shapes.py`.
+`service_habits.py` explains the further words, of which one may also be a store of `stores.py`, and
+one a form of the input of `service_inputs.py`.
 tests/live/trials/catalogue.py says which verdict each combination must get.
 """
 
@@ -23,48 +23,10 @@ import threading
 import time
 from pathlib import Path
 
-from tests.support.live import service_old_requests, stores
+from tests.support.live import service_old_requests, stores, stores_in_steps
+from tests.support.live.service_habits import HABITS
 from tests.support.live.service_inputs import FORMS, form_name
-from tests.support.live.service_shapes import CHANGELOG, SHAPES, STORE, Write, database
-
-HABITS = {
-    "one-by-one": "It handles and commits one record at a time.",
-    "latest": "Without a committed offset, it begins at the end of the log.",
-    "uncommitted": "It reads with read_uncommitted.",
-    "acks=1": "It writes with acks=1.",
-    "lock-file": "It does not start while the file of an earlier start exists.",
-    "fragile": "A malformed record makes it exit.",
-    "gives-up": "A malformed record makes it exit with 0, as it does with Kafka Streams.",
-    "sticks": "It never gets past a malformed record.",
-    "unchecked": "It flushes after each write, looks at no delivery report, and catches no error.",
-    "drops-batch": "A malformed record makes it drop all records that it has read with it.",
-    "assigns": "It assigns its partitions itself, and joins no group.",
-    "job": "It exits with 0 when it has read all input.",
-    "lease": "The relay of its outbox sends a row again only 10 s after it has claimed it.",
-    "no-tombstones": "A tombstone makes it exit.",
-    "tombstone-drops-batch": "A tombstone makes it drop all records that it has read with it.",
-    "one-connection": "It never opens a second connection to PostgreSQL.",
-    "logs-errors": "It only logs the errors of its store.",
-    "fixed-port": "The relay of its webhook has a fixed port.",
-    "impatient": "It takes a request of HTTP for a success when it has had no response for 15 s.",
-    "any-status": "It takes any response of HTTP for a success.",
-    "schemas": "It asks the schema registry before its first write, which fails if that does.",
-    "commits-at-sigterm": "At SIGTERM, it commits all that it has read, and exits.",
-    "commits-at-revocation": "It commits all that it has read when its partitions are revoked.",
-    "drains": "At SIGTERM, it waits for its worker, commits all that it has read, and exits.",
-    "stops-at-outage": "It hangs when it has lost its connections to all brokers.",
-    "stops-at-eviction": "It hangs when its group has removed it.",
-    "idempotent": "Its producer is idempotent.",
-    "no-retries": "Its producer sends one request at a time, and never sends one again.",
-    "ignores-changelog": "It ignores failed writes to the topic service-changelog.",
-    "commits-one-less": "It commits the offset of its last record, and not that of the next.",
-    "commits-v1": "It commits with OffsetCommit v1, and ignores that it gets no response.",
-    "lists-offsets-v0": "It begins to read when it has a response to ListOffsets v0.",
-    "seeds-input": "It writes an order to its own input at each start.",
-    "slow-restart": "Each start but the first takes 10 s.",
-    "pauses": "After a restart, order 31 takes 20 s.",
-    "waits-for-lock": "After a restart, its first records wait 45 s for the old lock.",
-}
+from tests.support.live.service_shapes import CHANGELOG, SHAPES, STORE, Write, database, is_refund
 
 RETRIES = 10
 PATIENCE_S = 20
@@ -73,18 +35,38 @@ RESEND_S = 5
 SLOW_RESTART_S = 10
 PAUSE_S, PAUSING_ORDER = 20, 31
 LOCK_S = 45
+GRACE_PERIOD_S = 8
+SLOW_ATTEMPT_S = 6
+COMMIT_INTERVALS_MS = {"auto": 500, "every-5s": 5_000, "every-30s": 30_000}
+"""With these words for COMMIT, librdkafka commits in the background."""
+
+
+def listening_brokers():
+    """Return the bootstrap addresses that accept a connection. The cluster's metadata would still
+    list a broker for some seconds after its death."""
+    addresses = set()
+    for address in os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(","):
+        host, port = address.rsplit(":", 1)
+        with contextlib.suppress(OSError), socket.create_connection((host, int(port))):
+            addresses.add(address)
+    return addresses
 
 
 class Service:
     def __init__(self, commit, errors, shape, *habits):
         store_names = habits - HABITS.keys() - FORMS.keys()
-        [self.new_store] = [stores.STORES[name] for name in store_names] or [None]
+        store_classes = stores_in_steps.STORES if "in-steps" in habits else stores.STORES
+        [self.new_store] = [store_classes[name] for name in store_names] or [None]
         self.fetch_schemas = stores.fetch_schemas if "schemas" in habits else bool
         self.form = FORMS[form_name(habits)]
         self.of_thread = threading.local()
         self.queued, self.finished = queue.Queue(), queue.Queue()
         self.commit, self.errors, self.shape, self.habits = commit, errors, shape, habits
         self.brokers = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+        if "no-rebootstrap" in habits:
+            # After a rebootstrap (KIP-899), librdkafka 2.16 can wait for ever in
+            # send_offsets_to_transaction, and sends no TxnOffsetCommit.
+            self.brokers["metadata.recovery.strategy"] = "none"
         self.totals, self.ends, self.committed = {}, {}, {}
         if "lock-file" in habits:
             Path("service.lock").touch(exist_ok=False)
@@ -97,6 +79,13 @@ class Service:
         if self.new_store:
             self.store_of_thread()  # It imports its driver, which takes a while.
         self.new_producer()
+        self.has_failed_write = False
+        if "needs-all-brokers" in habits:
+            self.needed_brokers = listening_brokers()
+        if commit == "two-phase":
+            from tests.support.live.service_two_phase import TwoPhaseCommit
+
+            self.two_phase = TwoPhaseCommit(self)
 
     # --- writing to Kafka -------------------------------------------------------------------
 
@@ -159,7 +148,10 @@ class Service:
                 self.producer.produce(write.topic, write.value, write.key)
                 self.producer.flush()
         elif failed := self.try_writes(writes):
+            self.has_failed_write = True
             ERRORS[self.errors](self, failed)
+        while "needs-all-brokers" in self.habits and self.needed_brokers - listening_brokers():
+            time.sleep(0.5)
 
     def retry(self, failed, attempts, pause_s):
         for _ in attempts:
@@ -255,7 +247,9 @@ class Service:
             self.brokers
             | {"group.id": "service", "isolation.level": level, "fetch.wait.max.ms": 200}
             | {"auto.offset.reset": "latest" if "latest" in self.habits else "earliest"}
-            | {"enable.auto.commit": self.commit == "auto", "auto.commit.interval.ms": 500}
+            | {"enable.auto.commit": self.commit in COMMIT_INTERVALS_MS}
+            | {"auto.commit.interval.ms": COMMIT_INTERVALS_MS.get(self.commit, 0)}
+            | {"enable.auto.offset.store": not self.commit.startswith("every-")}
             | {"enable.partition.eof": "job" in self.habits, "error_cb": self.on_error}
         )
         if "assigns" in self.habits:
@@ -268,6 +262,8 @@ class Service:
             )
         else:
             self.consumer.subscribe(["in"], on_revoke=self.on_revoke, on_lost=self.on_lost)
+        if self.commit == "two-phase":
+            self.two_phase.publish_offsets()
         finished = set()
         while "job" not in self.habits or finished < self.input_partitions:
             self.commit_finished()
@@ -288,6 +284,8 @@ class Service:
             threading.Event().wait()
 
     def on_revoke(self, *_):
+        if "exits-at-revocation" in self.habits:
+            os._exit(1)
         if "commits-at-revocation" in self.habits:
             self.commit_offsets()
 
@@ -298,7 +296,12 @@ class Service:
     def on_sigterm(self, *_):
         if "drains" in self.habits:
             self.queued.join()
-        self.commit_offsets()
+        if "grace-period" in self.habits:
+            draining = threading.Thread(target=self.queued.join, daemon=True)
+            draining.start()
+            draining.join(GRACE_PERIOD_S)
+        if {"commits-at-sigterm", "drains"} & {*self.habits}:
+            self.commit_offsets()
         os._exit(0)
 
     def hand_over(self, records):
@@ -343,6 +346,25 @@ class Service:
             else:
                 self.consumer.commit(asynchronous=False)
 
+    def commit_each_success(self, records):
+        from confluent_kafka import KafkaException
+
+        for record in records:
+            self.has_failed_write = False
+            self.work([record])
+            if not self.has_failed_write:
+                with contextlib.suppress(KafkaException):  # The partition has another owner now.
+                    self.consumer.commit(record, asynchronous=False)
+
+    def store_offsets_after_work(self, records):
+        """librdkafka commits the stored offsets when the interval is over."""
+        from confluent_kafka import KafkaException
+
+        self.work(records)
+        for record in records:
+            with contextlib.suppress(KafkaException):  # The partition has another owner now.
+                self.consumer.store_offsets(record)
+
     def next_offsets(self):
         """Return the next offset of each partition from which the service has read."""
         positions = self.consumer.position(self.consumer.assignment())
@@ -353,12 +375,26 @@ class Service:
         self.database.executemany("insert or replace into offsets values (?, ?)", offsets)
 
     def in_transaction(self, records):
+        from confluent_kafka import KafkaException
+
         member = self.consumer.consumer_group_metadata()
         positions = self.consumer.position(self.consumer.assignment())
         self.producer.begin_transaction()
         self.work(records)
-        self.producer.send_offsets_to_transaction(positions, member)
-        self.producer.commit_transaction()
+        steps = {
+            "ignores-offsets": lambda: self.producer.send_offsets_to_transaction(positions, member),
+            "ignores-end": self.producer.commit_transaction,
+        }
+        for habit, step in steps.items():
+            try:
+                step()
+            except KafkaException:
+                if habit not in self.habits:
+                    raise
+                # The error may be fatal. A new producer aborts the transaction in any case.
+                self.new_producer()
+                self.commit_offsets()
+                return
 
     def commit_after_transaction(self, records):
         self.producer.begin_transaction()
@@ -390,7 +426,7 @@ class Service:
             threading.Thread(target=self.relay, daemon=True).start()
         for _ in range({"worker": 1, "workers": 3}.get(self.commit, 0)):
             threading.Thread(target=self.work_in_background, daemon=True).start()
-        if {"commits-at-sigterm", "drains"} & {*self.habits}:
+        if {"commits-at-sigterm", "drains", "grace-period"} & {*self.habits}:
             signal.signal(signal.SIGTERM, self.on_sigterm)
         self.serve() if self.commit.startswith("fed-") else self.read()
 
@@ -399,10 +435,14 @@ COMMITS = {
     "before": lambda service, records: (service.commit_offsets(), service.work(records)),
     "auto": Service.work,
     "after": lambda service, records: (service.work(records), service.commit_offsets()),
+    "after-success": Service.commit_each_success,
+    "every-5s": Service.store_offsets_after_work,
+    "every-30s": Service.store_offsets_after_work,
     "worker": Service.hand_over,
     "workers": Service.hand_over,
     "transaction": Service.in_transaction,
     "transaction-then-commit": Service.commit_after_transaction,
+    "two-phase": lambda service, records: service.two_phase.handle(records),
     "saved-before": lambda service, records: (service.save_offsets(records), service.work(records)),
     "saved-after": lambda service, records: (service.work(records), service.save_offsets(records)),
     "never": Service.work,
@@ -411,7 +451,8 @@ COMMITS = {
 }
 """When the service confirms its input. `saved-` keeps the offsets in its own database, and `fed-`
 reads no topic. `worker` commits what a thread has finished. So does `workers` with three threads,
-of which one may overtake another."""
+of which one may overtake another. `after-success` commits only the records whose writes have not
+failed. `two-phase` is described in `service_two_phase.py`, and needs the habit `assigns`."""
 
 
 def envelope(order):
@@ -422,6 +463,8 @@ ERRORS = {
     "ignore": lambda service, failed: None,
     "skip": lambda service, failed: service.retry(failed, range(RETRIES), 0.05),
     "slow-skip": lambda service, failed: service.retry(failed, range(4), PATIENCE_S / 4),
+    "slow-attempts": lambda service, failed: service.retry(failed, range(9), SLOW_ATTEMPT_S),
+    "ignore-refunds": lambda service, failed: all(map(is_refund, failed)) or os._exit(1),
     "forever": lambda service, failed: service.retry(failed, itertools.count(), 1),
     "exit": lambda service, failed: os._exit(1),
     "hang": lambda service, failed: threading.Event().wait(),

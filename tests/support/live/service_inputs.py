@@ -59,6 +59,11 @@ def fields_of_sentence(key: bytes | None, value: bytes) -> dict:
     return match.groupdict()
 
 
+def line_with_kind(order: dict) -> str:
+    kind = "refund" if order["id"] % 5 == 3 else "sale"
+    return line(order["user"], order | {"kind": kind})
+
+
 SAME_FIELDS = {"user": "user-0", "amount": 5}
 
 DEFAULT_FORM = "user-keys"
@@ -71,6 +76,7 @@ FORMS = {
     ),
     "identical": InputForm(lambda order: line("user-0", {"id": 1, **SAME_FIELDS})),
     "no-keys": InputForm(json.dumps),
+    "refunds": InputForm(line_with_kind),
     "plain-text": InputForm(
         line_of=lambda order: line(
             order["user"], "order {id} of {user} for {amount}".format(**order)
@@ -80,7 +86,8 @@ FORMS = {
     ),
 }
 """With `user-keys`, the values are JSON, and the keys are seven users. With `equal-values`, only
-its key tells an order from the others, and with `identical`, nothing does.
+its key tells an order from the others, and with `identical`, nothing does. With `refunds`, each
+fifth order has the `kind` "refund".
 
 With `equal-values` and `no-keys`, the orders of a user are in all partitions. So the last order of
 a user is only defined if there is one partition."""

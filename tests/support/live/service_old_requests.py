@@ -16,14 +16,22 @@ def string(text: str) -> bytes:
     return struct.pack(">h", len(text)) + text.encode()
 
 
-def is_answered(api_key: int, version: int, body: bytes) -> bool:
-    """Send a request to the first broker, and return whether a response comes."""
-    host, port = os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(",")[0].rsplit(":", 1)
+def response_to(address: str, api_key: int, version: int, body: bytes) -> bytes:
+    """Return the body of the broker's response, which is empty if it closes the connection."""
+    host, port = address.rsplit(":", 1)
     correlation_id = 1
     request = struct.pack(">hhi", api_key, version, correlation_id) + string("old-client") + body
     with socket.create_connection((host, int(port))) as connection:
         connection.sendall(struct.pack(">i", len(request)) + request)
-        return bool(connection.recv(1))
+        with connection.makefile("rb") as stream:
+            size = int.from_bytes(stream.read(4))
+            return stream.read(size).removeprefix(struct.pack(">i", correlation_id))
+
+
+def is_answered(api_key: int, version: int, body: bytes) -> bool:
+    """Send a request to the first broker, and return whether a response comes."""
+    address = os.environ["KAFKA_BOOTSTRAP_SERVERS"].split(",")[0]
+    return bool(response_to(address, api_key, version, body))
 
 
 def commit_v1(group: str, topic: str, offsets: dict[int, int]) -> bool:

@@ -101,6 +101,19 @@ def to_store(mode, name, value):
     return [Write(STORE, None, (str(name), value, mode))]
 
 
+def with_refund(service, order):
+    """A refund needs a second request, with another command."""
+    writes = to_store("once", order.id, order.id)
+    if order.fields["kind"] == "refund":
+        writes += to_store("replace", f"refund-{order.id}", order.amount)
+    return writes
+
+
+def is_refund(write):
+    name, _value, _mode = write.value
+    return name.startswith("refund-")
+
+
 SHAPES = {
     "records": lambda service, order: [record(service, order)],
     "pairs": lambda service, order: [
@@ -132,6 +145,7 @@ SHAPES = {
     "stored-once": lambda service, order: to_store("once", order.id, order.id),
     "stored-upserts": lambda service, order: to_store("replace", order.user, order.id),
     "stored-counters": lambda service, order: to_store("add", order.user, 1),
+    "stored-refunds": with_refund,
     "stored-and-written": lambda service, order: [
         *to_store("once", order.id, order.id),
         record(service, order),
