@@ -72,9 +72,12 @@ def java(release: Release, folder: Path) -> list[str]:
         copy = ["dependency:copy-dependencies", "-DincludeScope=runtime", "-DoutputDirectory=jars"]
         run(["mvn", "-q", "-B", *copy], folder)
         (folder / "done").touch()
-    run(["javac", "-nowarn", "-cp", "jars/*", "-d", ".", Path(release.program).name], folder)
+    source = folder / Path(release.program).name
+    run(["javac", "-nowarn", "-cp", "jars/*", "-d", ".", source.name], folder)
+    package = re.match(r"package (\w+);", source.read_text())
+    main_class = f"{package[1]}.{source.stem}" if package else source.stem
     options = ["-Xmx256M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-    return ["java", *options, "-cp", f"{folder}/jars/*:{folder}", Path(release.program).stem]
+    return ["java", *options, "-cp", f"{folder}/jars/*:{folder}", main_class]
 
 
 def node(release: Release, folder: Path) -> list[str]:

@@ -51,13 +51,18 @@ def write_records(file: Path, records: Iterable[tuple[str, object]]) -> None:
 
 def tried(library: str, cures: str, folder: Path, *options: str) -> tuple[int, Report]:
     """The exit code and the report of `test-app`. `cures` has the arguments of the service."""
+    program = [*install.command(SERVICES[library]), *cures.split()]
+    return run_test_app(program, folder, *options, "--topic", "invoices")
+
+
+def run_test_app(program: list[str], folder: Path, *options: str) -> tuple[int, Report]:
+    """The exit code and the report of `test-app` for a program that reads `orders`."""
     orders = (
         (f"user-{number % USERS}", {"id": number, "amount": number * 7 % AMOUNTS})
         for number in range(ORDERS)
     )
     write_records(folder / "orders.jsonl", orders)
-    options += ("--input", "orders=orders.jsonl", "--topic", "invoices", "-o", "json")
-    program = [*install.command(SERVICES[library]), *cures.split()]
+    options += ("--input", "orders=orders.jsonl", "-o", "json")
     command = [sys.executable, "-m", "kcluster.cli.main", "test-app", *options, "--", *program]
     done = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, text=True, check=False)
     print(done.stdout)  # pytest shows it when the test fails.
