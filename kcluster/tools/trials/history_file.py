@@ -10,7 +10,7 @@ import gzip
 import os
 import re
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -52,7 +52,15 @@ def save_histories(
         old.unlink(missing_ok=True)
     path = directory / f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}-{os.getpid()}.json.gz"
     mask = _Mask({*passwords, *_find_secrets(program)})
-    content = msgspec.json.encode(mask.apply(msgspec.to_builtins(histories)))
+
+    def encode(value: object) -> object:
+        """Mask one history at a time, because its copy is much larger than its JSON."""
+        if isinstance(value, list):
+            return [encode(member) for member in value]
+        return msgspec.Raw(msgspec.json.encode(mask.apply(msgspec.to_builtins(value))))
+
+    parts = {name: encode(part) for name, part in msgspec.structs.asdict(histories).items()}
+    content = msgspec.json.encode(parts)
     path.write_bytes(gzip.compress(content, compresslevel=1))
     return path
 
@@ -69,20 +77,29 @@ def _find_secrets(program: Sequence[str]) -> set[str]:
     return {secret for secret in secrets if len(secret) >= SECRET_LENGTH_MIN}
 
 
+def _patterns_of(secret: str) -> Iterator[str]:
+    """Yield patterns for a secret as it is, and as it may be escaped or percent-encoded. That
+    changes its other characters, but not the words between them."""
+    yield re.escape(secret)
+    words = _WORD.findall(secret)
+    if sum(map(len, words)) >= SECRET_LENGTH_MIN:
+        gaps = _WORD.split(secret)[1:-1]
+        # The groups are atomic, so that a secret with many words cannot make the search slow.
+        rest = [
+            f"(?>[^A-Za-z0-9].{{0,{_ENCODED_CHARACTERS * len(gap)}}}?{word})"
+            for gap, word in zip(gaps, words[1:], strict=True)
+        ]
+        yield "".join([words[0], *rest])
+
+
 class _Mask:
     """Hides secrets in the texts that come from the program or its input. Other strings stay,
     because a password such as `topic` would make the file unreadable."""
 
     def __init__(self, secrets: Collection[str]) -> None:
         self._words = {word for secret in secrets for word in _WORD.findall(secret)}
-        # Escapes and percent-encoding change the other characters, but not the words between them.
-        patterns = []
-        for secret in sorted(secrets, key=len, reverse=True):
-            patterns.append(re.escape(secret))
-            words = _WORD.findall(secret)
-            if sum(map(len, words)) >= SECRET_LENGTH_MIN:
-                gap = f".{{1,{_ENCODED_CHARACTERS * (len(secret) - sum(map(len, words)))}}}?"
-                patterns.append(gap.join(words))
+        longest_first = sorted(secrets, key=len, reverse=True)
+        patterns = [pattern for secret in longest_first for pattern in _patterns_of(secret)]
         self._pattern = re.compile("|".join(patterns) or "(?!)", re.DOTALL)
 
     def _hide(self, text: str) -> str:
