@@ -98,8 +98,8 @@ class RunComparison:
         if earlier and output.name not in self._profile.covering:
             surplus = subtract_results(output, own, output.results)
             old_surplus = subtract_results(output, earlier, output.results)
-            new = subtract_results(output, surplus, old_surplus)
-            carried = subtract_results(output, surplus, new)
+            new_surplus = subtract_results(output, surplus, old_surplus)
+            carried = subtract_results(output, surplus, new_surplus)
             own = subtract_results(output, own[::-1], carried)[::-1]
         if output.name in self._profile.usual_letters:
             letters = {*map(output.compared_fields, self.ledger.letters)}
