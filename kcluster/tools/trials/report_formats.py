@@ -172,7 +172,8 @@ def describe_coverage(report: Report) -> Iterator[str]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
     gaps += _point_gaps(report)
     if seconds := max(trial.outlasted_s for trial in report.trials):
-        gaps.append(f"the program outlasted --refuse-for {round(seconds) or seconds:g}s, and may give up later")
+        seconds = round(seconds) or seconds
+        gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
     for reason, sentence in UNCOMPARED.items():
         if names := [topic.name for topic in report.uncompared if topic.reason == reason]:
             gaps.append(sentence.format(join_truncated(names, FIELDS_NAMED)))

@@ -225,15 +225,15 @@ class _Tracer:
 
 def _points_of(target: Target, shapes: Sequence[RequestShape]) -> Iterator[FaultPoint]:
     """Yield the fault points of the requests that one record has caused to a target."""
-    counts: Counter[RequestShape] = Counter()
+    counts: Counter[int] = Counter()
     for position, shape in enumerate(shapes, 1):
-        counts[shape] += 1
-        if counts[shape] <= OCCURRENCES_MAX:
+        counts[shape.digest] += 1
+        if counts[shape.digest] <= OCCURRENCES_MAX:
             yield FaultPoint(
                 target=target,
                 name=shape.name,
                 digest=shape.digest,
-                occurrence=counts[shape],
+                occurrence=counts[shape.digest],
                 position=position,
                 request_count=len(shapes),
             )

@@ -10,6 +10,7 @@ import pytest
 
 from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader
 from kcluster.tools.trials.request_shapes.byte_stream import HEAD_BYTES
+from kcluster.tools.trials.request_shapes.shape import combine_shapes
 from kcluster.tools.trials.request_shapes.sql import PREPARED_STATEMENTS_MAX
 
 CHUNK_BYTES = 64 << 10
@@ -226,7 +227,7 @@ def test_other_statements_have_other_digests():
         b"SELECT a FROM t WHERE a = 1",
         b"SELECT a FROM t WHERE a > 1",
         b"SELECT a FROM t WHERE a = 1 FOR UPDATE",
-        b"BEGIN; SELECT a FROM t WHERE a = 1",
+        b"SELECT a FROM t WHERE a = 1; COMMIT",
         b"PREPARE TRANSACTION 'a'",
     ]
     assert len({last_shape(*POSTGRES, query(text)).digest for text in texts}) == len(texts)
@@ -380,3 +381,8 @@ def test_endless_request_and_response_are_not_kept(opening):
 def test_only_the_oldest_of_too_many_prepared_statements_is_forgotten():
     parses = [parse(b"%d" % number, b"COMMIT") for number in range(PREPARED_STATEMENTS_MAX + 1)]
     assert read_names(*POSTGRES, *parses, execute(b"0"), execute(b"1"))[-2:] == ["", "COMMIT"]
+
+
+def test_a_statement_has_the_same_digest_with_and_without_a_begin_ahead_of_it():
+    select = RequestShape("SELECT", 7)
+    assert combine_shapes([RequestShape("BEGIN", 1), select]) == RequestShape("BEGIN+SELECT", 7)

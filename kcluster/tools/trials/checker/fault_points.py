@@ -68,7 +68,8 @@ class FaultPoint(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def identity(self) -> tuple[object, ...]:
         """What is equal if the same request is a part of two different paths."""
-        return self.target, self.name, self.digest, self.occurrence, self.is_in_batch
+        request = self.digest if self.target.has_relay else self.name
+        return self.target, request, self.occurrence, self.is_in_batch
 
     @property
     def description(self) -> str:

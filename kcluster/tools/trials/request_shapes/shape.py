@@ -33,5 +33,9 @@ def combine_shapes(shapes: Iterable[RequestShape]) -> RequestShape | None:
     if len(statements) <= 1:
         return statements[0] if statements else None
     verbs = list(dict.fromkeys(shape.name for shape in statements if shape.name))
-    digests = b"".join(shape.digest.to_bytes(4) for shape in statements)
-    return RequestShape("+".join(verbs[:VERBS_MAX]), zlib.crc32(digests))
+    name = "+".join(verbs[:VERBS_MAX])
+    # pgjdbc sends BEGIN sometimes with the first statement, and sometimes ahead of it.
+    digests = [shape.digest for shape in statements if shape.name != "BEGIN"]
+    if len(digests) == 1:
+        return RequestShape(name, digests[0])
+    return RequestShape(name, zlib.crc32(b"".join(digest.to_bytes(4) for digest in digests)))
