@@ -187,6 +187,12 @@ def topics(names: Sequence[str] | None = None, *, internal: bool = False) -> Ope
     return result
 
 
+def partitions_known_to(broker: int, topic: str) -> Operation[list[r.Partition]]:
+    """Describe the partitions of a topic as this one broker knows them. It may be behind."""
+    response = yield from send_until_response(broker, metadata_request([topic]), METADATA_VERSION)
+    return [_to_partition(part) for entry in response.topics for part in entry.partitions]
+
+
 def _to_partition(part: m.MetadataResponsePartition) -> r.Partition:
     brokers = list(part.replica_nodes), list(part.isr_nodes), list(part.offline_replicas)
     return r.Partition(part.partition_index, part.leader_id, part.leader_epoch, *brokers)

@@ -256,7 +256,13 @@ class CheckedLoad:
                 if state.leader < 0 or set(state.replicas).difference(state.isr, down)
             ]
             if states and not behind:
-                return
+                running = {broker for state in states for broker in state.replicas}.difference(down)
+                behind = [
+                    f"broker {broker} knows other leaders of {self.plan.topic}"
+                    for broker in self._topic.disagreeing_brokers(admin, states, running)
+                ]
+                if not behind:
+                    return
         self.notes += behind or ["no broker responded to a Metadata request"]
 
     def _refresh_partition_states(self, admin: Admin) -> None:

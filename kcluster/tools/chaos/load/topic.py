@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from kcluster.basics import clock
@@ -94,6 +94,20 @@ class LoadTopic:
         except KclusterError:
             return []
         return topic.partitions
+
+    def disagreeing_brokers(
+        self, admin: Admin, states: Sequence[Partition], brokers: Iterable[int]
+    ) -> list[int]:
+        """Return those of the `brokers` that know other leader epochs than `states`. A broker that
+        was cut off still calls itself the leader, with a full ISR and an old high watermark."""
+        epochs = {state.index: state.leader_epoch for state in states}
+        disagreeing = []
+        for broker in sorted(brokers):
+            with contextlib.suppress(KclusterError):
+                known = admin.do(ops.partitions_known_to(broker, self.name), BROKER_MS)
+                if {state.index: state.leader_epoch for state in known} != epochs:
+                    disagreeing.append(broker)
+        return disagreeing
 
     def offset_bounds(
         self, admin: Admin, states: Sequence[Partition]
