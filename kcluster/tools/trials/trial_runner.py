@@ -88,8 +88,8 @@ class TrialRunner:
         calls = [*first, *(partial(self._run_trial, trial) for trial in left if trial not in alone)]
         calls += [call for call in sweep_calls if call not in first]
         for part, what, at_once in (
-            (calls, "trials", min(jobs, len(calls))),
             ([partial(self._run_trial, trial) for trial in alone], "trials of --break", 1),
+            (calls, "trials", min(jobs, len(calls))),
         ):
             if part:
                 setup.on_progress(f"running the {what}, {at_once} at a time")
