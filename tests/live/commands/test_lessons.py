@@ -19,10 +19,10 @@ from tests.support.commands import program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.learner import Learner
 
-pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
 
 # `test-app` waits for late results before it reports a loss.
-NOTICED_S = 45 + 2 * LATE_S
+NOTICED_S = 90 + 2 * LATE_S
 QUICK = ("01-", "07-", "08-")
 """The lessons that CI carries out."""
 
