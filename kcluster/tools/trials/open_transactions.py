@@ -9,10 +9,9 @@ from __future__ import annotations
 
 import time
 
+from kcluster.basics.model import OFFSETS_TOPIC
 from kcluster.client import Admin
 from kcluster.client_core.results import Transaction
-
-_OFFSETS_TOPIC = "__consumer_offsets"
 
 
 class OpenTransactions:
@@ -33,7 +32,7 @@ class OpenTransactions:
         whether it has come to read its committed offsets. Return whether any was aborted."""
         now = {one.transactional_id: one for one in self._admin.describe_transactions()}
         self._open = [old for old in self._open if _is_same(now.get(old.transactional_id), old)]
-        has_offsets = any(tp.topic == _OFFSETS_TOPIC for old in self._open for tp in old.partitions)
+        has_offsets = any(tp.topic == OFFSETS_TOPIC for old in self._open for tp in old.partitions)
         is_late = time.monotonic() >= self._deadline_s
         if is_late or (needs_offsets and has_offsets) or any(map(self._is_new, now.values())):
             return self.abort()
@@ -62,5 +61,6 @@ class OpenTransactions:
 
 def _is_same(transaction: Transaction | None, old: Transaction) -> bool:
     """Whether the old transaction is still open."""
-    is_open = transaction is not None and transaction.state == "Ongoing"
-    return is_open and transaction is not None and transaction.started_ms == old.started_ms
+    if transaction is None:
+        return False
+    return transaction.state == "Ongoing" and transaction.started_ms == old.started_ms

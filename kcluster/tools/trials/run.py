@@ -50,10 +50,10 @@ from kcluster.tools.trials.shared_setup import SharedSetup
 POLL_S: Final = 0.15
 SLOW_POLL_S: Final = 0.8
 SLOW_AFTER_S: Final = 6
-"""After this long a quiet, the brokers are asked less often, and the progress says what the run is
-waiting for."""
+"""When the program has been quiet for this long, a run asks the brokers less often. A wait that
+takes this long is shown as progress."""
 QUIET_S: Final = 0.3
-"""What takes the place of `--settle` between two portions of the input, where no result is read."""
+"""Between two portions of the input, a run waits for this long in place of `--settle`."""
 UNREAD_S: Final = 15.0
 """A program that assigns its partitions itself has this long between its first and its last one."""
 
@@ -82,7 +82,7 @@ class ProgramExited(Unhealthy):
 
 
 def never() -> bool:
-    """The condition of a wait that only its time ends."""
+    """Return False. A wait with this condition ends only when its time is over."""
     return False
 
 

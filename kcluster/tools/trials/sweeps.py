@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from kcluster.tools.trials.checker.check import pace_of
 from kcluster.tools.trials.checker.fault_points import (
-    REGISTRY,
     FaultPoint,
     PointFailure,
     PointFault,
@@ -78,7 +77,7 @@ def sweeps_of(trials: Sequence[Trial], profile: Profile) -> list[Sweep]:
     """Return the sweeps of one scenario, given those of its trials that apply to the program."""
     if not trials:
         return []
-    relayed = [one for one in profile.first.dependencies if one.has_relay and one.name != REGISTRY]
+    relayed = profile.dependencies_with_points
     http = [target for target in relayed if target.kind is TargetKind.HTTP]
     return [
         Sweep(failure, dependency, trials)

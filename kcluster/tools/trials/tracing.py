@@ -46,6 +46,7 @@ KIND_VALUES_MAX: Final = 4
 OCCURRENCES_MAX: Final = 3
 """Of more equal requests, such as those of a poller, only the first are fault points."""
 BATCH_POINTS_MAX: Final = 8
+"""At most this many requests fail while the program gets many records at once."""
 
 SWEEP_COMMITS_S: Final = 120
 """Each record of a trace or a sweep takes a commit interval. They get this long together."""
@@ -90,7 +91,7 @@ def trace_requests(setup: SharedSetup, profile: Profile) -> Trace:
     with open_run(setup, History(), profile.pace) as run, contextlib.ExitStack() as stack:
         run.start_first_time()
         tracer = _Tracer(run, profile, lines)
-        tracer.give_up_to(len(first_fifth))
+        tracer.send_until(len(first_fifth))
         tracer.add_probes(stack)
         for index in range(len(first_fifth), len(lines))[:TRIES_MAX]:
             tracer.trace(index)
@@ -102,18 +103,15 @@ def trace_requests(setup: SharedSetup, profile: Profile) -> Trace:
         inputs = [by_line[line] for line in lines]
         later = _other_kinds(inputs, range(len(first_fifth), tracer.given_count))
         for index in later[: min(OTHER_KINDS_MAX, tracer.spare_count // 2)]:
-            tracer.give_up_to(index)
+            tracer.send_until(index)
             tracer.trace(index)
-        if tracer.dependencies:
-            tracer.give_up_to(len(lines))
+        if profile.dependencies_with_points:
+            tracer.send_until(len(lines))
             tracer.add_batch(len(first_fifth))
         relays = run.dependencies.relays
         opaque = [name for name in relays if relays[name].is_opaque and name != REGISTRY]
     return Trace(
-        lines,
-        tracer.records,
-        opaque,
-        min(tracer.commit_times_s),
+        lines=lines, records=tracer.records, opaque=opaque, commit_s=min(tracer.commit_times_s)
     )
 
 
@@ -125,11 +123,6 @@ class _Tracer:
         self._probes: dict[tuple[Target, str], list[InjectedFault]] = {}
         self._batch_requests: Counter[tuple[Target, RequestShape]] = Counter()
         """The requests of the records after the first fifth that were not given alone."""
-        self.dependencies = [
-            target
-            for target in profile.first.dependencies
-            if target.has_relay and target.name != REGISTRY
-        ]
         self.given_count = 0
         self.records: list[TracedRecord] = []
         self.commit_times_s: list[float] = []
@@ -155,19 +148,20 @@ class _Tracer:
             wanted = [{"api": api, "delay": _PROBE_DELAY_S}]
             self._probes[COORDINATORS, api] = stack.enter_context(inject_faults(run, wanted))
 
-    def give_up_to(self, count: int) -> None:
+    def send_until(self, count: int) -> None:
         """Give the program the input up to this many records at once."""
         is_warm_up = not self.given_count
         if count > self.given_count:
-            requests = self._give_and_watch(count)
+            requests = self._send_and_watch(count)
             for target, shapes in () if is_warm_up else requests.items():
                 self._batch_requests.update((target, shape) for shape in shapes)
 
-    def _give_and_watch(self, count: int) -> dict[Target, list[RequestShape]]:
+    def _send_and_watch(self, count: int) -> dict[Target, list[RequestShape]]:
         """Give the input up to this many records, and keep the reference. Return the requests to
         each dependency whose requests can be told apart."""
         run = self._run
-        relays = {target: run.dependencies.relays[target.name] for target in self.dependencies}
+        targets = self._profile.dependencies_with_points
+        relays = {target: run.dependencies.relays[target.name] for target in targets}
         watched = {target: relay.watch() for target, relay in relays.items()}
         if self.given_count:
             run.begin_history(History())
@@ -202,7 +196,7 @@ class _Tracer:
         run = self._run
         before = run.history.results
         hits_before = self._count_hits()
-        requests = self._give_and_watch(index + 1)
+        requests = self._send_and_watch(index + 1)
         given_s = run.history.events_of(InputGiven)[-1].at_s
         commit_s = run.progress.advanced_s - given_s
         self.commit_times_s.append(commit_s if run.is_all_committed else run.pace.commit_s)

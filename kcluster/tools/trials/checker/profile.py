@@ -22,7 +22,7 @@ from kcluster.tools.trials.checker.expected_output import (
     infer_expected_output,
     with_row_trends,
 )
-from kcluster.tools.trials.checker.fault_points import Target, TargetKind
+from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
     Committed,
@@ -73,6 +73,12 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
         at_start = self.first.written_at_start
         written = self.first.written
         return [name for name in self.output_topics if written.get(name, 0) > at_start.get(name, 0)]
+
+    @property
+    def dependencies_with_points(self) -> list[Target]:
+        """The dependencies whose requests are fault points: those that the user has named and
+        that the program reaches through a relay."""
+        return [one for one in self.first.dependencies if one.has_relay and one.name != REGISTRY]
 
     @property
     def main_target(self) -> Target:
