@@ -28,7 +28,8 @@ SETUPS = setup-test setup-fuzz setup-browser setup-docs
 PARTS = part-core part-front-ends part-live part-macos
 
 .PHONY: up help setup check fix test test-extended test-catalogue test-portable platform-packages \
-	bench bench-kafka soak sim fuzz mutants screenshots docs lock $(PLAIN_SUITES) $(SETUPS) $(PARTS)
+	bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
+	$(PLAIN_SUITES) $(SETUPS) $(PARTS)
 
 up: $(RUN_READY)  ## start a cluster: three brokers when it is new
 	@$(PY) -m kcluster.cli.main up
@@ -147,6 +148,13 @@ sim: $(RUN_READY)  ## run the simulator with SEEDS=1000
 fuzz: $(FUZZ_READY)  ## fuzz the decoders, and give the property tests new examples
 	$(PY) -m tests.fuzz.run --seconds $(FUZZ_SECONDS) $(if $(FUZZ_CORPUS),--corpus $(FUZZ_CORPUS))
 	MODEL_EXAMPLES=$(MODEL_EXAMPLES) $(PY) -m pytest -n 0 --timeout 0 -m hypothesis --hypothesis-profile=random
+
+# TESTS narrows the quick tests without real clusters. OPTIONS are those of tests/mutation/plugin.py.
+FILES ?= $(if $(SINCE),kcluster,$(shell grep ^kcluster tests/mutation/data_guards.txt))
+mutate: $(TEST_READY)  ## show mistakes that the tests miss, in FILES=... or SINCE=COMMIT
+	@$(PY) -m pytest -q -p tests.mutation.plugin --suite=quick -m "not live" --assert=plain \
+		--tb=native --hypothesis-profile=no-shrinking $(if $(SINCE),--mutate-since=$(SINCE)) \
+		$(addprefix --mutate=,$(FILES)) $(OPTIONS) $(TESTS)
 
 # How many seeds it takes to notice each historical bug.
 mutants: $(TEST_READY)

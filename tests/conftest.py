@@ -22,7 +22,7 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
+from hypothesis import Phase, settings
 
 from kcluster.basics import command_hints, interpreter
 from kcluster.cli.framework import output
@@ -43,6 +43,9 @@ gc.set_threshold(200_000)
 
 settings.register_profile("random", deadline=None, derandomize=False, print_blob=True)
 settings.register_profile("seeded", deadline=None, derandomize=True, print_blob=True)
+settings.register_profile(
+    "no-shrinking", settings.get_profile("seeded"), phases=(Phase.explicit, Phase.generate)
+)
 settings.load_profile("seeded")
 
 

@@ -1,0 +1,120 @@
+"""Runs collected tests in a child process, which begins with all modules imported."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import pickle
+import resource
+import signal
+import tempfile
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+import pytest
+from _pytest.runner import runtestprotocol
+
+from tests.mutation.deletion_guard import refuse_deletions_outside
+from tests.mutation.mistakes import Mistake
+from tests.mutation.patching import LoadedFunctions
+from tests.mutation.probes import Probes
+
+T = TypeVar("T")
+
+MAX_DATA_BYTES = 4 * 1024**3
+"""A mistake can cause an endless loop that fills the memory."""
+MAX_TEST_S = 60
+"""A mistake can let a test wait for ever."""
+
+
+@dataclass(frozen=True, slots=True)
+class Baseline:
+    """What a test did without a mistake."""
+
+    has_passed: bool
+    duration_s: float
+    triggered: frozenset[int]
+    """The indexes of the mistakes that would have made a difference."""
+
+
+def run_with_probes(
+    tests: list[pytest.Item], mistakes: list[Mistake], functions: LoadedFunctions
+) -> Iterator[Baseline]:
+    """Yield a result for each test, unless the child process dies."""
+
+    def in_child() -> Iterator[Baseline]:
+        probes = Probes(mistakes, functions)
+        for test, next_test in itertools.zip_longest(tests, tests[1:]):
+            probes.triggered.clear()
+            begun_s = time.perf_counter()
+            has_passed = _passes(test, next_test)
+            yield Baseline(has_passed, time.perf_counter() - begun_s, frozenset(probes.triggered))
+
+    return _results_of_child(in_child)
+
+
+def first_failure(
+    durations_s: dict[pytest.Item, float], mistake: Mistake | None, functions: LoadedFunctions
+) -> pytest.Item | None:
+    """Run the tests in order, and return the first that fails, hangs or ends the process."""
+    tests = list(durations_s)
+
+    def in_child() -> Iterator[str]:
+        if mistake is not None:
+            functions.make_mistake(mistake)
+        yield "ready"
+        for test, next_test in itertools.zip_longest(tests, tests[1:]):
+            # This timer counts processor time, so a busy machine does not look like a loop.
+            signal.setitimer(signal.ITIMER_PROF, 2 + 3 * durations_s[test])
+            if not _passes(test, next_test):
+                return
+            yield "passed"
+
+    steps = list(_results_of_child(in_child))
+    if "ready" not in steps:
+        raise RuntimeError(f"the code could not be changed: {mistake and mistake.name}")
+    passed_count = steps.count("passed")
+    return tests[passed_count] if passed_count < len(tests) else None
+
+
+def _passes(test: pytest.Item, next_test: pytest.Item | None) -> bool:
+    signal.alarm(MAX_TEST_S)
+    reports = runtestprotocol(test, log=False, nextitem=next_test)
+    return not any(report.failed for report in reports)
+
+
+def _results_of_child(generate: Callable[[], Iterator[T]]) -> Iterator[T]:
+    """Yield what `generate` yields in a child process, and remove what the child leaves behind."""
+    with (
+        # The short name keeps the paths of sockets within their limit.
+        tempfile.TemporaryDirectory(prefix="") as directory,
+        # Unlike a pipe, a file has an end also while a program that a test has started holds it.
+        tempfile.TemporaryFile(buffering=0) as results,
+    ):
+        pid = os.fork()
+        if pid == 0:
+            try:
+                os.setsid()
+                resource.setrlimit(resource.RLIMIT_DATA, (MAX_DATA_BYTES, MAX_DATA_BYTES))
+                tempfile.tempdir = directory
+                refuse_deletions_outside(Path(directory))
+                for result in generate():
+                    pickle.dump(result, results)
+            except BaseException:
+                traceback.print_exc()
+            finally:
+                os._exit(0)
+        try:
+            os.waitpid(pid, 0)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(pid, signal.SIGKILL)
+        results.seek(0)
+        with contextlib.suppress(EOFError):
+            while True:
+                yield pickle.load(results)

@@ -1,0 +1,157 @@
+"""`make mutate` reports the mistakes that tests miss, and counts no others as noticed."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests import mutation
+
+pytestmark = pytest.mark.extended
+
+CODE = """\
+import shutil
+
+class Replica:
+    def __init__(self, end_offset):
+        self.end_offset = end_offset
+
+    @property
+    def is_empty(self):
+        return self.end_offset == 0
+
+def can_lead(is_alive, is_in_sync):
+    return is_alive and is_in_sync
+
+def is_behind(replica, high_watermark):
+    return replica.end_offset < high_watermark
+
+def count_down(number):
+    while number:
+        number -= 1
+
+def clean(directory, is_left_over):
+    if not is_left_over:
+        return
+    shutil.rmtree(directory)
+"""
+
+WEAK_TESTS = """\
+from replicas import *
+def test_empty(): assert Replica(0).is_empty
+def test_dead(): assert not can_lead(False, True)
+def test_asserts_nothing(): is_behind(Replica(5), 5)
+def test_count_down(): count_down(3)
+"""
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    shutil.copytree(Path(mutation.__file__).parent, tmp_path / "tests/mutation")
+    (tmp_path / "tests/__init__.py").touch()
+    (tmp_path / "replicas.py").write_text(CODE)
+    (tmp_path / "test_replicas.py").write_text(WEAK_TESTS)
+    return tmp_path
+
+
+def mutate(project: Path, *options: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "tests.mutation.plugin", *options],
+        cwd=project,
+        env={"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PATH": "/usr/bin:/bin:/usr/local/bin"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+def survivors(output: str) -> list[str]:
+    return [line[1:].strip() for line in output.splitlines() if line.startswith("+")]
+
+
+def commit_all(project: Path) -> None:
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com"]
+    for arguments in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "Begin"]):
+        subprocess.run([*git, *arguments], cwd=project, check=True, capture_output=True)
+
+
+def test_survivors_are_printed_as_diffs_and_fail_the_run(project):
+    result = mutate(project, "--mutate=replicas.py")
+    assert survivors(result.stdout) == [
+        "return is_alive and True",
+        "return replica.end_offset <= high_watermark",
+        "if False:",
+        "pass",
+    ]
+    assert "replicas.py:12: can_lead: made a difference in no test" in result.stdout
+    assert "replicas.py:15: is_behind: survived all tests" in result.stdout
+    assert "     3  noticed" in result.stdout, "the property, a condition, and the endless loop"
+    assert result.returncode == 1
+    assert (project / "replicas.py").read_text() == CODE
+
+
+def test_only_changed_lines_are_tried_and_a_new_test_lets_the_run_pass(project):
+    commit_all(project)
+    (project / "replicas.py").write_text(CODE.replace("and is_in_sync", "and bool(is_in_sync)"))
+    options = ["--mutate=replicas.py", "--mutate-since=HEAD"]
+    assert survivors(mutate(project, *options).stdout) == ["return is_alive and True"]
+    (project / "test_replicas.py").write_text(
+        WEAK_TESTS + "def test_out_of_sync(): assert not can_lead(True, False)"
+    )
+    result = mutate(project, *options)
+    assert "Of 2 mistakes" in result.stdout
+    assert result.returncode == 0
+
+
+def test_a_test_that_fails_for_another_reason_notices_nothing(project):
+    (project / "test_replicas.py").write_text(
+        "from replicas import *\n"
+        "earlier = []\n"
+        "def test_first(): earlier.append(1)\n"
+        "def test_needs_the_first(): assert is_behind(Replica(5), 5) is not None and earlier\n"
+        "def test_fails(): assert can_lead(False, True)\n"
+    )
+    output = mutate(project, "--mutate=replicas.py").stdout
+    assert "fails when it runs alone: test_replicas.py::test_needs_the_first" in output
+    assert "fails without a mistake: test_replicas.py::test_fails" in output
+    assert "     0  noticed" in output
+
+
+def test_a_mistake_deletes_nothing_that_its_tests_have_not_created(project):
+    (project / "precious").mkdir()
+    (project / "test_replicas.py").write_text(
+        "from replicas import *\n"
+        "def test_keeps(): clean('precious', is_left_over=False)\n"
+        "def test_cleans(tmp_path): clean(tmp_path, True); assert not tmp_path.exists()\n"
+    )
+    output = mutate(project, "--mutate=replicas.py").stdout
+    assert "     2  noticed" in output
+    assert (project / "precious").exists()
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ("--mutate=missing.py", "missing.py is no Python file"),
+        ("--mutate=replicas.py --mutate-since=HEAD", "nothing was tried"),
+        ("--mutate=replicas.py --mutate-since=no-commit", "git diff failed"),
+        ("--mutate=replicas.py -k no_such_test", "no tests were collected"),
+        ("--mutate=replicas.py --mutate-draw=0", "a draw takes from 1 to all 7"),
+    ],
+)
+def test_a_run_that_tries_nothing_fails(project, options, cause):
+    commit_all(project)
+    result = mutate(project, *options.split())
+    assert cause in result.stderr
+    assert result.returncode == pytest.ExitCode.USAGE_ERROR
+
+
+def test_the_files_that_guard_data_exist():
+    listing = Path(mutation.__file__).with_name("data_guards.txt")
+    paths = [line for line in listing.read_text().splitlines() if line and line[0] != "#"]
+    assert paths
+    assert [path for path in paths if not (listing.parents[2] / path).exists()] == []
