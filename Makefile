@@ -140,8 +140,9 @@ soak: $(TEST_READY)  ## look for leaks and lost records for MINUTES=20
 	$(PY) -m tests.measure.soak --minutes $(MINUTES)
 
 SEEDS ?= 1000
+FIRST_SEED ?= 1
 sim: $(RUN_READY)  ## run the simulator with SEEDS=1000
-	$(PY) -m kcluster.cli.main sim --seeds $(SEEDS)
+	$(PY) -m kcluster.cli.main sim --seeds $(SEEDS) --from $(FIRST_SEED)
 
 # FUZZ_SECONDS of each target under atheris, then all property tests with new examples:
 # MODEL_EXAMPLES of each model. FUZZ_CORPUS, a directory, keeps what was learnt from run to run.

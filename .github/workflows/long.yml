@@ -1,0 +1,41 @@
+# Runs each night what takes too long for a push: the long suite, the catalogue of services with
+# known bugs, and seeds of the simulator that no earlier run has tried.
+name: long
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  suite:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [long, catalogue]
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.11"
+      # Tests that need one of these programs would be skipped without it.
+      - run: sudo apt-get update && sudo apt-get install -y curl postgresql redis-server tmux
+      - run: make test-${{ matrix.suite }} PYTHON=python
+
+  seeds:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    env:
+      SEEDS: 5000
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.11"
+      # The number of the run rises by one each time, and stays when a failed run is repeated.
+      - run: make sim FIRST_SEED=$((GITHUB_RUN_NUMBER * SEEDS)) PYTHON=python
