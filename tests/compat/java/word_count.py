@@ -24,7 +24,8 @@ PARTITIONS = 2
 TASKS = ["0_0", "0_1", "1_0", "1_1"]
 STATEFUL = ["1_0", "1_1"]
 """Subtopology 0 splits the lines, and subtopology 1 counts the words."""
-STORE = "KSTREAM-AGGREGATE-STATE-STORE-0000000003"
+STORE = "KSTREAM-AGGREGATE-STATE-STORE-0000000004"
+"""Streams numbers the steps of WordCount.java, so a further step changes this name."""
 
 BROKER_SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
