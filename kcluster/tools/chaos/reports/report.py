@@ -266,7 +266,10 @@ def make_report(
     unread = Counter(replica.problem for replica in replicas if replica.problem)
     notes = list(notes)
     notes += [f"{pluralize(count, 'replica')}: {why}" for why, count in sorted(unread.items())]
-    scanned = {replica.partition for replica in replicas if replica.end_offset >= 0}
+    # The records of a replica are checked only if it could be read to its end.
+    scanned = {
+        replica.partition for replica in replicas if replica.end_offset >= 0 and not replica.problem
+    }
     is_led = scanned >= {replica.partition for replica in replicas if replica.is_leader}
     is_checked = is_settled and is_led and metrics.sent > 0
     verdict = "ok"

@@ -105,7 +105,7 @@ def test_the_leader_is_checked_although_followers_do_not_serve_consumers(load: M
     assert verdict_and_anomalies(load.report(is_local=False)) == ("violated", {"lost-write": 1})
 
 
-@pytest.mark.parametrize("served_until", [0])
+@pytest.mark.parametrize("served_until", [0, 2])
 def test_a_load_is_incomplete_if_no_replica_of_a_partition_was_read_to_its_end(
     load: MadeUpLoad, served_until: int
 ) -> None:
