@@ -35,14 +35,25 @@ def suspect_batching(references: Runs, ignored: Set[str], input_count: int) -> B
 
 
 def has_other_batches(output: ExpectedOutput, results: list[ResultRecord]) -> bool:
-    """Whether a run has a group of elements that the references of `output` lack."""
+    """Whether a run has a group of elements that the references of `output` lack, or a group with
+    the id of another. A running number of the batches begins anew after a restart, for example."""
     divided = output.if_batched
     assert divided is not None
 
     def group_of(result: ResultRecord) -> tuple[ComparedFields, ...]:
         return tuple(map(divided.compared_fields, divided.batching.elements_of(result)))
 
-    return not set(map(group_of, results)) <= set(map(group_of, output.results))
+    def id_of(result: ResultRecord) -> ComparedFields:
+        return _select(result, divided.batching.left_out & output.stable)
+
+    known_batches = {(id_of(result), group_of(result)) for result in output.results}
+    known_ids = {batch_id for batch_id, _ in known_batches}
+    known_groups = {group for _, group in known_batches}
+    batches = {(id_of(result), group_of(result)) for result in results}
+    return any(
+        group not in known_groups or batch_id in known_ids
+        for batch_id, group in batches - known_batches
+    )
 
 
 def _choose_lists(

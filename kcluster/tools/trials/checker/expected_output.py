@@ -70,7 +70,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
     """`results` has the elements of these batches."""
     if_batched: ExpectedOutput | None = None
     """A variant of this output in which a list that looks like a batch is divided. It is used for a
-    run that groups the elements differently."""
+    run that groups the elements differently, or numbers the groups differently."""
     ordered_resources: frozenset[str] = frozenset()
     """The resources that get the same PUTs and DELETEs in the same order in each reference."""
 

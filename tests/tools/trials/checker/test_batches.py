@@ -13,7 +13,7 @@ from kcluster.tools.trials.checker.batch_inference import infer_batching
 from kcluster.tools.trials.checker.batches import LISTS_MAX, possible_batchings
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.results import ResultRecord, Results
-from tests.support.histories import COUNT, At, Program, finishes
+from tests.support.histories import COUNT, At, Program, finishes, summary
 
 ALL = list(range(COUNT))
 Wrap = Callable[[list[dict], int], object]
@@ -57,6 +57,14 @@ def batching_program(sizes: Sequence[int], wrap: Wrap = WRAPS["object"], **optio
     )
 
 
+def outcome_beside_equal_batches(wrap: Wrap, results: Results) -> set[str]:
+    """Return the outcome of a trial if all references have the same batches of five."""
+    program = batching_program((5, 5), wrap)
+    history = program.history(finishes(results))
+    del program.references[2:]  # A reference with a part of the input has a smaller batch.
+    return summary(program.check(history))
+
+
 @pytest.mark.parametrize("wrap", WRAPS.values(), ids=WRAPS)
 @pytest.mark.parametrize("sizes", [(3, 7), (7, 8), (5, 5)], ids=str)
 @pytest.mark.parametrize(
@@ -81,6 +89,28 @@ def test_batches_of_one_may_grow_after_a_fault_but_not_become_empty(form):
     assert program.outcome(finishes(batches(ALL, 3, wrap))) == set()
     emptied = batches(ALL[1:], 1, wrap)["out"] + values(wrap([], 0))["out"]
     assert program.outcome(finishes({"out": emptied})) == {"lost"}
+
+
+@pytest.mark.parametrize(
+    ("before_restart", "after_restart", "expected"),
+    [
+        (ALL[:10], ALL[10:], set()),
+        (ALL[:10], ALL[5:], {"duplicates"}),
+        (ALL[5:15], ALL[10:], {"lost", "duplicates"}),
+    ],
+)
+def test_equal_batches_may_get_other_running_numbers(before_restart, after_restart, expected):
+    wrap = WRAPS["size and id"]
+    results = batches(before_restart, 5, wrap)["out"] + batches(after_restart, 5, wrap)["out"]
+    assert outcome_beside_equal_batches(wrap, {"out": results}) == expected
+
+
+def test_a_new_value_around_an_equal_batch_is_wrong():
+    def with_price(events, number):
+        return {"price": 10 + number, "events": events}
+
+    results = batches(ALL, 5, lambda events, _: {"price": None, "events": events})
+    assert outcome_beside_equal_batches(with_price, results) == {"wrong-totals"}
 
 
 def test_a_finding_counts_and_shows_elements():
