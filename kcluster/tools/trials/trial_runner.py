@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from functools import partial
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -19,7 +19,7 @@ from kcluster.errors import Unhealthy
 from kcluster.tools.trials import report_formats
 from kcluster.tools.trials.checker.check import check
 from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
-from kcluster.tools.trials.checker.history import Abandoned, History
+from kcluster.tools.trials.checker.history import STOPPED, Abandoned, History
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import FindingKind, Results
@@ -51,8 +51,6 @@ T = TypeVar("T")
 Call = Callable[[], None]
 SweepRun = tuple[Sweep, list[Trial]]
 """A sweep, and the trials with a single record that it replaces."""
-
-STOPPED: Final = "kcluster has stopped, because a record was lost"
 
 
 class TrialRunner:

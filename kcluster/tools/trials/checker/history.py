@@ -6,7 +6,7 @@ A history has no judgement. `run.py` records it, and the checker only reads it.
 from __future__ import annotations
 
 import enum
-from typing import Literal, TypeVar
+from typing import Final, Literal, TypeVar
 
 import msgspec
 
@@ -187,6 +187,10 @@ class Abandoned(msgspec.Struct, frozen=True):
 
     outcome: Literal["not-provoked", "inconclusive", "not-applicable"]
     reason: str
+
+
+STOPPED: Final = "kcluster has stopped, because a record was lost"
+"""The reason of each run that a loss in another run has ended."""
 
 
 class History(msgspec.Struct, kw_only=True, omit_defaults=True):

@@ -10,6 +10,7 @@ from kcluster.tools.trials.checker import refusals
 from kcluster.tools.trials.checker.check import check
 from kcluster.tools.trials.checker.fault_points import PointFault
 from kcluster.tools.trials.checker.history import (
+    STOPPED,
     CommitExtent,
     FaultEnded,
     Histories,
@@ -57,7 +58,8 @@ def judge(histories: Histories) -> Report:
         # The single record may be one that needs no request.
         trial = _trial_of(history)
         may_need_no_request = trial.point_fault or (trial.target.is_dependency and trial.is_single)
-        if run.findings or not (may_need_no_request and run.outcome == "not-provoked"):
+        is_needless = may_need_no_request and run.outcome == "not-provoked"
+        if run.findings or run.reason == STOPPED or not is_needless:
             runs_by_title.setdefault(run.title, []).append((history, run))
     worst_runs = [_combine(of_trial) for of_trial in runs_by_title.values()]
     findings = [finding for _, run in worst_runs for finding in run.findings]
@@ -93,7 +95,7 @@ def _combine(runs: Sequence[tuple[History, TrialReport]]) -> tuple[History, Tria
     """Return the worst run of a trial. Its findings name the first fault point that has shown them,
     and the other kinds of findings at fault points are added."""
     history, worst = min(runs, key=lambda run: _rank(*run))
-    if _trial_of(history).point_fault and worst.outcome == "not-provoked":
+    if _trial_of(history).point_fault and worst.outcome == "not-provoked" and worst.findings:
         # The run counts only for its findings.
         worst = replace(worst, outcome="differs", reason="")
     findings = {(finding.kind, finding.output): finding for finding in worst.findings}
@@ -152,6 +154,7 @@ def _rank(history: History, report: TrialReport) -> list[bool]:
         bool(report.reason)
         and not (_trial_of(history).point_fault and report.outcome == "not-provoked"),
         bool(report.findings),
+        report.reason == STOPPED,
     )
     return [not has_problem for has_problem in problems]
 
