@@ -134,9 +134,7 @@ def _check_classic_commit(
     it may not commit (see the table in `group.py`)."""
     if generation < 0 and group.is_empty:
         return None
-    if generation < 0 and not member_id and instance_id is None:
-        # While a group has members, nobody else may commit.
-        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
+    # While a group has members, nobody else may commit.
     member = group.find_member(member_id, instance_id)
     if generation != group.generation:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)

@@ -53,7 +53,7 @@ class GroupShard(GroupTable):
         records.replay(self, key, value, offset, producer_id)
 
     def on_loaded(self, turn: Turn, took_ms: int) -> None:
-        self.renew_sessions(turn)
+        self._renew_classic_sessions(turn)
         for existing_group in list(self.groups.values()):
             self.forget_if_unused(existing_group)
         for consumer_group in self.consumer_groups():
@@ -116,16 +116,12 @@ class GroupShard(GroupTable):
     def deadline_missed(self, deadline: MemberDeadline, turn: Turn) -> None:
         transitions.fence_late_member(self, deadline, turn)
 
-    def renew_sessions(self, turn: Turn) -> None:
-        """Restart the session timeouts of the members of all classic, consumer and streams
-        groups."""
+    def _renew_classic_sessions(self, turn: Turn) -> None:
+        """Restart the session timeouts of the members of all classic groups."""
         for group in self.classic_groups():
             for member in group.members.values():
                 if not member.is_new:
                     rebalance.renew_session(self, member, turn)
-        for other in self.consumer_groups():
-            for consumer in other.members.values():
-                transitions.renew_session(self, other, consumer, turn)
 
     def topics_changed(self, topics: set[str], *, affects_patterns: bool = True) -> None:
         """Mark the groups that subscribe to changed topics, so that they check their assignment.
