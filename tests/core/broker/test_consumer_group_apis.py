@@ -24,6 +24,7 @@ from tests.support.core.broker.groups_stage import (
     Groups,
     commit,
     delete,
+    errors_of,
     fetch,
     join,
     member,
@@ -104,6 +105,7 @@ def test_each_kind_of_group_is_described_by_its_own_api() -> None:
     member(groups)
     [described] = groups.ask(ConsumerGroupDescribeRequest(group_ids=["g"]), 1).groups
     assert described.error_code == ErrorCode.GROUP_ID_NOT_FOUND
+    assert described.error_message == "Group g is not a consumer group."
 
 
 def test_groups_are_listed_by_type_and_state() -> None:
@@ -147,11 +149,32 @@ def test_offsets_are_committed_and_fetched_with_the_epoch() -> None:
     assert committed(**member_fields | {"member_id": "b"}) is ErrorCode.UNKNOWN_MEMBER_ID
     assert fetched("a", 2) is ErrorCode.NONE
     assert fetched("a", 1) is ErrorCode.STALE_MEMBER_EPOCH
+    assert fetched("a", -1) is ErrorCode.STALE_MEMBER_EPOCH
     assert fetched("b", 2) is ErrorCode.UNKNOWN_MEMBER_ID
+    assert fetched(None, 0) is ErrorCode.UNKNOWN_MEMBER_ID
     assert fetched(None, -1) is ErrorCode.NONE
     assert groups.offset() == 5
     response = groups.ask(delete(), 0)
     assert response.topics[0].partitions[0].error_code == ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
+
+
+def test_a_classic_member_of_a_consumer_group_commits_as_in_a_classic_group() -> None:
+    """It knows neither version 9 of OffsetCommit nor STALE_MEMBER_EPOCH."""
+    groups = consumers()
+    joined = groups.ask(join(), 3)
+    request = commit(8, member_id=joined.member_id)
+    request.generation_id_or_member_epoch = joined.generation_id - 1
+    assert errors_of(groups.ask(request, 8)) == {ErrorCode.ILLEGAL_GENERATION}
+    request.generation_id_or_member_epoch = joined.generation_id
+    assert not errors_of(groups.ask(request, 8))
+    assert groups.offset() == 5
+
+
+def test_a_fetch_of_offsets_may_name_a_member_of_a_group_that_is_gone() -> None:
+    request = fetch(9)
+    request.groups[0].member_id = "a"
+    request.groups[0].member_epoch = 2
+    assert not errors_of(Groups().ask(request, 9))
 
 
 def test_a_group_is_deleted_when_its_members_are_gone() -> None:
@@ -173,6 +196,17 @@ def test_a_group_is_not_reported_as_missing_before_its_deletion_is_committed() -
     groups.settle()
     [described] = groups.stage[1].answers()[-1].groups
     assert described.error_message == "Group g not found."
+
+
+def test_a_group_is_not_reported_as_missing_when_its_deletion_may_be_lost() -> None:
+    """REP-7."""
+    groups = consumers(2)
+    groups.ask(beat(epoch=-1), 1)
+    groups.say(DeleteGroupsRequest(groups_names=["g"]), 2)
+    groups.say(ConsumerGroupDescribeRequest(group_ids=["g"]), 1)
+    groups.lead(2)
+    [described] = groups.stage[1].answers()[-1].groups
+    assert (described.error_code, described.error_message) == (ErrorCode.NOT_COORDINATOR, None)
 
 
 def test_classic_requests_are_refused_for_members_of_the_consumer_protocol() -> None:

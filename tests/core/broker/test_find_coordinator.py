@@ -158,6 +158,15 @@ def test_a_failed_creation_of_the_topic_is_reported_and_repeated() -> None:
     assert len(broker.heard(bus.Forward)) == 1
 
 
+def test_a_creation_of_the_topic_that_has_timed_out_is_repeated() -> None:
+    broker = Stage(1)[1]
+    broker.asks(FindCoordinatorRequest(key="g"), 3)
+    [forward] = broker.heard(bus.Forward)
+    broker.hears(COORDINATOR, bus.Forwarded(forward.correlation, ErrorCode.REQUEST_TIMED_OUT))
+    broker.asks(FindCoordinatorRequest(key="g"), 3, connection=2)
+    assert len(broker.heard(bus.Forward)) == 1
+
+
 @pytest.mark.parametrize("version", versions(10)[1:])
 def test_the_first_transactional_producer_creates_the_topic_of_its_coordinator(
     version: int,

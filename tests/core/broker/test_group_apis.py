@@ -160,11 +160,15 @@ def test_the_retention_time_of_a_commit_applies(version: int) -> None:
     request.retention_time_ms = 1000
     groups.ask(request, version)
     core = groups.stage[1].core
-    groups.stage.wait(2000)
-    core.groups.expire_offsets(groups.stage[1].turn)
-    groups.stage[1].run()
-    groups.settle()
-    assert groups.offset() == (-1 if version <= 4 else 5)
+    offsets = []
+    for wait_ms in (500, 1000):
+        groups.stage.wait(wait_ms)
+        groups.stage[1].run()
+        core.groups.expire_offsets(groups.stage[1].turn)
+        groups.stage[1].run()
+        groups.settle()
+        offsets.append(groups.offset())
+    assert offsets == [5, -1 if version <= 4 else 5]
 
 
 @pytest.mark.parametrize("version", versions(8))
@@ -209,6 +213,14 @@ def test_a_negative_offset_is_returned_as_it_was_committed(version: int, offset:
     response = groups.ask(request, version)
     assert [part.error_code for part in response.topics[0].partitions] == [0]
     assert groups.offset() == offset
+
+
+def test_an_offset_with_null_metadata_is_committed() -> None:
+    groups = Groups()
+    request = commit(9)
+    request.topics[0].partitions[0].committed_metadata = None
+    groups.ask(request, 9)
+    assert groups.offset() == 5
 
 
 def test_the_length_of_metadata_is_counted_in_utf_16_units() -> None:
@@ -262,6 +274,14 @@ def test_a_missing_group_has_no_committed_offsets(version: int) -> None:
     assert [
         (partition.committed_offset, partition.error_code) for partition in topics[0].partitions
     ] == [(-1, 0)]
+
+
+@pytest.mark.parametrize("version", [2, 7])
+def test_a_refused_fetch_of_all_offsets_does_not_look_like_a_group_without_any(
+    version: int,
+) -> None:
+    request = OffsetFetchRequest(group_id="g", topics=None)
+    assert Groups(2).ask(request, version, to=2).error_code == ErrorCode.NOT_COORDINATOR
 
 
 def test_offsets_of_many_groups_are_fetched_at_once() -> None:

@@ -26,7 +26,14 @@ from kcluster.wire.messages.txn_offset_commit import (
 )
 from kcluster.wire.records.batches import Record, build_batch
 from kcluster.wire.records.group_records import OffsetCommitKey, encode_key
-from tests.support.core.broker.groups_stage import OFFSETS, OFFSETS_ID, commit, fetch, versions
+from tests.support.core.broker.groups_stage import (
+    OFFSETS,
+    OFFSETS_ID,
+    commit,
+    fetch,
+    join,
+    versions,
+)
 from tests.support.core.broker.request_faults import set_faults
 from tests.support.core.broker.stage import TOPIC_ID
 from tests.support.core.broker.transactions_stage import ID, Transactions, end, initialize
@@ -37,8 +44,8 @@ UNSTABLE = ErrorCode.UNSTABLE_OFFSET_COMMIT
 class Processing(Transactions):
     """Also has one partition of `__consumer_offsets`, led by the last broker."""
 
-    def __init__(self, brokers: int = 1) -> None:
-        super().__init__(brokers)
+    def __init__(self, brokers: int = 1, **settings: str) -> None:
+        super().__init__(brokers, **settings)
         self.offsets_epoch = 0
         self.stage.dictate(r.TopicCreated(OFFSETS_TOPIC, OFFSETS_ID))
         self.lead(brokers)
@@ -140,10 +147,10 @@ def test_version_6_has_errors_of_its_own(
         return ErrorCode(result.partitions[0].error_code).name
 
     assert (error("other", 1), error("orders", 1)) == (unknown, missing)
-    join = ConsumerGroupHeartbeatRequest(
+    heartbeat = ConsumerGroupHeartbeatRequest(
         "g", "m", rebalance_timeout_ms=1000, subscribed_topic_names=["orders"], topic_partitions=[]
     )
-    epoch = processing.ask(join, 1).member_epoch
+    epoch = processing.ask(heartbeat, 1).member_epoch
     assert (error("orders", epoch - 1), error("orders", epoch)) == (stale, "NONE")
 
 
@@ -285,6 +292,42 @@ def test_a_fenced_producer_adds_no_offsets(version: int) -> None:
     refused = processing.ask(committing(old, 6), version)
     assert refused.topics[0].partitions[0].error_code == ErrorCode.INVALID_PRODUCER_EPOCH
     assert processing.offset(is_stable=True) == -1
+
+
+def test_the_log_refuses_the_offsets_of_a_fenced_producer_without_verification() -> None:
+    """TXN-5."""
+    processing = Processing(transaction_partition_verification_enable="false")
+    old = processing.producer()
+    processing.commits(old, 5)
+    processing.producer()
+    refused = processing.ask(committing(old, 6), 4)
+    assert refused.topics[0].partitions[0].error_code == ErrorCode.INVALID_PRODUCER_EPOCH
+    assert processing.offset(is_stable=True) == -1
+
+
+def test_a_client_tries_again_while_its_transaction_has_no_coordinator() -> None:
+    processing = Processing()
+    producer = processing.producer()
+    processing.coordinate(-1)
+    refused = processing.ask(committing(producer, 5), 4)
+    assert refused.topics[0].partitions[0].error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
+
+
+def test_an_old_client_learns_that_its_producer_id_is_unknown() -> None:
+    processing = Processing()
+    refused = processing.ask(committing(ProducerIdAndEpoch(5, 0), 5), 3)
+    assert refused.topics[0].partitions[0].error_code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
+
+
+def test_a_rebalance_is_an_old_generation_also_in_version_6() -> None:
+    """REBALANCE_IN_PROGRESS would be fatal for a Java producer."""
+    processing = Processing()
+    joined = processing.ask(join(), 3)
+    request = committing(processing.producer(), 5)
+    request.member_id = joined.member_id
+    request.generation_id = joined.generation_id
+    refused = processing.ask(request, 6)
+    assert refused.topics[0].partitions[0].error_code == ErrorCode.ILLEGAL_GENERATION
 
 
 @pytest.mark.parametrize("version", versions(28))

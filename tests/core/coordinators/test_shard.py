@@ -141,6 +141,22 @@ def test_a_shard_serves_when_all_that_it_has_loaded_is_committed() -> None:
     assert scene.shard.phase is ShardPhase.ACTIVE
 
 
+def test_a_shard_whose_leadership_ends_before_its_log_is_committed_never_serves() -> None:
+    """REP-7. The records that it has loaded may be lost."""
+    scene = Scene(FakeShardLog(notes(b"x")))
+    scene.ask("a")
+    scene.log.depose(scene.turn)
+    scene.shard.close(scene.turn)
+    assert scene.responses == ["a: NOT_COORDINATOR"]
+
+
+def test_a_closed_shard_reads_no_more_of_its_log() -> None:
+    """The log may be truncated or deleted by now."""
+    scene = Scene(FakeShardLog(notes(b"x"), 1), loads=False)
+    scene.shard.close(scene.turn)
+    assert not scene.shard.load_next_part(scene.turn)
+
+
 class Unsound(FakeShardLog):
     def read(self, offset: int) -> tuple[bytes, int]:
         data, following = super().read(offset)
@@ -201,6 +217,14 @@ def test_requests_wait_until_the_shard_is_loaded_and_keep_their_order() -> None:
     assert scene.responses == ["a", "b: ILLEGAL_GENERATION", "c"]
     scene.wait(10 * LOAD_WAIT_MS)
     assert len(scene.responses) == 3
+
+
+def test_a_request_that_has_waited_gets_no_second_response_when_the_shard_is_closed() -> None:
+    scene = Scene(FakeShardLog(notes(b"x")))
+    scene.ask("a")
+    scene.log.reach(scene.turn, 1)
+    scene.shard.close(scene.turn)
+    assert scene.responses == ["a"]
 
 
 def test_requests_wait_for_a_shard_for_a_limited_time() -> None:

@@ -132,6 +132,16 @@ def test_a_new_coordinator_has_the_members_and_finishes_the_initialization() -> 
     assert (group.group_state, [member.member_id for member in group.members]) == ("Stable", ["a"])
 
 
+def test_a_reset_that_waits_learns_at_once_that_another_broker_coordinates() -> None:
+    queue = Queue(2)
+    queue.elect(STATE_ID, -1)
+    queue.say(reset_to(0), 0)
+    queue.settle()
+    assert queue.stage[1].answers() == []
+    queue.lead(2)
+    assert queue.stage[1].answer().error_code == ErrorCode.NOT_COORDINATOR
+
+
 def test_an_id_belongs_to_one_type_of_group() -> None:
     queue = Queue()
     queue.worker()

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.coordinators.groups import commits
-from kcluster.core.coordinators.groups.shard import TOMBSTONES
+from kcluster.core.coordinators.groups import commits, shard
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.coordinators.groups.playbook import (
     PLACE,
+    WALL_MS,
     Beat,
     Commit,
     Delete,
@@ -63,7 +64,8 @@ def test_only_members_may_commit_while_a_group_has_any(id: str, generation: int)
 def test_a_group_that_only_stores_offsets_has_no_members() -> None:
     story = Story()
     story >> Commit(offset=5) << Ok("")
-    story >> Commit("a", 6, id="a-1", generation=1) << Refused("a", UNKNOWN)
+    for generation in (0, 1):
+        story >> Commit("a", 6, id="a-1", generation=generation) << Refused("a", UNKNOWN)
     story >> Commit("a", 6, id="a-1", generation=-1) << Ok("a")
 
 
@@ -80,6 +82,7 @@ def test_an_empty_commit_is_checked_and_answered() -> None:
     story = stable("a")
     error_codes: list[ErrorCode] = []
     id = story.ids["a"]
+    batch_count = len(story.log.headers)
     done = lambda turn, error: error_codes.append(error)  # noqa: E731
     commits.commit_offsets(
         shard=story.shard,
@@ -92,6 +95,7 @@ def test_an_empty_commit_is_checked_and_answered() -> None:
         done=done,
     )
     assert error_codes == [ErrorCode.NONE]
+    assert len(story.log.headers) == batch_count
     with pytest.raises(ApiError):
         commits.commit_offsets(
             shard=story.shard,
@@ -150,6 +154,22 @@ def test_an_offset_is_shown_and_answered_once_it_is_committed() -> None:
     assert story.offset() == 6
     story >> Replicate(1) << Ok("")
     assert story.offset() == 7
+
+
+def test_no_offset_of_a_batch_is_shown_or_deleted_before_the_batch_is_committed() -> None:
+    """REP-7."""
+    story = Story(replicates=False)
+    story >> Commit(offset=5)
+    story >> Replicate() << Ok("")
+    entry = OffsetAndMetadata(offset=6, leader_epoch=-1, metadata="", commit_ms=WALL_MS)
+    entries = {PLACE: entry, OTHER: entry}
+    story.shard.commit_offsets(story.turn, story.group, entries, lambda turn, error: None)
+    assert story.offsets() == {PLACE: 5}
+    story >> Replicate()
+    story >> Delete([PLACE, OTHER])
+    assert story.offsets() == {PLACE: 6, OTHER: 6}
+    story >> Replicate() << Ok("")
+    assert story.offsets() == {}
 
 
 def test_a_commit_that_is_not_committed_in_time_may_still_be() -> None:
@@ -302,10 +322,29 @@ def test_a_group_whose_last_offset_is_deleted_is_there_until_it_expires() -> Non
     story >> Delete() << Refused("", ErrorCode.GROUP_ID_NOT_FOUND)
 
 
-@pytest.mark.extended
-def test_very_many_offsets_are_deleted_by_more_than_one_batch() -> None:
+@pytest.mark.parametrize("count", [4, 5])
+def test_a_deletion_of_several_batches_gets_one_response_after_the_last(
+    count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shard, "TOMBSTONES", 2)
     story = Story()
-    count = 2 * TOMBSTONES + 1
+    partitions = [("orders", index) for index in range(count)]
+    for partition in partitions:
+        story >> Commit(offset=1, topic_partition=partition) << Ok("")
+    story.replicates = False
+    story >> Delete(partitions)
+    story >> Replicate(count - 1)
+    story >> Replicate(1) << Ok("")
+    story.end()
+    assert story.offsets() == {}
+
+
+def test_very_many_offsets_are_deleted_by_more_than_one_batch(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(shard, "TOMBSTONES", 2)
+    story = Story()
+    count = 5
     for index in range(count):
         story >> Commit(offset=1, topic_partition=("orders", index)) << Ok("")
     story >> Delete() << Ok("")

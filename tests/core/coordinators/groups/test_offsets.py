@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from random import Random
+
 import pytest
 
 from kcluster.core.coordinators.groups.offsets import (
@@ -9,8 +11,10 @@ from kcluster.core.coordinators.groups.offsets import (
     OffsetAndMetadata,
     deletion_entry,
 )
-from kcluster.core.coordinators.groups.shard import EXPIRED_PER_TURN
+from kcluster.core.coordinators.groups.shard import EXPIRED_PER_TURN, GroupShard
+from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.core.traces import OffsetsExpired
+from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.group_records import GroupMetadataKey, OffsetCommitKey, encode_key
 from tests.support.core.coordinators.fake_log import FakeShardLog
@@ -166,8 +170,6 @@ def test_a_failed_expiry_is_repeated_in_the_next_round() -> None:
     story = Story()
     story >> Commit(offset=5) << Ok("")
     days(story, DAYS + 1)
-    from kcluster.errors import ErrorCode
-
     story.log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS]
     expire(story)
     assert story.offset() == 5
@@ -199,20 +201,17 @@ def test_offsets_are_deleted_with_their_topic() -> None:
 
 
 def test_a_topic_deleted_while_a_shard_is_loaded_is_forgotten_afterwards() -> None:
-    story = Story(replicates=False)
-    story >> Commit(offset=5)
-    story >> FailOver()
-    story.forget()
+    story = Story()
+    story >> Commit(offset=5) << Ok("")
+    # The new shard has not read the offset yet.
+    story.shard = GroupShard(story.log, story.deadlines, Random(1), story.settings)
     story.shard.topics_deleted(story.turn, {"orders"})
-    log = story.log
-    log.reach(story.turn, log.log_end_offset)
-    log.reach(story.turn, log.log_end_offset)
+    story.load(story.shard)
+    assert story.shard.phase is ShardPhase.ACTIVE
     assert story.offset() is None
 
 
 def test_a_topic_deleted_while_nothing_can_be_written_is_forgotten_later() -> None:
-    from kcluster.errors import ErrorCode
-
     story = Story()
     story >> Commit(offset=5) << Ok("")
     story.log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS]
@@ -221,6 +220,16 @@ def test_a_topic_deleted_while_nothing_can_be_written_is_forgotten_later() -> No
     story >> Commit(offset=1, topic_partition=("orders", 1)) << Ok("")
     expire(story)
     assert story.offsets() == {("orders", 1): 1}
+
+
+def test_an_offset_of_a_new_topic_stays_when_the_one_that_it_replaces_is_deleted_late() -> None:
+    story = Story()
+    story >> Commit(offset=5) << Ok("")
+    story.log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS]
+    story.shard.topics_deleted(story.turn, {"orders"})
+    story >> Commit(offset=1) << Ok("")
+    expire(story)
+    assert story.offset() == 1
 
 
 # --- slots --------------------------------------------------------------------------------
@@ -261,6 +270,13 @@ def test_deleting_a_missing_offset_leaves_no_entry() -> None:
     offsets = GroupOffsetStore()
     offsets.replay(PLACE, deletion_entry(0), 1)
     assert offsets.has_no_entries(1)
+
+
+def test_a_pending_offset_is_an_entry() -> None:
+    """A group without entries may be forgotten."""
+    offsets = GroupOffsetStore()
+    offsets.add_pending(7, PLACE, entry(10, 0))
+    assert not offsets.has_no_entries(1)
 
 
 def test_waiting_does_not_bring_an_expired_offset_back() -> None:

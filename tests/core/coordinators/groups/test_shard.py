@@ -27,6 +27,7 @@ from kcluster.wire.records.group_records import (
     encode_value,
 )
 from tests.support.core.coordinators.fake_log import FakeShardLog
+from tests.support.core.coordinators.groups.consumer.playbook import ConsumerStory, Heart
 from tests.support.core.coordinators.groups.playbook import (
     PLACE,
     WALL_MS,
@@ -126,6 +127,12 @@ def test_a_shard_serves_when_the_log_that_it_loaded_is_committed() -> None:
     story >> Replicate(1)
     assert story.shard.phase is ShardPhase.ACTIVE
     assert story.offset() == 6
+
+
+def test_a_full_group_does_not_rebalance_when_it_is_loaded() -> None:
+    story = stable("a", "b", max_size=2)
+    story >> FailOver()
+    assert story.state == "Stable"
 
 
 def test_members_are_read_back_in_each_version() -> None:
@@ -264,6 +271,14 @@ def test_a_closed_shard_has_no_deadlines() -> None:
     story >> Commit("a", 5)
     assert story.deadlines.count
     story.log.depose(story.turn)
+    story.shard.close(story.turn)
+    assert story.deadlines.count == 0
+
+
+def test_a_closed_shard_has_no_deadlines_for_members_of_the_consumer_protocol() -> None:
+    story = ConsumerStory()
+    story >> Heart("a")
+    assert story.deadlines.count
     story.shard.close(story.turn)
     assert story.deadlines.count == 0
 

@@ -15,6 +15,7 @@ from tests.support.core.coordinators.groups.playbook import (
     Commit,
     Delete,
     End,
+    Fail,
     FailOver,
     Join,
     Leave,
@@ -96,10 +97,32 @@ def test_a_member_of_an_older_generation_commits_nothing() -> None:
     assert story.offset() == 5
 
 
-def test_the_generation_of_a_missing_group_is_an_old_one() -> None:
+@pytest.mark.parametrize("generation", [0, 3])
+def test_the_generation_of_a_missing_group_is_an_old_one(generation: int) -> None:
     """TXN-13."""
     story = Story()
-    story >> Commit("a", 5, generation=3, producer=1) << Refused("a", OLD)
+    story >> Commit("a", 5, generation=generation, producer=1) << Refused("a", OLD)
+    assert story.shard.groups == {}
+
+
+@pytest.mark.parametrize(
+    "commit",
+    [
+        Commit(generation=0, producer=1),
+        Commit(id="former", producer=1),
+        Commit(instance="former", producer=1),
+    ],
+)
+def test_a_generation_a_member_id_or_an_instance_id_alone_is_checked(commit: Commit) -> None:
+    """TXN-13."""
+    story = stable("a")
+    story >> commit << Refused("", ErrorCode.UNKNOWN_MEMBER_ID)
+
+
+def test_offsets_that_cannot_be_written_leave_no_group_behind() -> None:
+    story = Story()
+    story >> Fail()
+    story >> Commit(offset=5, producer=1) << Refused("", ErrorCode.COORDINATOR_NOT_AVAILABLE)
     assert story.shard.groups == {}
 
 

@@ -332,6 +332,14 @@ def test_any_client_may_commit_to_an_empty_group() -> None:
     assert story.offset() == 7
 
 
+@pytest.mark.parametrize("epoch", [0, 1])
+def test_the_last_member_commits_nothing_after_it_has_left(epoch: int) -> None:
+    story = ConsumerStory()
+    story >> Heart("a") << Beaten("a", 1, {"orders": [0, 1, 2, 3]})
+    story >> Heart("a", epoch=-1) << Beaten("a", -1)
+    story >> Commit("a", 5, generation=epoch) << Refused("a", ErrorCode.UNKNOWN_MEMBER_ID)
+
+
 def test_offsets_of_topics_that_members_subscribe_to_stay() -> None:
     story = two_share()
     story >> Commit("a", 5, generation=2) << Ok("a")
