@@ -67,9 +67,11 @@ def check_directory_usable(name: str, directory: Path) -> None:
         hint = start_hint(name=name, directory=directory.with_name(f"{directory.name}.d"))
         raise UsageError(f"{directory} is not a directory", "a file has that name", hint)
     names = {entry.name for entry in directory.iterdir()}
-    own_names = {"lock", "logs", "cluster.json.tmp"}
+    own_names = {"lock", "cluster.json.tmp"}
     if "lock" in names:
-        own_names.add("security")  # without the lock file, somebody else has created it
+        # A start creates the lock file first. Without it, somebody else has created these
+        # directories, and they would be deleted with the cluster.
+        own_names |= {"logs", "security"}
     if foreign_names := sorted(names - own_names):
         why = f"it contains {', '.join(foreign_names[:3])}"
         hint = start_hint(name=name, directory=directory / name)

@@ -84,6 +84,16 @@ def test_a_directory_with_other_files_is_refused(tmp_path: Path) -> None:
         Workdir.lock_and_load("dev", tmp_path / "photos")
 
 
+def test_a_directory_with_the_logs_of_another_program_is_refused(tmp_path: Path) -> None:
+    """A refused start and a purge delete the directory `logs`."""
+    log = tmp_path / "shop" / "logs" / "access.log"
+    log.parent.mkdir(parents=True)
+    log.touch()
+    with pytest.raises(UsageError, match="not empty"):
+        Workdir.lock_and_load("dev", tmp_path / "shop").abort_start()
+    assert log.exists()
+
+
 def test_a_start_that_was_killed_while_it_made_certificates_can_be_repeated(home: Path) -> None:
     (home / "dev" / "security").mkdir(parents=True)
     with pytest.raises(UsageError, match="not empty"):

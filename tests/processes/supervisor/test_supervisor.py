@@ -363,6 +363,7 @@ def test_an_error_of_the_operating_system_at_the_start_is_reported(
     toys: Toys, home: Path, tmp_path: Path
 ) -> None:
     (home / "toys").mkdir(parents=True)
+    (home / "toys" / "lock").touch()
     (home / "toys" / "logs").touch()
     refused = toys(brokers=1).read()
     assert isinstance(refused, c.Refused)
