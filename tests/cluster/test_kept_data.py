@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
+from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster import starting
+from kcluster.cluster.project.broker_configs import merge_configs
+from kcluster.cluster.project.file import Project
+from kcluster.cluster.project.plan import ProjectPlan
 from kcluster.cluster.spec import ClusterSpec
+from kcluster.core.metadata import records as r
+from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
+from kcluster.supervisor_client.cluster_file import ClusterFile
 from tests.support.processes.stopped_clusters import own_directories, stopped_cluster
 
 __all__ = ["own_directories"]
@@ -80,6 +88,42 @@ def test_the_file_of_a_project_does_not_lower_the_retention(
     project_file.write_text("[brokers.config]\nlog.retention.ms = 1000")
     configs = configs_at_start(reader="up", file=project_file, config=config)
     assert configs == {"log.retention.ms": "-1", **(config or {})}
+
+
+def test_a_retention_of_the_file_that_is_left_out_is_reported(project_file: Path) -> None:
+    project_file.write_text("[brokers.config]\nlog.retention.ms = 1000")
+    stored = {"log.retention.ms": "-1", "num.partitions": "2"}
+    configs, [difference] = merge_configs(Project(project_file), None, stored, {})
+    assert configs == stored
+    assert "1000 could delete records" in difference
+
+
+@pytest.mark.parametrize(("end_offset", "is_lowered"), [(0, True), (1, False)])
+def test_a_file_lowers_the_retention_of_a_topic_only_while_that_is_empty(
+    project_file: Path, end_offset: int, is_lowered: bool
+) -> None:
+    project_file.write_text("[topics.orders.config]\nretention.ms = 1000")
+    topic_id = bytes(range(16))
+    image = ClusterImage()
+    image.replay(r.TopicCreated("orders", topic_id))
+    image.replay(
+        r.PartitionChanged(
+            topic_id=topic_id,
+            partition=0,
+            replicas=[1],
+            isr=[1],
+            leader=1,
+            leader_epoch=0,
+            partition_epoch=0,
+        )
+    )
+    admin = Mock()
+    admin.offsets.return_value = {TopicPartition("orders", 0): SimpleNamespace(offset=end_offset)}
+    admin.configs.return_value = [SimpleNamespace(name="retention.ms", value="-1")]
+    connection = Mock(admin=admin, image=lambda: image)
+    plan = ProjectPlan([Project(project_file)], ClusterFile("dev"), {}, print, connection)
+    plan.apply_changes(print)
+    assert admin.alter_configs.called == is_lowered
 
 
 def test_a_fresh_start_deletes_nothing_if_the_file_does_not_fit(project_file: Path) -> None:

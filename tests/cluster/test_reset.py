@@ -7,7 +7,9 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from kcluster.cluster import reset
+from kcluster.cluster import Cluster, reset
+from kcluster.cluster.cluster import Attachment
+from kcluster.cluster.connection import Addresses
 from kcluster.cluster.project.initial_content import InitialContent
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.security import acl_for
@@ -77,3 +79,10 @@ def test_a_file_that_does_not_fit_is_refused_before_a_reset_deletes_anything(
     file.write_text("[topics.orders]\nreplicas = 2")
     with pytest.raises(UsageError, match="cannot have 2 replicas"):
         reset.plan_content(connection, None, None, file)
+
+
+def test_a_program_that_has_only_attached_cannot_reset_the_cluster(connection: Mock) -> None:
+    connection.addresses.return_value = Addresses("", "", 0)
+    cluster = Cluster(_source=Attachment(connection=connection, allows_reset=False))
+    with pytest.raises(UsageError, match="reset would delete all topics"):
+        cluster.reset()

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import fcntl
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from kcluster.errors import UsageError
 from kcluster.pytest_plugin.existing_connection import ExistingKafkaConnection
-from kcluster.pytest_plugin.existing_kafka import ExistingKafka
+from kcluster.pytest_plugin.existing_kafka import ExistingKafka, lock_shared_cluster
 
 
 class FakeAdmin:
@@ -70,3 +72,16 @@ def test_a_topic_stays_although_an_earlier_test_has_used_its_name(
     with kafka.cleanup_after_test():
         pass
     assert admin.names == {"payments", "orders"}
+
+
+def test_workers_take_turns_so_that_none_deletes_the_topics_of_another(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTEST_XDIST_WORKER", "gw0")
+    tmp_paths = SimpleNamespace(getbasetemp=lambda: tmp_path / "gw0")
+    with (
+        lock_shared_cluster(tmp_paths),
+        (tmp_path / "kcluster.lock").open() as lock_of_other_worker,
+        pytest.raises(BlockingIOError),
+    ):
+        fcntl.flock(lock_of_other_worker, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,15 @@ import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.log import checkpoints
+from kcluster.core.log.producers import GAPS_FILE
+from kcluster.core.metadata import segments
+from kcluster.core.metadata import snapshot as metadata_snapshot
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.metadata.metadata_log import MetadataLog
+from kcluster.core.metadata.records import TopicCreated
+from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, UsageError
+from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir import snapshot_files as files
 from kcluster.processes.datadir.small_files import replace_file
 from kcluster.processes.servers.shutdown_marker import detect_restart_kind
@@ -114,6 +123,13 @@ def test_snapshots_are_listed_and_deleted_by_name(cluster: Path) -> None:
         files.check_snapshot_name("../before")
 
 
+def test_the_name_of_a_snapshot_cannot_be_a_path_to_other_data(cluster: Path) -> None:
+    save(cluster)
+    with pytest.raises(UsageError, match="there is no snapshot"):
+        files.delete_snapshot(cluster, "../broker-1")
+    assert read(cluster / "broker-1") == BROKER
+
+
 def test_a_full_disk_leaves_no_part_of_a_snapshot(
     cluster: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -169,6 +185,34 @@ def test_users_get_back_the_passwords_that_the_restored_metadata_knows(cluster: 
             (directory / name).stat().st_mode & 0o777 for name in ("passwords", "passwords/alice")
         ]
         assert modes == [0o700, 0o600]
+
+
+def test_passwords_are_restored_into_a_cluster_that_has_none(cluster: Path) -> None:
+    write_password(cluster / "security", "alice", "first")
+    snapshot = save(cluster)
+    shutil.rmtree(cluster / "security")
+    restore(cluster, snapshot)
+    assert read(cluster / "security") == {"passwords/alice": b"first\n"}
+
+
+def test_a_restored_cluster_has_the_topics_of_the_snapshot(cluster: Path) -> None:
+    image = ClusterImage()
+    image.replay(TopicCreated("orders", bytes(range(16))))
+    image.next_offset = 1
+    metadata_log = {
+        metadata_snapshot.file_name(1): metadata_snapshot.encode_snapshot(image),
+        segments.file_name(1): b"",
+    }
+    write(cluster / "coordinator" / METADATA, metadata_log)
+    restore(cluster, save(cluster))
+    restored_image = MetadataLog(ReadOnlyFiles(cluster / "coordinator"), 0).load(Turn())
+    assert list(restored_image.topics) == ["orders"]
+
+
+def test_a_broker_learns_that_it_was_restored(cluster: Path) -> None:
+    """It must then accept the sequence numbers that producers have reached since the snapshot."""
+    restore(cluster, save(cluster))
+    assert (cluster / "broker-1" / GAPS_FILE).exists()
 
 
 def test_only_the_owner_can_read_copies_of_the_metadata_log(cluster: Path) -> None:
