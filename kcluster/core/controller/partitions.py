@@ -452,6 +452,12 @@ class PartitionControl:
             decision.add(outcome.state)
             for id in set(state.replicas).difference(outcome.state.replicas):
                 self._forget_replica_log(id, _partition_key(state))
+            if outcome.elected_from == "none" and not self.is_starting:
+                # Running replicas have followed the leader since they reported their log ends, so
+                # unclean recovery has to ask them again (INV-12). During a start, they have only
+                # just reported.
+                for id in filter(self.image.is_alive, state.replicas):
+                    self.forget_log_ends(id)
             if _needs_unclean_recovery(outcome.state):
                 self._lost.add(_partition_key(outcome.state))
             tp = TopicPartition(topic.name, state.partition)

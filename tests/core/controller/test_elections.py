@@ -282,6 +282,7 @@ def test_a_log_whose_disk_failed_before_the_broker_registered_is_not_a_lost_one(
     playbook.die(1)
     playbook.register(1, logs=[bus.LogEnd(t, 0, 0, 91, is_damaged=True)])
     playbook.heartbeat(1)
+    playbook.register(2, playbook.incarnations[2], logs=[bus.LogEnd(t, 0, 0, 60)])
     assert playbook.partition().leader == 1
 
 
@@ -290,7 +291,6 @@ def test_living_replica_is_asked_for_its_log_before_the_last_resort(playbook: Pl
     lost data."""
     t = playbook.partition().topic_id
     playbook.alter(1, [1, 2])
-    playbook.core.partitions.forget_log_ends(3)  # what it said when it registered is old
     playbook.die(2)
     playbook.die(1)
     playbook.join(1, 2, restart="lossy")
