@@ -26,7 +26,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 
 from kcluster.basics.partitions import NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.config import Settings
-from kcluster.config.releases import STORES_MIN_ISR, is_before
 from kcluster.config.topics import MIN_ISR
 from kcluster.core.controller import unclean_recovery
 from kcluster.core.controller.decision import MetadataDecision
@@ -98,10 +97,11 @@ class PartitionControl:
         """Return the topic's min.insync.replicas. It may be higher than the number of replicas.
 
         Like Kafka before 4.1, single brokers can have their own value. The lowest one counts,
-        because a leader with that value commits records that an ELR would lack."""
+        because a leader with that value commits records that an ELR would lack. A broker keeps its
+        value when the cluster is started like a later release."""
         overrides = self._topic_overrides(topic)
         value = int(self.settings.topic_value(MIN_ISR, overrides))
-        if MIN_ISR not in overrides and is_before(self.settings.like_kafka, STORES_MIN_ISR):
+        if MIN_ISR not in overrides:
             for broker_id in self.image.brokers:
                 configs = self.image.config_overrides(BROKER_RESOURCE, str(broker_id))
                 value = min(value, int(configs.get(MIN_ISR, value)))

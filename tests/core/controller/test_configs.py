@@ -115,6 +115,26 @@ def test_settings_for_elections_cannot_differ_between_brokers(playbook: Playbook
     assert response.error_code == ErrorCode.INVALID_CONFIG
 
 
+@pytest.mark.parametrize("later_release", ["3.9", "4.3"])
+def test_the_lowest_min_isr_of_any_broker_decides_which_replicas_are_eligible(
+    later_release: str,
+) -> None:
+    """Broker 1 commits records alone, so a replica that leaves its ISR may lack some (INV-2)."""
+    earlier = Playbook(like_kafka="3.9", min_insync_replicas="2")
+    earlier.join(1, 2, 3)
+    own_value = ("min.insync.replicas", SET, "1")
+    assert change(earlier, own_value, resource=BROKER_RESOURCE, name="1").error_code == 0
+
+    later = Playbook(
+        disk=earlier.disk, incarnation=2, like_kafka=later_release, min_insync_replicas="2"
+    )
+    later.incarnations = dict(earlier.incarnations)
+    later.join(1, 2, 3)
+    later.make_topic("t", [1, 2])
+    later.die(2)
+    assert (later.partition().isr, later.partition().elr) == ([1], [])
+
+
 def test_a_static_setting_cannot_be_changed_at_run_time(playbook: Playbook) -> None:
     response = change(
         playbook, ("broker.session.timeout.ms", SET, "5000"), resource=BROKER_RESOURCE, name=""
