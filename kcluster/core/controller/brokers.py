@@ -180,16 +180,13 @@ class BrokerSessions:
 
     def register(self, decision: MetadataDecision, message: Register) -> None:
         """Register a new incarnation of a broker, or the same one again. `registration_error` must
-        have returned an empty string."""
+        have returned an empty string, and the incarnation must not be dead."""
         id = message.broker_id
         registration = self.image.brokers.get(id)
-        session = self.sessions.get(id)
         if registration is not None and registration.incarnation == message.incarnation:
             # The first response was lost, or the controller needs the ends of its logs. The broker
             # keeps its epoch.
-            if session is None or session.incarnation != message.incarnation:
-                session = self._open_session(decision, registration.broker_epoch, message)
-            self._renew_session(session, decision.now_ms)
+            self._renew_session(self.sessions[id], decision.now_ms)
             self.partitions.record_log_ends(id, message.logs)
             self.partitions.elect_missing_leaders(decision)
             return
@@ -203,21 +200,14 @@ class BrokerSessions:
         decision.add_trace(BrokerRegistered(id, broker_epoch, message.restart))
         self.partitions.on_broker_registered(id, message.logs)
         self.partitions.on_data_lost(decision, id, all_partitions=message.restart == "lossy")
-        self._open_session(decision, broker_epoch, message)
-
-    def _open_session(
-        self, decision: MetadataDecision, broker_epoch: int, message: Register
-    ) -> BrokerSession:
-        session = BrokerSession(
-            broker_id=message.broker_id,
+        self.sessions[id] = BrokerSession(
+            broker_id=id,
             incarnation=message.incarnation,
             broker_epoch=broker_epoch,
             deadline_ms=decision.now_ms + self.session_timeout_ms,
             unfence_offset=decision.next_offset,
             is_confirmed=True,
         )
-        self.sessions[message.broker_id] = session
-        return session
 
     # --- heartbeat ------------------------------------------------------------------------
 
@@ -352,7 +342,7 @@ class BrokerSessions:
             if broker.incarnation <= last_ended:
                 self._mark_dead(process.id, last_ended)
                 ended.append(process.id)
-            elif is_living and broker.incarnation == process.incarnation:
+            elif broker.incarnation == process.incarnation:
                 session = self.sessions.get(process.id)
                 if session is not None:
                     session.is_confirmed = True

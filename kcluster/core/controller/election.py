@@ -99,7 +99,7 @@ def next_partition_state(
     recovering = state.recovering and len(new_isr) < len(replicas)
     if leader not in new_isr or leader == resigned:
         leader = NO_LEADER
-    if preferred != leader and preferred in new_isr and rules.can_lead(preferred):
+    if preferred in new_isr and rules.can_lead(preferred):
         leader = preferred
         elected_from = "preferred"
     elif leader == NO_LEADER and rules.elects:
@@ -122,10 +122,10 @@ def next_partition_state(
             recovering = True
             stays_known = elected_from == "lossy" and min_isr > 1
             last_known_elr = [id for id in last_known_elr if id != leader and stays_known]
-    if leader == NO_LEADER and state.leader != NO_LEADER:
-        elected_from = "none"
     if leader == state.leader:
         elected_from = ""
+    elif leader == NO_LEADER:
+        elected_from = "none"
     is_new_epoch = leader != state.leader or not set(state.replicas) <= set(replicas)
     after = PartitionChanged(
         topic_id=state.topic_id,
@@ -145,7 +145,26 @@ def next_partition_state(
     if after == state:
         return None
     after = msgspec.structs.replace(after, partition_epoch=state.partition_epoch + 1)
+    _assert_invariants(state, after)
+    if elected_from not in ("unclean", "lossy"):
+        complete = {*isr, *state.elr}.difference(untrusted)
+        assert complete.issuperset(after.isr), "INV-12: only an unclean election adds to the ISR"
     return ElectionResult(after, elected_from, completed is not None)
+
+
+def _assert_invariants(before: PartitionChanged, after: PartitionChanged) -> None:
+    """Stop the controller before it stores a state that could lose committed records."""
+    isr = set(after.isr)
+    elr = set(after.elr)
+    last_known_elr = set(after.last_known_elr)
+    assert isr | elr | last_known_elr <= set(after.replicas), "INV-2: only replicas have records"
+    assert isr.isdisjoint(elr), "INV-2: the ELR has only replicas outside the ISR"
+    assert elr <= {*before.isr, *before.elr}, "INV-2: a replica enters the ELR only from the ISR"
+    assert last_known_elr.isdisjoint(isr | elr), "INV-11: a replica that lost data is not trusted"
+    if after.leader != NO_LEADER:
+        assert after.leader in isr, "INV-12: a leader is in its ISR"
+    if after.leader != before.leader:
+        assert after.leader_epoch > before.leader_epoch, "INV-13: a new leader has a new epoch"
 
 
 def _compute_elr(

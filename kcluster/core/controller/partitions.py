@@ -479,10 +479,9 @@ class PartitionControl:
         running or starting. It also waits until the chosen replica can lead."""
         key = _partition_key(state)
         for id in state.replicas:
-            has_reported = id in self._reports
-            if id in distrusted and not (has_reported and self.can_lead(id, key)):
+            if id in distrusted and not self.can_lead(id, key):
                 return NO_LEADER
-            if not has_reported and (self.image.is_alive(id) or self.is_expected(id)):
+            if id not in self._reports and (self.image.is_alive(id) or self.is_expected(id)):
                 return NO_LEADER
         nothing = LogEnd(*key, -1, 0)
         logs = {
@@ -513,7 +512,7 @@ def _partition_key(state: PartitionChanged) -> PartitionKey:
 
 
 def _needs_unclean_recovery(state: PartitionChanged) -> bool:
-    return state.leader == NO_LEADER and not state.isr and not state.elr
+    return not state.isr and not state.elr
 
 
 def _partition_traces(
@@ -539,5 +538,5 @@ def _partition_traces(
 
     if outcome.elected_from:
         yield Elected(*tp, before.leader, leader, leader_epoch, outcome.elected_from, cause)
-    if after.recovering and outcome.elected_from in ("unclean", "lossy"):
+    if outcome.elected_from in ("unclean", "lossy"):
         yield Warned(f"{tp}: broker {leader} leads although records may be missing")
