@@ -18,7 +18,7 @@ from kcluster.wire.messages import unregister_broker as ub
 from kcluster.wire.messages import update_features as uf
 from kcluster.wire.messages.describe_quorum_request import PartitionData, TopicData
 from tests.support.core.controller.playbook import Playbook, only
-from tests.support.core.controller.topic_requests import forward
+from tests.support.core.controller.topic_requests import create, forward, topic
 
 PREFERRED = 0
 UNCLEAN = 1
@@ -92,6 +92,18 @@ def test_null_means_all_partitions_and_only_needed_elections_are_returned(
 
 
 def test_a_preferred_leader_that_is_not_in_sync_is_not_elected(playbook: Playbook) -> None:
+    """Broker 1 is running again, but may lack committed records (INV-12)."""
+    playbook.die(1)
+    playbook.join(1)
+    before = playbook.partition("t", 0)
+    assert playbook.image.is_alive(1)
+    assert (before.leader, before.isr) == (2, [2, 3])
+    missing = ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
+    assert elect(playbook, PREFERRED, None) == {("t", 0): missing}
+    assert playbook.partition("t", 0) == before
+
+
+def test_a_preferred_leader_that_is_not_running_is_not_elected(playbook: Playbook) -> None:
     playbook.die(1)
     missing = ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
     assert elect(playbook, PREFERRED, None) == {("t", 0): missing}
@@ -114,12 +126,16 @@ def test_an_unclean_election_takes_a_running_replica_and_warns_of_missing_record
 
 
 def test_an_unclean_election_prefers_eligible_replicas(playbook: Playbook) -> None:
-    playbook.make_topic("u", [2, 3])
-    playbook.alter(2, [2], "u")
+    """Brokers 2 and 3 can lead as soon as the start ends, and only broker 3 has all records."""
+    playbook.make_topic("u", [2, 3], configs={"min.insync.replicas": "1"})
     playbook.die(2)
     playbook.die(3)
-    playbook.join(2)
-    assert playbook.partition("u").leader == 2 and not playbook.partition("u").recovering
+    assert playbook.partition("u").elr == [3]
+    again = Playbook(disk=playbook.disk, incarnation=2, unclean_leader_election_enable="true")
+    again.incarnations = dict(playbook.incarnations)
+    again.join(2, 3, 1)
+    state = again.partition("u")
+    assert (state.leader, state.recovering) == (3, False)
 
 
 def test_no_leader_is_elected_when_no_replica_is_running(playbook: Playbook) -> None:
@@ -137,6 +153,14 @@ def test_unknown_partitions_and_kinds_of_election_are_refused(playbook: Playbook
     }
     response = forward(playbook, el.ElectLeadersRequest(election_type=2, topic_partitions=None), 2)
     assert response.error_code == ErrorCode.INVALID_REQUEST
+
+
+def test_an_election_of_an_unknown_kind_moves_no_leader(playbook: Playbook) -> None:
+    lose_and_regain(playbook, 1)
+    topics = [el.TopicPartitions(topic="t", partitions=[0])]
+    request = el.ElectLeadersRequest(election_type=2, topic_partitions=topics)
+    assert forward(playbook, request, 2).error_code == ErrorCode.INVALID_REQUEST
+    assert playbook.partition("t", 0).leader == 2
 
 
 def test_a_stopping_cluster_elects_no_leaders(playbook: Playbook) -> None:
@@ -270,6 +294,15 @@ def test_a_stopped_broker_without_replicas_is_unregistered_and_may_return(
     assert sorted(reloaded.image.brokers) == [1, 2, 3]
     playbook.join(4)
     assert playbook.image.is_alive(4)
+
+
+def test_the_default_replication_factor_does_not_count_an_unregistered_broker() -> None:
+    playbook = Playbook()
+    playbook.join(1, 2, 3)
+    playbook.die(3)
+    assert unregister(playbook, 3) == 0
+    (result,) = create(playbook, topic("new"))
+    assert (result.error_code, result.replication_factor) == (0, 2)
 
 
 def test_messages_of_an_unregistered_broker_have_an_unknown_epoch(playbook: Playbook) -> None:

@@ -44,6 +44,20 @@ def test_older_partition_epoch_is_refused(playbook: Playbook) -> None:
     assert playbook.partition().isr == [1, 2]
 
 
+@pytest.mark.parametrize("epoch", ["leader_epoch", "partition_epoch"])
+def test_an_epoch_that_the_controller_does_not_know_is_refused(
+    playbook: Playbook, epoch: str
+) -> None:
+    before = playbook.partition()
+    assert playbook.alter(1, [1], **{epoch: 1}).error == ErrorCode.NOT_CONTROLLER
+    assert playbook.partition() == before
+
+
+def test_each_member_needs_a_broker_epoch(playbook: Playbook) -> None:
+    outcome = playbook.alter(1, [1, 2], epochs=[playbook.epochs[1]])
+    assert outcome.error == ErrorCode.INVALID_REQUEST
+
+
 def test_change_by_a_broker_that_does_not_lead_is_refused(playbook: Playbook) -> None:
     assert playbook.alter(2, [2, 3]).error == ErrorCode.INVALID_REQUEST
 
@@ -66,6 +80,11 @@ def test_a_replica_that_shuts_down_may_stay_in_the_isr_but_not_join_it(playbook:
     playbook.heartbeat(3, wants_shutdown=True)
     assert playbook.partition().isr == [1, 2]
     assert playbook.alter(1, [1, 2, 3]).error == ErrorCode.INELIGIBLE_REPLICA
+
+    playbook.alter(1, [1])
+    playbook.heartbeat(1, wants_shutdown=True)
+    assert playbook.alter(1, [1, 2]).error == 0, "the leader needs a successor"
+    assert playbook.partition().isr == [1, 2]
 
 
 def test_stale_broker_epoch_of_a_member_never_joins(playbook: Playbook) -> None:

@@ -24,6 +24,23 @@ def test_same_incarnation_registered_again_gets_the_same_epoch() -> None:
     assert second.broker_epoch == first.broker_epoch
 
 
+def test_the_successor_of_a_silent_end_may_repeat_its_registration() -> None:
+    """Unclean recovery waits for such a repetition, which has the ends of the broker's logs."""
+    playbook = Playbook()
+    playbook.register(1, 2, follows_silent_end=True)
+    playbook.heartbeat(1)
+    broker_epoch = playbook.epochs[1]
+    sent = playbook.register(1, 2, follows_silent_end=True)
+    assert only(sent, bus.Registered).broker_epoch == broker_epoch
+
+
+def test_broker_ids_begin_at_zero() -> None:
+    playbook = Playbook()
+    playbook.register(-5)
+    playbook.register(0)
+    assert list(playbook.image.brokers) == [0]
+
+
 def test_older_incarnation_is_refused_and_changes_nothing() -> None:
     playbook = Playbook()
     playbook.register(1, 4)
@@ -54,6 +71,17 @@ def test_silent_broker_is_fenced_when_its_session_runs_out_and_not_before() -> N
     assert playbook.image.is_alive(2)
 
 
+def test_a_broker_that_returns_from_silence_is_fenced_when_it_falls_silent_again() -> None:
+    playbook = Playbook(broker_session_timeout_ms="3000")
+    playbook.join(1)
+    playbook.pass_time(3000)
+    assert not playbook.image.is_alive(1)
+    playbook.heartbeat(1)
+    assert playbook.image.is_alive(1)
+    playbook.pass_time(3000)
+    assert not playbook.image.is_alive(1)
+
+
 def test_a_heartbeat_with_an_outdated_epoch_gets_unknown_epoch() -> None:
     playbook = Playbook()
     playbook.join(1)
@@ -77,6 +105,7 @@ def test_death_of_an_older_incarnation_is_ignored() -> None:
     playbook.join(1)
     playbook.receive(-1, bus.Died(1, 1))
     assert playbook.image.is_alive(1)
+    assert not only(playbook.heartbeat(1), bus.HeartbeatReply).unknown_epoch
 
 
 def test_late_registration_of_a_dead_incarnation_is_ignored() -> None:

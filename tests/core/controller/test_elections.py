@@ -7,7 +7,9 @@ from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.core.traces import Elected, Warned
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
+from tests.support.core.controller.changes import DELETION
 from tests.support.core.controller.playbook import Playbook, messages, only
+from tests.support.core.controller.topic_requests import forward
 
 MIN_2 = {"min.insync.replicas": "2"}
 
@@ -97,6 +99,20 @@ def test_unclean_election_happens_only_where_the_topic_allows_it_and_is_told() -
     assert (state.isr, state.elr) == ([state.leader], [])
     assert playbook.traced(Elected)[-1].source == "unclean"
     assert playbook.traced(Warned)
+
+
+def test_an_unclean_election_is_reported_once_and_shown_until_all_replicas_are_in_sync() -> None:
+    playbook = Playbook()
+    playbook.join(1, 2, 3)
+    playbook.make_topic("t", [1, 2, 3], configs={"unclean.leader.election.enable": "true"})
+    playbook.alter(1, [1])
+    playbook.die(1)
+    playbook.join(1)
+    assert playbook.alter(2, [2, 3]).error == 0
+    assert playbook.partition().recovering
+    assert playbook.alter(2, [1, 2, 3]).error == 0
+    assert not playbook.partition().recovering
+    assert len(playbook.traced(Warned)) == 1
 
 
 def test_new_incarnation_of_the_leader_bumps_its_leader_epochs(playbook: Playbook) -> None:
@@ -199,6 +215,23 @@ def test_with_flush_messages_1_a_damaged_log_that_was_in_sync_may_have_the_most(
     playbook.register(3, restart="lossy", logs=[bus.LogEnd(t, 0, 0, 65)])
     playbook.heartbeats(1, 2, 3)
     assert playbook.partition().leader == 1
+
+
+def test_with_flush_messages_1_a_leader_that_lacked_records_is_not_preferred_next_time() -> None:
+    playbook = Playbook()
+    playbook.join(1, 2, 3)
+    playbook.make_topic("t", [1, 2, 3], configs={"flush.messages": "1"})
+    t = playbook.partition().topic_id
+    for id in (3, 2, 1):
+        playbook.die(id)
+    playbook.register(1, restart="lossy", logs=[bus.LogEnd(t, 0, 0, 5, is_damaged=True)])
+    playbook.heartbeat(1)
+    assert (playbook.partition().leader, playbook.partition().recovering) == (1, True)
+    playbook.die(1)
+    playbook.register(1, restart="lossy", logs=[bus.LogEnd(t, 0, 0, 5)])
+    playbook.register(2, logs=[bus.LogEnd(t, 0, 0, 30)])
+    playbook.heartbeats(1, 2)
+    assert playbook.partition().leader == 2
 
 
 def test_a_log_with_an_impossible_epoch_is_the_last_choice(playbook: Playbook) -> None:
@@ -328,6 +361,40 @@ def test_the_last_resort_does_not_wait_for_a_shorter_log(playbook: Playbook) -> 
     assert playbook.partition().leader == 1
 
 
+def test_the_last_resort_does_not_wait_for_a_preferred_leader_with_an_equal_log() -> None:
+    playbook = Playbook()
+    playbook.join(1, 2)
+    playbook.register(3)
+    playbook.make_topic("t", [3, 1, 2], configs=MIN_2)
+    playbook.pass_time(200)
+    lose_all_but_the_end_of_3(playbook, 4)
+    assert playbook.partition().leader == 1
+
+
+def test_the_last_resort_waits_for_the_log_of_a_broker_that_is_starting(playbook: Playbook) -> None:
+    t = playbook.partition().topic_id
+    for id in (3, 2, 1):
+        playbook.die(id)
+    starting = bus.ProcessState(3, playbook.incarnations[3] + 1, "ipc://x", 1, "starting")
+    playbook.receive(SUPERVISOR, bus.Announce([starting]))
+    playbook.join(1, 2, restart="lossy")
+    assert playbook.partition().leader == -1
+    assert not only(playbook.heartbeat(1), bus.HeartbeatReply).unknown_epoch, "it has reported"
+    playbook.register(3, logs=[bus.LogEnd(t, 0, 0, 7)])
+    playbook.heartbeat(3)
+    assert playbook.partition().leader == 3
+
+
+def test_a_topic_that_waits_for_the_last_resort_can_be_deleted(playbook: Playbook) -> None:
+    playbook.alter(1, [1, 2])
+    playbook.die(2)
+    playbook.die(1)
+    playbook.join(1, 2, restart="lossy")
+    assert only(playbook.heartbeat(3), bus.HeartbeatReply).unknown_epoch
+    assert forward(playbook, DELETION, 6).responses[0].error_code == 0
+    assert not only(playbook.heartbeat(3), bus.HeartbeatReply).unknown_epoch
+
+
 def test_the_last_resort_does_not_wait_for_an_ended_process(playbook: Playbook) -> None:
     lose_all_but_the_end_of_3(playbook, 7)
     playbook.die(3)
@@ -378,6 +445,32 @@ def test_broker_is_told_that_it_may_shut_down_without_asking_again(playbook: Pla
     (reply,) = messages(playbook.heartbeat(3), 1)
     assert isinstance(reply, bus.HeartbeatReply)
     assert reply.may_shut_down and reply.nonce == 5
+
+
+def test_a_broker_that_has_not_asked_is_not_told_to_shut_down(playbook: Playbook) -> None:
+    playbook.heartbeats()
+    assert not only(playbook.heartbeat(1), bus.HeartbeatReply).may_shut_down
+
+
+def test_a_shutdown_does_not_wait_for_a_fenced_broker(playbook: Playbook) -> None:
+    playbook.live(3000, [1, 2])
+    assert not playbook.image.is_alive(3)
+    playbook.heartbeat(1, wants_shutdown=True)
+    playbook.heartbeat(2)
+    assert only(playbook.heartbeat(1, wants_shutdown=True), bus.HeartbeatReply).may_shut_down
+
+
+def test_nobody_is_elected_while_the_last_member_of_the_isr_shuts_down() -> None:
+    """Broker 2 has all committed records, and may come back with them (INV-12)."""
+    playbook = Playbook()
+    playbook.join(1, 2, 3)
+    playbook.make_topic("t", [1, 2, 3], configs={"unclean.leader.election.enable": "true"})
+    playbook.alter(1, [1])
+    playbook.heartbeat(1, wants_shutdown=True)
+    playbook.alter(1, [1, 2])
+    playbook.heartbeat(2, wants_shutdown=True)
+    playbook.die(1)
+    assert (playbook.partition().leader, playbook.partition().isr) == (-1, [2])
 
 
 def test_last_candidate_may_shut_down_and_leads_until_it_is_fenced(playbook: Playbook) -> None:

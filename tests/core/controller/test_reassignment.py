@@ -6,6 +6,7 @@ import pytest
 
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.core.controller import reassignment
+from kcluster.core.controller.controller import START_WAIT_MS
 from kcluster.core.controller.outbox import FORWARD_WAIT_MS
 from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.records import PartitionChanged
@@ -14,6 +15,7 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import alter_partition_reassignments as apr
+from tests.support.core.controller.config_requests import SET, change
 from tests.support.core.controller.playbook import Playbook, only
 from tests.support.core.controller.topic_requests import forward
 
@@ -72,12 +74,19 @@ def test_a_reassignment_is_complete_when_all_added_replicas_are_in_sync(playbook
     before = playbook.partition()
     playbook.alter(1, [1, 2, 3, 4])
     assert playbook.partition().is_reassigning
-    playbook.alter(1, [1, 2, 3, 4, 5])
+    assert playbook.alter(1, [1, 2, 3, 4, 5]).error == ErrorCode.NEW_LEADER_ELECTED
     state = playbook.partition()
     assert (state.replicas, state.isr) == ([4, 5, 3], [4, 5, 3])
     assert not state.is_reassigning
     assert (state.leader, state.leader_epoch) == (4, before.leader_epoch + 1)
     assert playbook.traced(ReassignmentCompleted)[-1].gone == [1, 2]
+
+
+def test_a_reassignment_that_only_adds_a_replica_is_completed(playbook: Playbook) -> None:
+    reassign(playbook, [1, 2, 3, 4])
+    assert playbook.partition().adding == [4]
+    playbook.alter(1, [1, 2, 3, 4])
+    assert not playbook.partition().is_reassigning
 
 
 def test_a_leader_that_stays_gets_a_new_epoch_when_a_replica_goes(playbook: Playbook) -> None:
@@ -102,6 +111,8 @@ def test_a_reassignment_is_not_complete_with_fewer_than_min_isr_remaining_in_syn
 
 
 def test_removing_replicas_waits_until_all_remaining_are_in_sync(playbook: Playbook) -> None:
+    """Broker 2 alone would be enough for min.insync.replicas."""
+    change(playbook, ("min.insync.replicas", SET, "1"))
     playbook.die(3)
     assert reassign(playbook, [2, 3]) == 0
     assert playbook.partition().is_reassigning
@@ -136,6 +147,7 @@ def test_another_target_keeps_what_is_still_being_added(playbook: Playbook) -> N
     reassign(playbook, [4, 5, 3])
     state = playbook.partition()
     assert (state.replicas, state.adding, state.removing) == ([4, 5, 3, 1, 2], [4, 5], [1, 2])
+    assert playbook.traced(ReassignmentStarted)[-1].target == [4, 5, 3]
 
 
 def test_a_cancellation_restores_the_original_replicas(playbook: Playbook) -> None:
@@ -185,12 +197,55 @@ def test_a_cancellation_before_an_added_replica_is_in_sync_is_allowed(playbook: 
 
 
 def test_a_reassignment_waits_for_a_replica_that_can_lead(playbook: Playbook) -> None:
-    reassign(playbook, [4, 2])
-    playbook.die(2)
-    topic_id = playbook.partition().topic_id
-    playbook.receive(4, bus.LogDirFailed(playbook.epochs[4], [(topic_id, 0)]))
+    """Broker 2 is in sync, but shuts down."""
+    playbook.alter(1, [1])
+    playbook.heartbeat(1, wants_shutdown=True)
+    playbook.alter(1, [1, 2])
+    playbook.heartbeat(2, wants_shutdown=True)
+    assert playbook.alter(1, [1, 2, 3]).error == 0
+    reassign(playbook, [2])
     state = playbook.partition()
     assert (state.is_reassigning, state.leader) == (True, 1)
+
+
+def test_during_a_start_a_reassignment_does_not_remove_the_leader(playbook: Playbook) -> None:
+    """Nobody could be elected in its place, because the start waits for brokers 4 and 5."""
+    playbook.die(4)
+    playbook.die(5)
+    again = Playbook(brokers=5, disk=playbook.disk, incarnation=2)
+    again.epochs = {id: playbook.epochs[id] for id in (1, 2, 3)}
+    reassign(again, [2, 3])
+    assert (again.partition().replicas, again.partition().leader) == ([2, 3, 1], 1)
+    again.pass_time(START_WAIT_MS)
+    assert (again.partition().replicas, again.partition().leader) == ([2, 3], 2)
+
+
+def test_a_reassignment_of_a_partition_without_a_leader_is_completed_when_its_brokers_return(
+    playbook: Playbook,
+) -> None:
+    playbook.make_topic("u", [3, 4])
+    playbook.die(3)
+    playbook.die(4)
+    reassign(playbook, [4], topic="u")
+    assert playbook.partition("u").is_reassigning
+    playbook.join(4, 3)
+    assert (playbook.partition("u").replicas, playbook.partition("u").leader) == ([4], 4)
+
+
+def test_the_last_resort_does_not_count_the_deleted_log_of_a_replica_that_comes_again(
+    playbook: Playbook,
+) -> None:
+    topic_id = playbook.make_topic("u", [2, 3])
+    playbook.die(3)
+    playbook.die(2)
+    reassign(playbook, [2, 3, 4], topic="u")
+    playbook.register(4, logs=[bus.LogEnd(topic_id, 0, 0, 90)])
+    playbook.heartbeat(4)
+    assert reassign(playbook, None, topic="u") == 0
+    reassign(playbook, [2, 3, 4], topic="u")
+    playbook.register(2, restart="lossy", logs=[bus.LogEnd(topic_id, 0, 0, 50)])
+    playbook.heartbeat(2)
+    assert playbook.partition("u").leader == 2
 
 
 def test_a_replica_that_comes_again_has_another_log_than_the_one_that_failed(

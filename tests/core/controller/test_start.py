@@ -93,6 +93,46 @@ def test_a_broker_that_stops_during_a_start_leads_nothing_when_it_may_stop(
     assert [m for m in messages(again.heartbeat(3), 1) if isinstance(m, bus.HeartbeatReply)]
 
 
+def test_a_controlled_shutdown_goes_on_after_a_restart_of_the_controller(
+    playbook: Playbook,
+) -> None:
+    playbook.heartbeat(1, wants_shutdown=True)
+    again = restart(playbook)
+    again.heartbeats()
+    assert only(again.heartbeat(1, wants_shutdown=True), bus.HeartbeatReply).may_shut_down
+
+
+def test_a_broker_stays_fenced_after_a_restart_of_the_controller_until_it_knows_what_it_lost(
+    playbook: Playbook,
+) -> None:
+    """By its old metadata, broker 1 still leads the partition (INV-19)."""
+    offset_as_leader = playbook.core.log.committed_offset
+    playbook.live(3000, [2, 3])
+    assert playbook.partition().leader == 2
+    again = restart(playbook)
+    assert only(again.heartbeat(1, offset_as_leader), bus.HeartbeatReply).is_fenced
+    assert not only(again.heartbeat(1), bus.HeartbeatReply).is_fenced
+
+
+def test_a_follower_that_ended_meanwhile_leaves_the_isr_when_the_start_ends(
+    playbook: Playbook,
+) -> None:
+    again = restart(playbook)
+    again.receive(SUPERVISOR, living(again, (1, 1, "running"), (2, 1, "running"), (3, 1, "killed")))
+    assert (again.partition().leader, again.partition().isr) == (1, [1, 2])
+
+
+def test_no_leadership_returns_to_a_broker_that_a_start_has_not_heard_from(
+    playbook: Playbook,
+) -> None:
+    playbook.die(1)
+    playbook.join(1)
+    assert playbook.alter(2, [1, 2, 3]).error == 0
+    again = restart(playbook, leader_imbalance_check_interval_seconds="1")
+    again.pass_time(1000)
+    assert again.partition().leader == 2
+
+
 def test_broker_whose_process_ended_meanwhile_is_fenced_by_the_announcement(
     playbook: Playbook,
 ) -> None:
