@@ -48,9 +48,9 @@ class ElectionRules(msgspec.Struct, frozen=True):
     allows_unclean: bool
     can_lead: Callable[[int], bool]
     """Whether a broker is running, is not shutting down, and its log is not offline."""
-    recover_unclean: Callable[[list[int]], int] = lambda _: NO_LEADER
-    """Chooses the leader when ISR and ELR are empty, or returns NO_LEADER. The argument lists the
-    former members of ISR and ELR that have lost data."""
+    recover_unclean: Callable[[list[int], list[int]], int] = lambda *_: NO_LEADER
+    """Chooses the leader when ISR and ELR are empty, or returns NO_LEADER. The arguments are the
+    replicas of the new state, and the former members of ISR and ELR that have lost data."""
     elects: bool = True
     """Whether leaders may be elected now. False while the cluster starts and waits for its brokers
     to register: a partition that loses its leader then gets no new one yet."""
@@ -208,7 +208,7 @@ def _elect_leader(
             if id in assignment.replicas and rules.can_lead(id):
                 return id, "unclean"
     if not elr:
-        leader = rules.recover_unclean(last_known_elr)
+        leader = rules.recover_unclean(assignment.replicas, last_known_elr)
         if leader != NO_LEADER:
             assert rules.can_lead(leader), "the last resort must be able to lead"
             return leader, "lossy"

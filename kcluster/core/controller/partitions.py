@@ -416,8 +416,8 @@ class PartitionControl:
             min_isr=min_isr,
             allows_unclean=is_unclean or self.allows_unclean(topic),
             can_lead=lambda broker_id: self.can_lead(broker_id, key),
-            recover_unclean=lambda distrusted: self._choose_unclean_leader(
-                topic, state, distrusted
+            recover_unclean=lambda replicas, distrusted: self._choose_unclean_leader(
+                topic, state, replicas, distrusted
             ),
             elects=not self.is_starting,
         )
@@ -470,15 +470,20 @@ class PartitionControl:
         self._reports.get(broker_id, {}).pop(key, None)
 
     def _choose_unclean_leader(
-        self, topic: TopicImage, state: PartitionChanged, distrusted: Collection[int]
+        self,
+        topic: TopicImage,
+        state: PartitionChanged,
+        replicas: list[int],
+        distrusted: Collection[int],
     ) -> int:
         """Choose a leader among replicas that have all lost data (see `unclean_recovery.py`).
+        `replicas` lacks those of `state` that the same change removes.
 
         Returns NO_LEADER as long as another choice may become possible. The choice waits for the
         log ends of all replicas that were in sync, and of all other replicas whose brokers are
         running or starting. It also waits until the chosen replica can lead."""
         key = _partition_key(state)
-        for id in state.replicas:
+        for id in replicas:
             if id in distrusted and not self.can_lead(id, key):
                 return NO_LEADER
             if id not in self._reports and (self.image.is_alive(id) or self.is_expected(id)):
@@ -486,7 +491,7 @@ class PartitionControl:
         nothing = LogEnd(*key, -1, 0)
         logs = {
             id: self._reports[id].get(key, nothing)
-            for id in state.replicas
+            for id in replicas
             if id in self._reports and self._can_lead_soon(id, key)
         }
         flush = self.settings.topic_value("flush.messages", self._topic_overrides(topic))

@@ -52,7 +52,7 @@ def test_replicas_that_lost_data_are_awaited_again_only_while_they_may_have_comm
         min_isr=min_isr,
         allows_unclean=allows_unclean,
         can_lead=lambda _: True,
-        recover_unclean=min,
+        recover_unclean=lambda replicas, _: replicas[0],
     )
     lost = partition(leader=-1, isr=[], last_known_elr=(1, 2, 3))
     result = next_partition_state(lost, [], rules)

@@ -232,6 +232,22 @@ def test_a_reassignment_of_a_partition_without_a_leader_is_completed_when_its_br
     assert (playbook.partition("u").replicas, playbook.partition("u").leader) == ([4], 4)
 
 
+def test_with_unclean_election_any_cancellation_is_allowed_and_a_removed_replica_never_leads(
+    playbook: Playbook,
+) -> None:
+    playbook.make_topic("u", [2, 3], configs={"unclean.leader.election.enable": "true"})
+    reassign(playbook, [4, 5], topic="u")
+    playbook.alter(2, [2, 3, 4], "u")
+    playbook.alter(2, [2, 4], "u")
+    playbook.die(3)
+    playbook.die(2)
+    assert playbook.partition("u").isr == [4]
+    assert reassign(playbook, None, topic="u") == 0
+    assert (playbook.partition("u").replicas, playbook.partition("u").leader) == ([2, 3], -1)
+    playbook.join(3)
+    assert playbook.partition("u").leader == 3
+
+
 def test_the_last_resort_does_not_count_the_deleted_log_of_a_replica_that_comes_again(
     playbook: Playbook,
 ) -> None:
