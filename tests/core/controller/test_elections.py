@@ -403,7 +403,9 @@ def test_the_last_resort_does_not_wait_for_an_ended_process(playbook: Playbook) 
 
 def test_the_last_resort_waits_for_a_silent_broker_for_one_session(playbook: Playbook) -> None:
     lose_all_but_the_end_of_3(playbook, 7)
-    playbook.live(3000, [1, 2])
+    playbook.live(2999, [1, 2])
+    assert playbook.partition().leader == -1
+    playbook.live(1, [1, 2])
     assert playbook.partition().leader == 1
 
 
