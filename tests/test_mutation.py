@@ -121,6 +121,18 @@ def test_a_test_that_fails_for_another_reason_notices_nothing(project):
     assert "     0  noticed" in output
 
 
+def test_a_call_of_the_base_class_can_be_left_out(project):
+    (project / "replicas.py").write_text(
+        "class Isr(list):\n    def __init__(self, leader):\n        super().__init__([leader])\n"
+    )
+    (project / "test_replicas.py").write_text(
+        "from replicas import Isr\ndef test_isr(): assert Isr(1) == [1]\n"
+    )
+    result = mutate(project, "--mutate=replicas.py")
+    assert "     1  noticed" in result.stdout
+    assert result.returncode == 0
+
+
 def test_a_mistake_deletes_nothing_that_its_tests_have_not_created(project):
     (project / "precious").mkdir()
     (project / "test_replicas.py").write_text(

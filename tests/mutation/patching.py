@@ -54,12 +54,16 @@ class LoadedFunctions:
                 function.__code__ = new_code
 
     def make_mistake(self, mistake: Mistake) -> None:
-        replacement: ast.AST = mistake.replacement
-        if isinstance(replacement, ast.Constant) and isinstance(mistake.original, ast.expr):
+        original = mistake.original
+        replacement = mistake.replacement
+        if isinstance(original, ast.stmt):
+            # The statement stays in the code, because a function must keep its free variables.
+            replacement = ast.If(ast.Constant(False), [original], [])
+        elif isinstance(replacement, ast.Constant):
             # The condition is still evaluated, because it may assign a variable.
-            pair = ast.Tuple([mistake.original, replacement], ast.Load())
+            pair = ast.Tuple([original, replacement], ast.Load())
             replacement = ast.Subscript(pair, ast.Constant(1), ast.Load())
-        self.rewrite(mistake.file, lambda node: replacement if node is mistake.original else node)
+        self.rewrite(mistake.file, lambda node: replacement if node is original else node)
 
 
 def _place_of(code: CodeType) -> tuple[str, int]:
