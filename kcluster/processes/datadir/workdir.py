@@ -227,7 +227,10 @@ class Workdir:
             return False
         except (OSError, UsageError):  # a read error does not mean that it was moved
             return True
-        return stored is not None and stored.sockets == self.cluster.sockets
+        # A stopped cluster has no sockets, and neither has a start that is refused early.
+        if stored is None or not stored.sockets:
+            return False
+        return stored.sockets == self.cluster.sockets
 
     def release(self) -> None:
         """Remove the addresses from cluster.json and unlock the directory.

@@ -159,7 +159,6 @@ def test_a_failed_start_keeps_the_copy_of_an_ephemeral_cluster(tmp_path: Path) -
 def test_a_refused_start_keeps_a_cluster_whose_disk_was_mounted_meanwhile(tmp_path: Path) -> None:
     mount_point = tmp_path / "data"
     disk = stopped_cluster("other", tmp_path / "disk")
-    change_cluster_file(disk, sockets="of another supervisor")
     workdir = Workdir.lock_and_load("dev", mount_point)
     mount_point.rename(tmp_path / "hidden")
     disk.rename(mount_point)
@@ -186,7 +185,6 @@ def test_an_ephemeral_cluster_keeps_what_has_taken_the_place_of_its_directory(
     workdir = running_cluster(is_ephemeral=True)
     workdir.directory.rename(tmp_path / "moved")
     other = stopped_cluster("other")
-    change_cluster_file(other, sockets="of another supervisor")
     other.rename(workdir.directory)
     workdir.release()
     assert has_records(workdir.directory)
