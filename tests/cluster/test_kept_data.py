@@ -1,24 +1,27 @@
-"""What a start keeps of an existing cluster. No process is started."""
+"""What a start keeps of an existing cluster, and how it guards data. No process is started."""
 
 from __future__ import annotations
 
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.cluster import starting
+from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.project.broker_configs import merge_configs
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.plan import ProjectPlan
+from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.cluster_file import ClusterFile
+from kcluster.supervisor_client.sasl_mechanisms import parse_mechanisms
 from tests.support.processes.stopped_clusters import own_directories, stopped_cluster
 
 __all__ = ["own_directories"]
@@ -133,3 +136,43 @@ def test_a_fresh_start_deletes_nothing_if_the_file_does_not_fit(project_file: Pa
     with pytest.raises(UsageError, match="cannot have 2 replicas"):
         starting.start(spec_of(brokers=1, file=project_file, fresh=True), supervisor, print)
     supervisor.write.assert_not_called()
+
+
+def test_a_start_records_which_project_has_filled_the_cluster(
+    project_file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The commands of other projects then refuse to delete it."""
+    directory = stopped_cluster()
+    project_file.write_text("[topics.orders]")
+    connection = MagicMock(directory=directory, image=ClusterImage)
+    connection.__enter__.return_value = connection
+    connection.read_cluster_file.return_value = ClusterFile("dev")
+    monkeypatch.setattr(LocalConnection, "for_cluster", lambda name: connection)
+    supervisor = Mock(read_lines=lambda: [b'{"type": "Progress", "event": "up"}'])
+    starting.start(spec_of(file=project_file), supervisor, print)
+    assert list(ClusterOrigin.load(directory).files_with_data) == [str(project_file)]
+
+
+def test_users_and_acls_in_the_file_keep_other_clients_out(project_file: Path) -> None:
+    project_file.write_text(
+        '[users.alice]\n[[acls]]\nuser = "alice"\noperations = ["read"]\ntopic = "orders"'
+    )
+    request = spec_of(file=project_file).up_request()
+    assert (request["mechanisms"], request["has_acls"]) == (parse_mechanisms("scram"), True)
+
+
+@pytest.mark.parametrize(
+    ("brokers", "config", "min_isr"),
+    [(1, {}, "1"), (3, {}, "2"), (3, {"min.insync.replicas": 3}, "3")],
+)
+def test_a_cluster_for_faults_keeps_each_record_on_two_replicas_by_default(
+    brokers: int, config: dict[str, int], min_isr: str
+) -> None:
+    spec = spec_of(brokers=brokers, config=config).with_min_isr_and_defaults()
+    assert spec.up_request()["options"] == {"min.insync.replicas": min_isr}
+
+
+def test_a_fresh_start_fails_if_the_cluster_runs_and_keeps_its_records() -> None:
+    running = {"name": "dev", "differences": ["--fresh would delete its data"], "hint": ""}
+    with pytest.raises(UsageError, match="already running"):
+        starting.check_same_options(running)

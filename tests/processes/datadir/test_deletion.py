@@ -18,6 +18,7 @@ from kcluster.supervisor_client.cluster_file import BrokerEntry, read_cluster
 from kcluster.supervisor_client.directories import (
     ClusterInUse,
     cluster_directory,
+    is_data_missing,
     list_recorded_clusters,
     remove_link,
     remove_orphaned_cluster,
@@ -83,18 +84,20 @@ def test_a_start_finishes_an_interrupted_restore_unless_it_is_fresh(is_fresh: bo
     assert not ready.exists()
 
 
+@pytest.mark.parametrize("server", ["coordinator", "broker-1"])
 def test_a_fresh_start_deletes_nothing_while_a_server_of_a_killed_supervisor_runs(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, server: str
 ) -> None:
     monkeypatch.setattr("kcluster.processes.datadir.workdir.SERVERS_END_S", 0)
     directory = killed_cluster()
     change_cluster_file(directory, sockets=str(directory / "sockets"))
-    brokers_lock = platform.lock_directory(directory / "broker-1")
-    assert brokers_lock is not None
-    with pytest.raises(UsageError, match="broker-1 is in use"):
+    create_files(directory, "coordinator/log")
+    servers_lock = platform.lock_directory(directory / server)
+    assert servers_lock is not None
+    with pytest.raises(UsageError, match=f"{server} is in use"):
         Workdir.lock_and_load("dev", is_fresh=True).commit_start()
     assert has_records(directory)
-    os.close(brokers_lock)
+    os.close(servers_lock)
     Workdir.lock_and_load("dev", is_fresh=True).commit_start()
     assert not has_records(directory)
 
@@ -125,9 +128,11 @@ def test_a_failed_start_keeps_an_existing_cluster_that_has_no_topics() -> None:
     shutil.rmtree(directory / "broker-1")
     create_files(directory, "coordinator/log")
     workdir = Workdir.lock_and_load("dev")
+    workdir.cluster.options = {"log.retention.ms": "1"}
     workdir.commit_start()
     workdir.roll_back_start()
     assert files_in(directory) == {"cluster.json", "lock", "coordinator/log"}
+    assert read_cluster(directory).options == {}
 
 
 def test_a_failed_start_keeps_a_new_cluster_whose_broker_has_a_partition_among_its_files() -> None:
@@ -179,12 +184,14 @@ def test_the_second_of_two_starts_with_one_name_leaves_the_first_its_name(tmp_pa
 # --- ephemeral clusters ---------------------------------------------------------------------
 
 
+@pytest.mark.parametrize("sockets", ["", "of another supervisor"])
 def test_an_ephemeral_cluster_keeps_what_has_taken_the_place_of_its_directory(
-    tmp_path: Path,
+    tmp_path: Path, sockets: str
 ) -> None:
     workdir = running_cluster(is_ephemeral=True)
     workdir.directory.rename(tmp_path / "moved")
     other = stopped_cluster("other")
+    change_cluster_file(other, sockets=sockets)
     other.rename(workdir.directory)
     workdir.release()
     assert has_records(workdir.directory)
@@ -215,6 +222,11 @@ def test_a_killed_ephemeral_cluster_lasts_when_a_start_names_its_directory() -> 
     assert has_records(directory)
 
 
+def test_the_directory_of_a_running_cluster_is_locked_against_systemd_tmpfiles() -> None:
+    """That program deletes old files in the temporary directory, unless it fails to lock it."""
+    assert platform.lock_directory(running_cluster(is_ephemeral=True).directory) is None
+
+
 def test_a_running_ephemeral_cluster_is_not_taken_for_an_orphan() -> None:
     directory = running_cluster(is_ephemeral=True).directory
     with pytest.raises(ClusterInUse):
@@ -243,6 +255,13 @@ def test_a_list_of_clusters_keeps_the_name_of_an_ephemeral_one_that_is_being_del
     (workdir.directory / "cluster.json").unlink()
     list_recorded_clusters()
     assert cluster_directory("dev") == workdir.directory
+
+
+def test_the_data_of_a_cluster_is_not_missing_when_only_its_lock_file_is(tmp_path: Path) -> None:
+    """A backup may lack that file."""
+    directory = stopped_cluster("dev", tmp_path / "data")
+    (directory / "lock").unlink()
+    assert not is_data_missing("dev")
 
 
 def test_only_links_are_deleted_from_the_data_home(tmp_path: Path) -> None:

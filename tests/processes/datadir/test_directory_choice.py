@@ -134,14 +134,30 @@ def test_the_start_of_a_copy_of_a_running_cluster_is_lossy(home: Path) -> None:
     assert shutdown_marker.detect_restart_kind(running.data_dir(1), "this boot") == "crash"
 
 
+def test_a_copy_is_recognized_when_its_original_has_no_name_or_is_not_mounted(
+    home: Path, tmp_path: Path
+) -> None:
+    original = tmp_path / "disk"
+    stopped(directory=original)
+    for name in ("first", "second"):
+        shutil.copytree(original, home / name)
+    original.rename(tmp_path / "unmounted")
+    assert start("first").original == original
+    (tmp_path / "unmounted").rename(original)
+    directories.remove_link("dev")
+    assert start("second").original == original
+
+
 def test_the_copy_of_an_ephemeral_cluster_is_kept(home: Path, tmp_path: Path) -> None:
     ephemeral = start(is_ephemeral=True)
+    (ephemeral.data_dir(1) / "orders-0").mkdir(parents=True)
     shutil.copytree(ephemeral.directory, home / "saved")
     shutil.copytree(ephemeral.directory, tmp_path / ephemeral.directory.name)
     ephemeral.release()
     start("saved").release()
     start("other", tmp_path / ephemeral.directory.name).release()
     assert [name for name, _ in list_clusters()] == ["other", "saved"]
+    assert all((path / "broker-1" / "orders-0").is_dir() for _, path in list_clusters())
 
 
 # --- renamed and moved ----------------------------------------------------------------------

@@ -17,7 +17,7 @@ from kcluster.processes.datadir.workdir import INCARNATION_BLOCK, Workdir
 from kcluster.processes.network import ports
 from kcluster.processes.servers import shutdown_marker
 from kcluster.supervisor_client import directories
-from kcluster.supervisor_client.cluster_file import BrokerEntry, lock_holder_pid
+from kcluster.supervisor_client.cluster_file import BrokerEntry, lock_holder_pid, read_cluster
 
 
 def claimed(name: str = "dev", **options: object) -> Workdir:
@@ -279,6 +279,17 @@ def test_a_restored_broker_has_its_old_port_beside_the_others() -> None:
     assert [broker.port for broker in workdir.cluster.brokers] == [21191, 21194, 21193]
 
 
+def test_removed_and_restored_brokers_are_stored_at_once() -> None:
+    """The supervisor may be killed, and the next start must run each broker that has data."""
+    workdir = claimed()
+    workdir.assign_broker_ports(2, None)
+    saved = list(workdir.cluster.brokers)
+    workdir.remove_broker(2)
+    assert read_cluster(workdir.directory).brokers == saved[:1]
+    workdir.restore_brokers(saved)
+    assert read_cluster(workdir.directory).brokers == saved
+
+
 def test_a_partition_that_was_set_aside_stays_when_its_broker_is_removed() -> None:
     workdir = claimed()
     workdir.assign_broker_ports(2, None)
@@ -453,3 +464,12 @@ def test_links_in_a_directory_that_others_can_write_are_not_followed(unwritable_
     spare.chmod(0o777)
     assert directories.fallback_home() is None
     assert directories.list_clusters() == []
+
+
+def test_links_in_a_directory_of_another_user_are_not_followed(
+    unwritable_home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    other_uid = os.getuid() + 1
+    monkeypatch.setattr(os, "getuid", lambda: other_uid)
+    (unwritable_home / f"kcluster-{other_uid}").mkdir(0o755)
+    assert directories.fallback_home() is None
