@@ -143,7 +143,10 @@ class FsyncTracker:
     def update_flushed_end(self, offset: int) -> None:
         """Recompute `flushed_end`, the end of the durable records. The caller knows that all
         records below `offset` are durable or deleted."""
-        self.flushed_end = self._log.chain.durable_end(offset)
+        log = self._log
+        self.flushed_end = log.chain.durable_end(offset)
+        # INV-18: a sync covers only what was written before it.
+        assert self.flushed_end <= log.written_end, (log, self.flushed_end)
 
     def on_truncated(self, flushed_end: int) -> None:
         """Record that the log was truncated, and that its remaining records below `flushed_end` are

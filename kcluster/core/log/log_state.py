@@ -126,10 +126,18 @@ class LogState:
         return self.syncs.flushed_end
 
     def set_high_watermark(self, offset: int) -> None:
-        assert offset <= self.log_end_offset, (self, offset)
+        # INV-16: consumers read up to this offset, so the records below it must be written.
+        assert self.log_start_offset <= offset <= self.written_end, (self, offset)
         self.high_watermark = offset
         if self.watchers:
             self.wake_watchers()
+
+    def assert_ends_in_order(self) -> None:
+        """Assert the order of the offsets after the log has lost its end (INV-15, INV-18). The
+        high watermark is checked when it is set, which follows each truncation."""
+        assert self.log_start_offset <= self.written_end <= self.log_end_offset, self
+        assert self.flushed_end <= self.written_end, (self, self.flushed_end)
+        assert self.chain.active.end_offset == self.log_end_offset, (self, self.chain.active)
 
     def wake_watchers(self) -> None:
         """Wake the fetch sessions that watch this log.

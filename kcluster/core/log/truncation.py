@@ -48,6 +48,7 @@ def truncate_to(log: LogState, turn: Turn, offset: int) -> None:
     log.truncate_staged_appends(segment)
     _truncate_epochs_and_producers(log, turn)
     log.syncs.sync_truncation(turn)
+    log.assert_ends_in_order()
 
 
 def truncate_fully(
@@ -79,6 +80,7 @@ def truncate_fully(
         # This snapshot is the only place on disk that has the state of these producers.
         log.snapshots.write(turn, start_offset, log.producers, durable=True)
     log.syncs.sync_truncation(turn)
+    log.assert_ends_in_order()
 
 
 def undo_failed_write(log: LogState, turn: Turn) -> None:
@@ -92,6 +94,7 @@ def undo_failed_write(log: LogState, turn: Turn) -> None:
     log.log_end_offset = end_offset
     log.high_watermark = min(log.high_watermark, end_offset)
     _truncate_epochs_and_producers(log, turn)
+    log.assert_ends_in_order()
 
 
 def _find_truncation_point(log: LogState, segment: Segment, offset: int) -> tuple[int, int]:
