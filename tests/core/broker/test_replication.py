@@ -586,7 +586,8 @@ def test_an_eligible_leader_keeps_a_log_that_begins_behind_its_leader_s() -> Non
     follower = stage[2]
     follower.log.advance_log_start(follower.turn, 2)
     follower.run()
-    stage.change(isr=[1], elr=[2, 3])
+    # In a new leader epoch, the leader has not yet proposed to add the follower to the ISR.
+    stage.change(leader=1, isr=[1], elr=[2, 3])
     stage.restart(2)
     stage.deliver()
     stage.wait(1000)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kcluster.config import LogConfig
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.replication.follower_progress import FollowerProgress
-from kcluster.core.replication.leader import LeaderState
+from kcluster.core.replication.leader import JOINED_BYTES, REFUSED_PAUSE_MS, LeaderState
+from kcluster.errors import ErrorCode
 from kcluster.wire.bus.servers import IsrOutcome
 from tests.support.core.log.bench import Bench
 
@@ -59,12 +62,13 @@ def opened(state: LeaderState, broker: int, log_end: int, now_ms: int = 0) -> Fo
     return follower
 
 
-def test_the_high_watermark_is_the_lowest_position_in_the_isr() -> None:
+@pytest.mark.parametrize(("ahead", "behind"), [(2, 3), (3, 2)])
+def test_the_high_watermark_is_the_lowest_position_in_the_isr(ahead: int, behind: int) -> None:
     state = leader([1, 2, 3])
     wrote(state, 10, 0)
-    opened(state, 2, 7)
+    opened(state, ahead, 7)
     assert not state.advance_high_watermark(0, LAG_MS, Everyone())
-    opened(state, 3, 4)
+    opened(state, behind, 4)
     assert state.advance_high_watermark(0, LAG_MS, Everyone())
     assert state.log.high_watermark == 4
 
@@ -191,6 +195,84 @@ def test_metadata_and_the_controllers_answer_may_arrive_in_either_order() -> Non
     assert state.isr == (1, 2, 3)
 
 
+def test_a_proposal_is_not_replaced_before_the_controller_has_decided_about_it() -> None:
+    """The controller may have added the first follower, so the leader must wait for it (INV-4)."""
+    state = leader([1])
+    assert state.poll_isr_change(0) is None
+    assert state.propose_expansion(opened(state, 2, 0), 0, Everyone())
+    assert not state.propose_expansion(opened(state, 3, 0), 0, Everyone())
+    assert state.maximal_isr == {1, 2}
+
+
+def test_a_late_refusal_of_an_earlier_proposal_does_not_withdraw_the_current_one() -> None:
+    state = leader([1])
+    assert state.propose_expansion(opened(state, 2, 0), 0, Everyone())
+    earlier = state.proposal
+    assert earlier is not None
+    assert state.commit_isr((1, 2), 8)
+    assert state.propose_expansion(opened(state, 3, 0), 0, Everyone())
+    state.on_isr_outcome(earlier, IsrOutcome(bytes(16), 0, ErrorCode.INELIGIBLE_REPLICA), 0)
+    assert state.maximal_isr == {1, 2, 3}
+
+
+def test_a_leader_does_not_adopt_the_isr_of_a_later_leader_epoch() -> None:
+    state = leader([1, 2, 3])
+    assert state.propose_shrink([3], 0, Everyone())
+    proposal = state.proposal
+    assert proposal is not None
+    outcome = IsrOutcome(bytes(16), 0, error=0, leader_epoch=6, partition_epoch=9, isr=[1, 2])
+    assert not state.on_isr_outcome(proposal, outcome, 0)
+    assert state.maximal_isr == {1, 2, 3}
+
+
+def test_after_a_refusal_the_leader_pauses_before_it_proposes_again() -> None:
+    state = leader([1, 2])
+    follower = opened(state, 3, 0)
+    assert state.propose_expansion(follower, 0, Everyone())
+    proposal = state.proposal
+    assert proposal is not None
+    state.on_isr_outcome(proposal, IsrOutcome(bytes(16), 0, ErrorCode.INELIGIBLE_REPLICA), 0)
+    assert not state.propose_expansion(follower, 1, Everyone())
+    assert not state.propose_shrink([2], 1, Everyone())
+    assert state.propose_shrink([2], REFUSED_PAUSE_MS, Everyone())
+
+
+def test_the_broker_that_registered_first_may_join_the_isr() -> None:
+    class FirstBroker(Everyone):
+        def isr_eligible_epoch(self, broker_id: int, incarnation: int) -> int:
+            return 0  # A broker epoch is the offset of the registration in the metadata log.
+
+    state = leader([1])
+    follower = opened(state, 2, 0)
+    wrote(state, 10, 0)
+    assert not state.advance_high_watermark(0, LAG_MS, FirstBroker())
+    assert state.propose_expansion(follower, 0, FirstBroker())
+
+
+def test_a_new_leader_gives_the_members_of_the_isr_time_to_connect() -> None:
+    state = leader([1, 2, 3], end=10)
+    assert state.lagging_followers(LAG_MS, LAG_MS) == []
+    assert state.lagging_followers(LAG_MS + 1, LAG_MS) == [2, 3]
+
+
+def test_a_follower_was_caught_up_when_the_leader_had_no_more_than_it_has_now() -> None:
+    follower = FollowerProgress(2)
+    follower.on_ack(log_end=10, leader_end=10, now_ms=100)
+    assert follower.caught_up_ms == 100
+    follower.on_ack(log_end=15, leader_end=20, now_ms=200)
+    assert follower.caught_up_ms == 100
+    follower.on_ack(log_end=20, leader_end=30, now_ms=300)
+    assert follower.caught_up_ms == 200
+
+
+def test_a_follower_that_only_opens_one_stream_after_the_other_is_lagging() -> None:
+    """Otherwise it would stay in the ISR, and no record would be committed again."""
+    state = leader([1, 2], end=10)
+    for now_ms in range(0, 2 * LAG_MS, 1000):
+        opened(state, 2, 5, now_ms)
+    assert state.lagging_followers(2 * LAG_MS, LAG_MS) == [2]
+
+
 def test_the_first_write_after_an_idle_hour_does_not_make_followers_lag() -> None:
     state = leader([1, 2, 3])
     opened(state, 2, 0)
@@ -228,4 +310,18 @@ def test_small_batches_of_a_turn_are_joined() -> None:
     assert [(end, len(buffer)) for end, buffer in state.written_cached_batches()] == [
         (2, 2000),
         (3, 600_000),
+    ]
+
+
+def test_joined_batches_keep_their_order_and_stay_within_the_limit() -> None:
+    state = leader([1])
+    large = b"a" * (JOINED_BYTES + 1)
+    halves = [letter * (JOINED_BYTES // 2) for letter in (b"b", b"c", b"d")]
+    for offset, batch in enumerate([large, *halves]):
+        state.cache_batch(offset, offset + 1, batch)
+    wrote(state, 4, 0)
+    assert state.written_cached_batches() == [
+        (1, large),
+        (3, halves[0] + halves[1]),
+        (4, halves[2]),
     ]

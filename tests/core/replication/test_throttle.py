@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.basics.partitions import TopicPartition
 from kcluster.config import LONG_MAX, Settings, check_topic_config
 from kcluster.core.broker import replication_quotas
 from kcluster.core.metadata import records as r
@@ -11,6 +12,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.replication.throttle import BURST_MS, Throttles, TokenBucket
 from kcluster.errors import ApiError
 from kcluster.wire.bus import servers as bus
+from tests.support.core.broker.replicating import add_partition, replicated, write
 from tests.support.core.broker.stage import Stage, batch, produce
 
 LEADER = "leader.replication.throttled"
@@ -73,6 +75,57 @@ def test_a_replica_that_is_not_named_is_not_throttled(throttled_replicas: str) -
     stage = slow(FOLLOWER, "10000", throttled_replicas)
     stage.wait(100)
     assert stage[3].replica.log.log_end_offset == 40
+
+
+def throttled_follower(side: str, throttled_replicas: str) -> Stage:
+    """Broker 2 follows outside the ISR. One side has a limit of 10 bytes per second."""
+    stage = replicated([1, 2], isr=[1])
+    stage.dictate(
+        r.ConfigChanged(2, "orders", f"{LEADER}.replicas", throttled_replicas),
+        r.ConfigChanged(2, "orders", f"{FOLLOWER}.replicas", throttled_replicas),
+        r.ConfigChanged(4, "", f"{side}.rate", "10"),
+    )
+    return stage
+
+
+@pytest.mark.parametrize(
+    ("side", "throttled_replicas", "copied"),
+    [
+        (LEADER, "0:1", 1),
+        (LEADER, "0:2", 3),
+        (LEADER, "*", 1),
+        (FOLLOWER, "0:1", 3),
+        (FOLLOWER, "0:2", 1),
+        (FOLLOWER, "*", 1),
+    ],
+)
+def test_a_rate_limits_the_replicas_that_are_named_for_its_side(
+    side: str, throttled_replicas: str, copied: int
+) -> None:
+    stage = throttled_follower(side, throttled_replicas)
+    for value in (b"a", b"b", b"c"):
+        stage[1].run(write(value))
+    stage.deliver()
+    assert stage[2].log.log_end_offset == copied
+
+
+def test_a_throttled_partition_does_not_hold_up_the_others_of_the_same_follower() -> None:
+    stage = throttled_follower(LEADER, "0:1")
+    add_partition(stage, [1, 2], isr=[1, 2])
+    for value in (b"a", b"b"):
+        stage[1].run(write(value))
+    stage[1].run(write(b"c", partition=1))
+    stage.deliver()
+    assert stage[1].core.replicas[TopicPartition("orders", 1)].log.high_watermark == 1
+
+
+def test_a_higher_rate_applies_to_a_replica_that_is_throttled_already() -> None:
+    stage = throttled_follower(LEADER, "*")
+    for value in (b"a", b"b", b"c"):
+        stage[1].run(write(value))
+    stage.dictate(r.ConfigChanged(4, "", f"{LEADER}.rate", "1000000"))
+    stage.wait(1100)
+    assert stage[2].log.log_end_offset == 3
 
 
 def test_an_in_sync_replica_is_not_throttled() -> None:
