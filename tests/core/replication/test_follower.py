@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core import traces
 from kcluster.core.metadata.records import ConfigChanged
-from kcluster.core.replication.follower import OPEN_RETRY_MS, StreamRetryDue
+from kcluster.core.replication.follower import IDLE_MS, OPEN_RETRY_MS, StreamRetryDue
 from kcluster.core.replication.follower_state import FollowerPhase
 from kcluster.core.replication.leader import JOINED_BYTES
 from kcluster.core.turn import MessageReceived, SyncCompleted
@@ -97,14 +97,28 @@ def test_only_the_leader_can_push_on_a_stream_truncate_it_or_refuse_it() -> None
 
 
 def test_a_follower_acknowledges_nothing_before_the_leader_has_compared_their_logs() -> None:
-    stage = with_records([1, 2], b"a")
+    stage = with_records([1, 2], b"a", b"b")
     stage.change(leader=1)
     assert stage.waiting(bus.Open)
-    assert not stage.waiting(bus.Ack)
     follower = stage[2]
+    assert follower.log.flushed_end < 2
     follower.log.syncs.flush(follower.turn)
     follower.run()
+    assert follower.log.flushed_end == 2
     assert not stage.waiting(bus.Ack)
+
+
+def test_a_stream_that_the_leader_has_closed_is_opened_again_whatever_other_streams_get() -> None:
+    stage = replicated([1, 2])
+    add_partition(stage, [1, 2], isr=[1, 2])
+    stage[1].core.outgoing.close_partition(stage[1].replica.leader)
+    stage[1].run(write(b"a"))
+    stage.wait(2000)
+    stage[1].run(write(b"b", partition=1))
+    stage.deliver()
+    assert stage[2].records() == []
+    stage.wait(IDLE_MS - 1000)
+    assert stage[2].records() == [b"a"]
 
 
 # --- the payload of a push --------------------------------------------------------------------

@@ -197,12 +197,23 @@ def test_writes_stop_waiting_for_a_follower_outside_the_isr_when_its_log_fails()
 # --- closed streams ---------------------------------------------------------------------------
 
 
-def test_nothing_is_pushed_to_a_broker_that_has_exited() -> None:
+def test_a_follower_that_has_exited_gets_no_pushes_and_its_position_admits_it_to_no_isr() -> None:
     stage = replicated([1, 2])
-    stage[1].run(write(b"a"))
+    leader = stage[1].replica.leader
+    assert leader.may_join_isr(leader.followers[2])
     stage.kill(2)
+    assert not leader.may_join_isr(leader.followers[2])
     stage[1].run(write(b"b"))
     assert not stage.waiting(bus.Push)
+
+
+def test_the_first_open_of_a_new_incarnation_closes_all_streams_of_the_old_one() -> None:
+    stage = replicated([1, 2])
+    add_partition(stage, [1, 2], isr=[1, 2])
+    other_leader = stage[1].core.replicas[TopicPartition("orders", 1)].leader
+    assert other_leader.may_join_isr(other_leader.followers[2])
+    stage[1].hears(2, bus.Open([open_entry(1, log_end_offset=0)]), epoch=2)
+    assert not other_leader.may_join_isr(other_leader.followers[2])
 
 
 def test_a_former_leader_pushes_no_high_watermark_that_was_still_to_be_sent() -> None:
