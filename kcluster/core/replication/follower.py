@@ -108,12 +108,10 @@ class IncomingStreams:
             turn.send(state.leader, Ack([AckEntry(state.stream, ABANDONED, -1, -1)]))
 
     def stop_following(self, replica: Replica) -> None:
-        """Stop following the replica's leader."""
+        """Stop following the replica's leader. The caller then discards the follower state."""
         state = replica.follower
         if state is not None:
             self._replicas.pop(state.stream, None)
-            state.stream = 0
-            state.phase = FollowerPhase.IDLE
         self._unsettled.pop(replica, None)
         self.to_open.pop(replica, None)
         self.to_ack.pop(replica, None)
@@ -123,7 +121,6 @@ class IncomingStreams:
         assert state is not None
         self._replicas.pop(state.stream, None)
         state.stream = 0
-        state.needs_ack = False
         self.to_ack.pop(replica, None)
         if delay_ms:
             state.phase = FollowerPhase.WAITING
@@ -198,7 +195,6 @@ class IncomingStreams:
         # Records below the log end are repeated; they are only acknowledged again.
         state.leader_high_watermark = max(state.leader_high_watermark, entry.high_watermark)
         state.leader_log_start = max(state.leader_log_start, entry.log_start_offset)
-        state.needs_ack = True
         self.to_ack[replica] = None
 
     def on_diverge(self, source: int, entries: Sequence[DivergeEntry], turn: Turn) -> None:
@@ -239,7 +235,6 @@ class IncomingStreams:
         acknowledged."""
         state = replica.follower
         if state is not None and state.phase is FollowerPhase.STREAMING:
-            state.needs_ack = True
             self.to_ack[replica] = None
 
     def send_acks_and_opens(self, turn: Turn) -> None:
@@ -253,9 +248,8 @@ class IncomingStreams:
         acks: dict[int, list[AckEntry]] = {}
         for replica in self.to_ack:
             state = replica.follower
-            if state is None or not state.needs_ack or replica.offline or not state.stream:
+            if state is None or replica.offline or not state.stream:
                 continue
-            state.needs_ack = False
             position = replica.adopt_leader_watermarks(turn)
             high_watermark = state.leader_high_watermark
             log_start = state.leader_log_start

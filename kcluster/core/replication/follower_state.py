@@ -32,7 +32,6 @@ class FollowerState(msgspec.Struct, eq=False):
     leader_high_watermark: int = -1
     """The highest high watermark that the leader has sent on this stream."""
     leader_log_start: int = -1
-    needs_ack: bool = False
     fetches: dict[FetchWaiter, None] = {}
     """Consumers that read from this follower and wait for new records (KIP-392)."""
 

@@ -89,6 +89,7 @@ class IsrProposal(msgspec.Struct):
 
 class LeaderState:
     def __init__(self, me: int, state: PartitionChanged, log: PartitionLog, now_ms: int) -> None:
+        assert me in state.isr, f"INV-9: broker {me} leads outside the ISR: {state}"
         self.me = me
         self.log = log
         """The partition's log. It has the high watermark, which only `advance_high_watermark` moves
@@ -192,8 +193,6 @@ class LeaderState:
         """Set the leader's own position, the end offset of the records that it has stored, after it
         has risen. Followers at the old position count as caught up until now."""
         before = self.position
-        if position == before:
-            return
         for follower in self.followers.values():
             if follower.log_end == before:
                 follower.mark_caught_up(now_ms)
@@ -291,6 +290,7 @@ class LeaderState:
     def _propose_isr(
         self, isr: tuple[int, ...], broker_epochs: dict[int, int], members: BrokerMembership
     ) -> bool:
+        assert self.proposal is None, "INV-4: the controller may still grant the earlier proposal"
         epochs = tuple(broker_epochs.get(id, members.registered_epoch(id)) for id in isr)
         self.proposal = IsrProposal(isr, epochs)
         self.maximal_isr = frozenset((*self.isr, *isr))
@@ -351,6 +351,7 @@ class LeaderState:
         effect."""
         if partition_epoch <= self.partition_epoch:
             return False
+        assert self.me in isr, f"INV-9: broker {self.me} leads outside the ISR {isr}"
         self.isr = isr
         self.partition_epoch = partition_epoch
         self._drop_proposal()

@@ -131,6 +131,7 @@ class OutgoingStreams:
         if diverges is not None:
             turn.send(source, Diverge([diverges]))
             return
+        assert entry.log_end_offset <= replica.log.log_end_offset, f"REP-2: {entry} is ahead"
         progress.on_stream_open(incarnation, entry.log_end_offset, leader.position, turn.now_ms)
         stream = PushStream(entry.stream, peer, replica, leader, progress, progress.log_end)
         progress.stream = stream
@@ -192,6 +193,7 @@ class OutgoingStreams:
         if peer is not None:
             for stream in list(peer.streams.values()):
                 self.close(stream)
+            assert not peer.unacknowledged_bytes, "a closed stream has not returned its credit"
 
     # --- acknowledgements -----------------------------------------------------------------
 
@@ -364,13 +366,11 @@ class OutgoingStreams:
             for end, buffer in leader.written_cached_batches():
                 size = len(buffer)
                 # A batch that is larger than the whole credit is pushed alone.
-                if size > credit - taken_bytes and (
-                    taken_bytes or stream.peer.unacknowledged_bytes
-                ):
+                if size > credit - taken_bytes and stream.peer.unacknowledged_bytes:
                     break
                 self._add_to_push(stream, end, buffer, entries, frames)
                 taken_bytes += size
-            if taken_bytes or stream.pushed_end >= leader.position:
+            if taken_bytes:
                 return taken_bytes
         data, end = stream.replica.log.read_bytes(
             stream.pushed_end, min(self._max_read_bytes, credit), leader.position

@@ -108,6 +108,7 @@ class Replica(msgspec.Struct, eq=False):
             return False
         if state.leader_epoch > self.leader_epoch:
             self.end_role(turn, incoming, outgoing, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            assert self.leader is None and self.follower is None, "INV-7: a role outlives its epoch"
             self.leader_epoch = state.leader_epoch
             if state.leader == me:
                 self._become_leader(turn, me, state)
@@ -235,9 +236,8 @@ class Replica(msgspec.Struct, eq=False):
         if epoch < 0:
             log.truncate_fully(turn, end_offset, producers)
         else:
-            own_epoch, own_end = log.end_offset_for_epoch(epoch)
-            if own_epoch < 0:
-                own_end = log.log_start_offset
+            # If this log has only later epochs, `own_end` is -1, and all its records are removed.
+            _, own_end = log.end_offset_for_epoch(epoch)
             common_end = min(end_offset, own_end)
             target = max(common_end, log.log_start_offset)
             if target >= before:
