@@ -133,6 +133,32 @@ def test_a_request_in_place_of_a_token_gets_an_error() -> None:
     assert (member.closed, member.records()) == ([1], [])
 
 
+@pytest.mark.parametrize("frame", [b"\0\0", b"\0\3\0\x63\0\0\0\7\0\0" + bytes(10)])
+def test_a_malformed_request_in_place_of_a_token_closes_the_connection(frame: bytes) -> None:
+    """The second frame is a Metadata request of version 99."""
+    member = stage_of()[1]
+    begin(member)
+    member.run(Request(1, memoryview(bytearray(frame))))
+    assert (member.replies, member.closed) == ([], [1])
+
+
+def test_a_connection_that_is_being_closed_cannot_authenticate() -> None:
+    member = stage_of()[1]
+    member.asks(MetadataRequest(), 9)
+    member.asks(SaslHandshakeRequest(mechanism=SHA_256), 1)
+    assert (member.replies, member.closed) == ([], [1])
+
+
+def test_only_the_last_response_lifts_the_limits_for_unauthenticated_connections() -> None:
+    member = stage_of()[1]
+    begin(member)
+    client = ScramClient("alice", "alice")
+    send(member, client.first())
+    assert not member.replies[0].is_authenticated
+    send(member, client.last(member.answer().auth_bytes))
+    assert member.replies[0].is_authenticated
+
+
 def test_a_client_may_ask_for_versions_a_few_times() -> None:
     member = stage_of()[1]
     for _ in range(3):
@@ -261,9 +287,22 @@ def test_a_client_may_leave_during_the_check() -> None:
     stage = stage_of("PLAIN")
     begin(stage[1], "PLAIN")
     send(stage[1], b"\0alice\0alice")
+    stage[1].asks(produce(b"value"), 9, correlation=8)
     stage[1].hangs_up()
     stage.work()
-    assert (stage[1].replies, stage[1].closed) == ([], [])
+    assert (stage[1].replies, stage[1].closed, stage[1].records()) == ([], [], [])
+
+
+def test_a_request_that_has_waited_for_a_check_is_not_served_again_after_the_next() -> None:
+    stage = stage_of("PLAIN", connections_max_reauth_ms="5000")
+    member = stage[1]
+    for value in (b"first", b"second"):
+        begin(member, "PLAIN")
+        send(member, b"\0alice\0alice")
+        member.asks(produce(value), 9, correlation=8)
+        stage.work()
+        member.answers()
+    assert member.records() == [b"first", b"second"]
 
 
 # --- sessions that end ----------------------------------------------------------------------
@@ -283,6 +322,13 @@ def test_a_client_authenticates_again_before_its_session_ends() -> None:
     member.asks(produce(b"late"), 9)
     assert member.closed == [1]
     assert len(member.records()) == 3
+
+
+def test_an_idle_client_authenticates_again_after_its_session_has_ended() -> None:
+    stage = stage_of(connections_max_reauth_ms="5000")
+    authenticate(stage[1])
+    stage.wait(5001)
+    assert authenticate(stage[1]).error_code == 0
 
 
 def test_repeated_requests_end_with_the_session_too() -> None:
@@ -356,9 +402,10 @@ def test_without_authentication_everybody_is_anonymous_and_sasl_is_refused() -> 
     assert user_of(stage[1]) == ANONYMOUS
 
 
-def test_a_session_ends_with_the_token_of_its_client() -> None:
+@pytest.mark.parametrize("reauth_ms", ["0", "60000"])
+def test_a_session_ends_with_the_token_of_its_client(reauth_ms: str) -> None:
     """KAFKA-13848."""
-    stage = stage_of("OAUTHBEARER")
+    stage = stage_of("OAUTHBEARER", connections_max_reauth_ms=reauth_ms)
     member = stage[1]
     begin(member, "OAUTHBEARER")
     _, real_ms = member.clock()

@@ -104,6 +104,10 @@ def test_a_longer_prefix_does_not_hide_a_shorter_one() -> None:
     assert decide(*rules, name="foobar").is_allowed
 
 
+def test_a_denied_prefix_applies_to_the_name_that_equals_it() -> None:
+    assert not decide(acl(), acl("orders", denies=True, is_prefix=True)).is_allowed
+
+
 def test_a_prefix_of_topics_opens_no_groups() -> None:
     # Issue 1579 of Redpanda
     authorizer = Authorizer("", False)
@@ -121,6 +125,28 @@ def test_a_new_rule_changes_decisions_that_were_made() -> None:
     assert not authorizer.allows(acls, ALICE, READ, Resource.TOPIC, "orders")
     acls.remove(deny)
     assert authorizer.allows(acls, ALICE, READ, Resource.TOPIC, "orders")
+
+
+def test_decisions_are_not_remembered_for_the_acls_of_another_image() -> None:
+    authorizer = Authorizer("", False)
+    assert authorizer.allows(kept([acl()]), ALICE, READ, Resource.TOPIC, "orders")
+    assert not authorizer.allows(kept([acl(denies=True)]), ALICE, READ, Resource.TOPIC, "orders")
+
+
+def test_one_removal_revokes_an_acl_that_was_added_twice() -> None:
+    acls = kept([acl(), acl()])
+    acls.remove(acl())
+    assert list(acls) == acls.for_resource(Resource.TOPIC, "orders") == []
+    acls.remove(acl())
+
+
+def test_the_removal_of_a_prefix_leaves_the_other_prefixes_of_its_length() -> None:
+    deny = acl("ord", denies=True, is_prefix=True)
+    other = acl("ret", is_prefix=True)
+    acls = kept([deny, other])
+    acls.remove(other)
+    assert acls.for_resource(Resource.TOPIC, "orders") == [deny]
+    assert acls.for_resource(Resource.TOPIC, "returns") == []
 
 
 def test_remembered_decisions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -144,6 +170,12 @@ def test_remembered_decisions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> No
         ([acl("ord", WRITE, is_prefix=True), acl("o", WRITE, denies=True, is_prefix=True)], False),
         ([acl("*", WRITE), acl("o", WRITE, denies=True, is_prefix=True)], True),
         ([acl("*", WRITE), acl("*", WRITE, denies=True)], False),
+        ([acl("*", WRITE), acl("h", WRITE, denies=True, is_prefix=True)], True),
+        ([acl("orders", WRITE), acl("*", WRITE, denies=True)], False),
+        ([acl("orders", WRITE), acl("returns", WRITE, denies=True)], True),
+        ([acl("orders", WRITE, is_prefix=True), acl("orders", WRITE, denies=True)], True),
+        ([acl("orders", WRITE, user="bob")], False),
+        ([acl("orders", Operation.ALL, resource=Resource.GROUP)], False),
     ],
 )
 def test_an_idempotent_producer_needs_one_topic_to_write_to(
@@ -151,6 +183,10 @@ def test_an_idempotent_producer_needs_one_topic_to_write_to(
 ) -> None:
     allowed = Authorizer("", False).allows_any(kept(rules), ALICE, WRITE, Resource.TOPIC)
     assert allowed is expected
+
+
+def test_an_idempotent_producer_needs_no_acl_if_a_setting_allows_everyone() -> None:
+    assert Authorizer("", True).allows_any(Acls(), ALICE, WRITE, Resource.TOPIC)
 
 
 names = st.sampled_from(["a", "ab", "abc", "b", "*"])
@@ -202,6 +238,24 @@ def test_a_filter_matches_by_pattern() -> None:
         Pattern.LITERAL: [exact],
         Pattern.PREFIXED: [],
     }
+
+
+@pytest.mark.parametrize(
+    "acl_filter",
+    [
+        AclFilter(Resource.TOPIC, Pattern.PREFIXED, None),
+        AclFilter(Resource.TOPIC, Pattern.PREFIXED, "ord"),
+        AclFilter(Resource.TOPIC, Pattern.ANY, "ord"),
+        AclFilter(Resource.TOPIC, Pattern.MATCH, "orders"),
+    ],
+)
+def test_each_kind_of_filter_finds_the_acl_that_is_to_be_deleted(acl_filter: AclFilter) -> None:
+    prefix = acl("ord", is_prefix=True)
+    assert kept([prefix, acl("returns")]).matching(acl_filter) == [prefix]
+
+
+def test_a_user_with_an_empty_name_is_no_super_user() -> None:
+    assert not Authorizer("User:alice;", False).is_super_user("")
 
 
 def test_only_principals_of_the_type_user_are_super_users() -> None:

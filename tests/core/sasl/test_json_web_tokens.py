@@ -94,6 +94,29 @@ def test_other_text_is_no_token(token: str) -> None:
         read(token, accepts_unsigned=True)
 
 
+def test_a_token_has_exactly_three_parts() -> None:
+    for token in (UNSIGNED.removesuffix("."), f"{UNSIGNED}.more"):
+        with pytest.raises(InvalidToken, match="not a JSON web token"):
+            read(token, accepts_unsigned=True)
+
+
+def test_a_token_is_valid_within_the_clock_skew_and_no_longer() -> None:
+    def token(**times: int) -> str:
+        return maker.signed({**CLAIMS, "iat": 0, **times}, alg="ES256")
+
+    keys = token_cases.RULES["any"].keys
+    assert read(token(nbf=NOW_S + 30), keys=keys)[0] == "alice"
+    assert read(token(exp=NOW_S - 29), keys=keys)[0] == "alice"
+    with pytest.raises(InvalidToken, match="expired"):
+        read(token(exp=NOW_S - 30), keys=keys)
+
+
+def test_a_time_that_is_too_large_is_refused_and_does_not_end_the_broker() -> None:
+    token = maker.unsigned({**CLAIMS, "exp": 1e308}, alg="none")
+    with pytest.raises(InvalidToken, match="exp is not a time"):
+        read(f"{token}.", accepts_unsigned=True)
+
+
 def first(token: str, header: str = "n,,") -> bytes:
     return f"{header}\x01auth=Bearer {token}\x01extra=value\x01\x01".encode()
 

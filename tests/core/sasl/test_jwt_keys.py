@@ -8,20 +8,27 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
-from kcluster.core.sasl.jwt_keys import RSA, InvalidToken, JsonWebKey, check_signature, read_keys
+from kcluster.core.sasl.jwt_keys import (
+    RSA,
+    InvalidToken,
+    JsonWebKey,
+    check_signature,
+    from_base64,
+    read_keys,
+)
 from tests.support.core.sasl import token_maker as maker
 
 CONTENT = "header.claims"
-KEYS = read_keys(
-    maker.key_file(
-        maker.rsa_key(kid="rsa"),
-        maker.rsa_key(kid="encrypts", use="enc"),
-        {"kty": "OKP", "crv": "Ed25519", "kid": "unknown"},
-        {"kty": "EC", "crv": "secp256k1", "kid": "unknown, too"},
-        *(maker.curve_key(name, kid=name, alg=name) for name in maker.CURVES),
-        {**maker.curve_key("ES256", kid="off its curve"), "x": "AAAA"},
-    )
+KEY_FILE = maker.key_file(
+    maker.rsa_key(kid="rsa"),
+    maker.rsa_key(kid="encrypts", use="enc"),
+    {"kty": "OKP", "crv": "Ed25519", "kid": "unknown"},
+    {"kty": "EC", "crv": "secp256k1", "kid": "unknown, too"},
+    {**maker.curve_key("ES256", kid="of another type"), "kty": "OKP"},
+    *(maker.curve_key(name, kid=name, alg=name) for name in maker.CURVES),
+    {**maker.curve_key("ES256", kid="off its curve"), "x": "AAAA"},
 )
+KEYS = read_keys(KEY_FILE)
 SIGNATURE = maker.sign_on_curve(CONTENT, "ES256")
 
 
@@ -31,7 +38,7 @@ def check(signature: bytes, algorithm: str = "ES256", id: str | None = None) -> 
 
 def test_a_file_can_have_keys_of_all_kinds() -> None:
     """Those that sign nothing, or that nobody here understands, are left out (RFC 7517)."""
-    assert [key.id for key in KEYS] == ["rsa", *maker.CURVES, "off its curve"]
+    assert [key.id for key in read_keys(KEY_FILE)] == ["rsa", *maker.CURVES, "off its curve"]
 
 
 @pytest.mark.parametrize("algorithm", maker.CURVES)
@@ -66,6 +73,19 @@ def test_a_refusal_says_what_does_not_fit(
 ) -> None:
     with pytest.raises(InvalidToken, match=why):
         check(signature, algorithm, id)
+
+
+def test_a_key_checks_only_the_algorithm_that_it_names() -> None:
+    content, _, signature = maker.signed({}).rpartition(".")
+    keys = read_keys(maker.key_set(alg="RS512"))
+    with pytest.raises(InvalidToken, match="RS256 needs another key"):
+        check_signature(content.encode(), from_base64(signature), "RS256", None, keys)
+
+
+def test_a_signature_of_rsa_does_not_fit_other_content() -> None:
+    signature = from_base64(maker.signed({}).rpartition(".")[2])
+    with pytest.raises(InvalidToken, match="no key of the broker fits"):
+        check(signature, "RS256")
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "RS384", "RS512"])

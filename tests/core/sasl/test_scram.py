@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from kcluster.core.access_events import NAME_CHARACTERS
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.sasl.mechanism_results import AuthFailure, AuthSuccess, Challenge, StepResult
 from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
@@ -141,6 +142,35 @@ def test_other_last_messages_are_refused(proof: str) -> None:
     assert isinstance(challenge, Challenge)
     nonce = challenge.token.decode().split(",")[0]
     assert isinstance(broker.evaluate(f"c=biws,{nonce},p={proof}".encode()), AuthFailure)
+
+
+def test_a_proof_with_additional_bytes_is_refused() -> None:
+    client = ScramClient("user", "pencil")
+    broker = exchange()
+    unproven, proof = client.last(broker.evaluate(client.first()).token).split(b",p=")
+    longer_proof = base64.b64encode(base64.b64decode(proof) + b"more")
+    assert isinstance(broker.evaluate(unproven + b",p=" + longer_proof), AuthFailure)
+
+
+def test_a_user_with_a_long_name_does_not_become_the_user_with_its_beginning() -> None:
+    name = "x" * (NAME_CHARACTERS + 1)
+    users = {name: USERS["user"]}
+    client = ScramClient(name, "pencil")
+    broker = ScramExchange(SHA_256, users, "", b"nonce")
+    assert broker.evaluate(client.last(broker.evaluate(client.first()).token)).user == name
+    check = PlainExchange(users, "").evaluate(f"\0{name}\0pencil".encode())
+    assert check.run() == AuthSuccess(name)
+
+
+def test_plain_refuses_an_empty_name_or_password_even_if_it_is_stored() -> None:
+    users = {"": USERS["user"], "user": {SHA_256: credential("")}}
+    for token in (b"\0\0pencil", b"\0user\0"):
+        assert isinstance(PlainExchange(users, "").evaluate(token), AuthFailure)
+
+
+def test_plain_refuses_an_unknown_user_even_if_the_password_fits() -> None:
+    check = PasswordCheck("nobody", "pencil", SHA_256, USERS["user"][SHA_256], is_known=False)
+    assert isinstance(check.run(), AuthFailure)
 
 
 def test_the_keys_of_a_user_are_not_printed() -> None:

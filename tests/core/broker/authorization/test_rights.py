@@ -5,12 +5,15 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from kcluster.basics.partitions import ZERO_TOPIC_ID, TopicId
-from kcluster.core.broker.authorization.required_permissions import NEEDS
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.core.broker.authorization.client import ClientAuthorization
+from kcluster.core.broker.authorization.required_permissions import NEEDS, SEES_TOPICS
 from kcluster.core.broker.fast_path import repeated_fetch, repeated_produce
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls, AclSubject, Authorizer
@@ -30,22 +33,35 @@ from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.codec.message import Message, decode, encode
 from kcluster.wire.messages import metadata as md
+from kcluster.wire.messages import streams_group_describe as streams
 from kcluster.wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
     AddPartitionsToTxnTopic,
 )
 from kcluster.wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from kcluster.wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
-from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest
+from kcluster.wire.messages.create_topics import (
+    CreatableTopic,
+    CreatableTopicConfigs,
+    CreatableTopicResult,
+    CreateTopicsRequest,
+    CreateTopicsResponse,
+)
 from kcluster.wire.messages.delete_topics import DeleteTopicsRequest, DeleteTopicState
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
 from kcluster.wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
-from kcluster.wire.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
+from kcluster.wire.messages.describe_topic_partitions import (
+    DescribeTopicPartitionsRequest,
+    TopicRequest,
+)
 from kcluster.wire.messages.fetch import FetchRequest, FetchResponse
+from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest
 from kcluster.wire.messages.produce import ProduceRequest
+from kcluster.wire.messages.streams_group_heartbeat import TopicInfo
 from kcluster.wire.records.batches import TRANSACTIONAL
 from kcluster.wire.security import Security
+from tests.support.core.broker import groups_stage
 from tests.support.core.broker.groups_stage import Groups
 from tests.support.core.broker.request_faults import set_faults
 from tests.support.core.broker.stage import (
@@ -177,6 +193,28 @@ def test_a_super_user_and_the_owner_are_not_refused(stage: Stage, broker: Member
         assert REFUSALS.isdisjoint(errors(response))
 
 
+@pytest.mark.parametrize(
+    ("number", "user", "sees_all"), [(-1, "ANONYMOUS", True), (1, "admin", True), (0, "bob", False)]
+)
+def test_patterns_and_sessions_reach_all_topics_only_for_the_owner_and_super_users(
+    broker: Member, number: int, user: str, sees_all: bool
+) -> None:
+    """The connections of the owner have negative numbers."""
+    connection = broker.core.connections.get_or_create(number)
+    connection.user = user
+    authorization = broker.core.context.authorization
+    may_describe = authorization.visible_topic_filter(connection)
+    assert (may_describe is None or may_describe("orders")) == sees_all
+    may_read = authorization.topic_filter(SimpleNamespace(connection=connection), broker.turn)
+    assert may_read("orders") == sees_all
+
+
+def test_all_rights_on_the_cluster_do_not_open_its_topics(stage: Stage, broker: Member) -> None:
+    allow(stage, acl(Operation.ALL, CLUSTER_NAME, CLUSTER))
+    broker.asks(produce(b"a"), 9)
+    assert (produced(broker.answer()).error_code, broker.records()) == (OF_TOPIC, [])
+
+
 def test_a_refusal_is_reported_with_its_cause(stage: Stage, broker: Member) -> None:
     broker.asks(fetch(0), 12)
     deny = acl(WRITE, permission=Permission.DENY)
@@ -242,6 +280,14 @@ def test_a_topic_without_the_right_is_refused_and_the_others_are_read(
     refused, read = (topic.partitions[0] for topic in broker.answer().responses)
     assert (refused.error_code, bytes(refused.records)) == (OF_TOPIC, b"")
     assert (read.error_code, len(read.records) > 0) == (0, True)
+
+
+def test_a_fetch_without_the_right_is_refused_at_once_and_only_in_its_partitions(
+    broker: Member,
+) -> None:
+    broker.asks(fetch(0, max_wait_ms=1000), 12)
+    response = broker.answer()
+    assert (response.error_code, fetched(response).error_code) == (0, OF_TOPIC)
 
 
 def test_a_right_that_is_taken_away_ends_for_repeated_requests_too(
@@ -421,6 +467,27 @@ def test_a_hidden_topic_is_not_named_when_its_id_is_known(stage: Stage, broker: 
     assert described(broker, md.MetadataRequest(topics=ids[:1]), 11) == [(OF_TOPIC, "", TOPIC_ID)]
 
 
+def test_the_name_of_a_visible_topic_does_not_reveal_the_topic_of_another_id(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(DESCRIBE))
+    request = md.MetadataRequest(
+        topics=[md.MetadataRequestTopic(name="orders", topic_id=RETURNS_ID)]
+    )
+    assert "returns" not in [name for _, name, _ in described(broker, request, 13)]
+
+
+def test_metadata_names_the_brokers_although_all_topics_are_hidden(broker: Member) -> None:
+    broker.asks(metadata_request("orders"), 13)
+    assert [entry.node_id for entry in broker.answer().brokers] == [1]
+
+
+def test_the_partitions_of_a_hidden_topic_are_refused(stage: Stage, broker: Member) -> None:
+    allow(stage, acl(DESCRIBE))
+    request = DescribeTopicPartitionsRequest(topics=[TopicRequest(name="returns")])
+    assert described(broker, request, 0) == [(OF_TOPIC, "returns", ZERO_TOPIC_ID)]
+
+
 def test_pages_of_topics_show_no_hidden_one(stage: Stage, broker: Member) -> None:
     request = DescribeTopicPartitionsRequest(topics=[], response_partition_limit=1)
     broker.asks(request, 0)
@@ -461,6 +528,30 @@ def test_the_controller_gets_only_what_is_allowed(stage: Stage, broker: Member) 
     topics = [CreatableTopic(name=name, num_partitions=1) for name in "ba"]
     request = forwarded(stage, broker, CreateTopicsRequest(topics=topics), 7)
     assert [topic.name for topic in request.topics] == ["a"]
+
+
+def test_the_configs_of_a_new_topic_are_shown_only_with_the_right_to(
+    stage: Stage, broker: Member
+) -> None:
+    """KIP-525."""
+    allow(stage, acl(CREATE, "*"), acl(Operation.DESCRIBE_CONFIGS, "shown"))
+    configs = [CreatableTopicConfigs(name="retention.ms", value="1")]
+    results = [
+        CreatableTopicResult(name="shown", configs=configs),
+        CreatableTopicResult(name="hidden", configs=configs),
+        CreatableTopicResult(name="orders", error_code=ErrorCode.TOPIC_ALREADY_EXISTS, configs=[]),
+    ]
+    broker.asks(
+        CreateTopicsRequest(topics=[CreatableTopic(name=result.name) for result in results]), 7
+    )
+    [forward] = broker.heard(bus.Forward)
+    body = encode(CreateTopicsResponse(topics=results), 7)
+    broker.hears(COORDINATOR, bus.Forwarded(forward.correlation), body)
+    assert [(topic.error_code, topic.configs) for topic in broker.answer().topics] == [
+        (0, configs),
+        (0, []),
+        (ErrorCode.TOPIC_ALREADY_EXISTS, []),
+    ]
 
 
 @pytest.mark.parametrize("version", [5, 6])
@@ -519,6 +610,71 @@ def test_a_topic_that_only_the_controller_knows_is_not_deleted(
 
 
 # --- groups and transactions --------------------------------------------------------------
+
+
+def test_offsets_are_committed_only_with_the_right_for_the_whole_name_of_the_group() -> None:
+    groups = Groups(security=Security(has_acls=True))
+    allow(groups.stage, acl(READ), acl(READ, "g", GROUP), acl(READ, "billing", GROUP))
+    assert errors(groups.ask(groups_stage.commit(group_id="billing"), 9)) == [0]
+    assert errors(groups.ask(groups_stage.commit(group_id="gg"), 9)) == [OF_GROUP]
+
+
+def test_the_offset_of_a_hidden_topic_is_refused_and_not_left_out() -> None:
+    """A consumer that got no offset would start again at `auto.offset.reset`."""
+    groups = Groups(security=Security(has_acls=True))
+    allow(groups.stage, acl(READ), acl(READ, "g", GROUP), acl(READ, "other", GROUP))
+    groups.ask(groups_stage.commit(offset=5), 9)
+    request = groups_stage.fetch(9)
+    two_topics(request.groups[0], "topics")
+    request.groups += groups_stage.fetch(9, "other").groups
+    offsets = {
+        (group.group_id, topic.name): (partition.error_code, partition.committed_offset)
+        for group in groups.ask(request, 9).groups
+        for topic in group.topics
+        for partition in topic.partitions
+    }
+    assert offsets == {
+        ("g", "orders"): (0, 5),
+        ("g", "returns"): (OF_TOPIC, -1),
+        ("other", "orders"): (0, -1),
+    }
+
+
+@pytest.mark.parametrize(
+    ("key_type", "other_resource", "error"),
+    [(0, Resource.TRANSACTIONAL_ID, OF_GROUP), (1, GROUP, OF_TRANSACTION)],
+)
+def test_a_coordinator_is_found_only_with_the_right_for_the_type_of_its_key(
+    stage: Stage, broker: Member, key_type: int, other_resource: Resource, error: int
+) -> None:
+    allow(stage, acl(DESCRIBE, "billing", other_resource))
+    broker.asks(FindCoordinatorRequest(key="billing", key_type=key_type), 3)
+    assert broker.answer().error_code == error
+
+
+@pytest.mark.parametrize(
+    "subtopology",
+    [
+        streams.Subtopology("0", source_topics=["returns"]),
+        streams.Subtopology("0", repartition_sink_topics=["returns"]),
+        streams.Subtopology("0", repartition_source_topics=[TopicInfo("returns")]),
+        streams.Subtopology("0", state_changelog_topics=[TopicInfo("returns")]),
+    ],
+)
+def test_a_topology_is_hidden_wherever_it_names_a_hidden_topic(
+    broker: Member, subtopology: streams.Subtopology
+) -> None:
+    client = ClientAuthorization(broker.core.state, Authorizer("", False), AclSubject("bob", ""))
+    group = streams.DescribedGroup(topology=streams.Topology(0, [subtopology]))
+    assert client.lacks_nested_permission(SEES_TOPICS, group)
+
+
+def test_a_transactional_producer_needs_only_the_right_for_its_id_to_begin(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(WRITE, "pay", Resource.TRANSACTIONAL_ID))
+    broker.asks(InitProducerIdRequest(transactional_id="pay", transaction_timeout_ms=1), 4)
+    assert broker.answer().error_code not in REFUSALS
 
 
 def test_a_transaction_gets_all_its_topics_or_none(stage: Stage, broker: Member) -> None:
@@ -637,6 +793,15 @@ def test_configs_are_refused_with_the_error_of_their_resource(stage: Stage, brok
     broker.asks(DescribeConfigsRequest(resources=resources), 4)
     results = [(result.resource_name, result.error_code) for result in broker.answer().results]
     assert results == [("g", OF_GROUP), ("1", OF_CLUSTER), ("orders", 0), ("returns", OF_TOPIC)]
+
+
+def test_a_deny_on_the_cluster_hides_the_configs_of_each_broker() -> None:
+    stage = Stage(1, Security(has_acls=True), allow_everyone_if_no_acl_found="true")
+    allow(stage, acl(Operation.ALL, CLUSTER_NAME, CLUSTER, Permission.DENY))
+    resource = DescribeConfigsResource(resource_type=4, resource_name="1", configuration_keys=None)
+    stage[1].asks(DescribeConfigsRequest(resources=[resource]), 4)
+    [result] = stage[1].answer().results
+    assert (result.error_code, result.configs) == (OF_CLUSTER, [])
 
 
 def test_a_broker_without_acls_asks_for_no_permissions() -> None:

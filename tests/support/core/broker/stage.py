@@ -125,7 +125,9 @@ class Member:
         for reply in replies:
             frame = b"".join(self._part(part) for part in reply.parts)
             parts: list[Any] = [frame] if frame else []
-            self.replies.append(Reply(reply.connection, parts, reply.mute_ms))
+            self.replies.append(
+                Reply(reply.connection, parts, reply.mute_ms, reply.is_authenticated)
+            )
         self.closed += closes
 
     def _part(self, part: Any) -> bytes:
