@@ -133,9 +133,9 @@ def test_a_request_in_place_of_a_token_gets_an_error() -> None:
     assert (member.closed, member.records()) == ([1], [])
 
 
-@pytest.mark.parametrize("frame", [b"\0\0", b"\0\3\0\x63\0\0\0\7\0\0" + bytes(10)])
+@pytest.mark.parametrize("frame", [b"\0\0", b"\0\x12\0\x63" + bytes(16)])
 def test_a_malformed_request_in_place_of_a_token_closes_the_connection(frame: bytes) -> None:
-    """The second frame is a Metadata request of version 99."""
+    """The second frame is an ApiVersions request of version 99."""
     member = stage_of()[1]
     begin(member)
     member.run(Request(1, memoryview(bytearray(frame))))
@@ -276,11 +276,15 @@ def test_the_client_reads_what_kafka_says_of_a_wrong_password() -> None:
 
 
 def test_only_small_requests_wait_for_the_check() -> None:
-    member = stage_of("PLAIN")[1]
+    stage = stage_of("PLAIN")
+    member = stage[1]
     begin(member, "PLAIN")
     send(member, b"\0alice\0alice")
     member.asks(produce(bytes(LIMITS.early_request_bytes)), 9)
     assert member.closed == [1]
+    member.asks(produce(b"behind the refused one"), 9)
+    stage.work()
+    assert (member.replies, member.records()) == ([], [])
 
 
 def test_a_client_may_leave_during_the_check() -> None:

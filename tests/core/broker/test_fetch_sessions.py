@@ -320,7 +320,7 @@ def test_a_session_reads_a_topic_only_while_an_acl_allows_it() -> None:
         assert reader.fetch({0: 0}) == {0: DENIED}
     assert not stage[1].traced(ReadingBegun)
     stage.dictate(r.AclCreated(acl))
-    assert reader.fetch({0: 0}) == {0: [b"a"]}
+    assert reader.fetch() == {0: [b"a"]}, "the session has kept the refused partition"
     assert len(stage[1].traced(ReadingBegun)) == 1
     reader.send({0: 1}, max_wait_ms=500)
     stage.dictate(r.AclDeleted(acl))

@@ -171,6 +171,7 @@ def test_remembered_decisions_are_bounded(monkeypatch: pytest.MonkeyPatch) -> No
         ([acl("*", WRITE), acl("o", WRITE, denies=True, is_prefix=True)], True),
         ([acl("*", WRITE), acl("*", WRITE, denies=True)], False),
         ([acl("*", WRITE), acl("h", WRITE, denies=True, is_prefix=True)], True),
+        ([acl("*", WRITE), acl("*", WRITE, denies=True), acl("a", WRITE, denies=True)], False),
         ([acl("orders", WRITE), acl("*", WRITE, denies=True)], False),
         ([acl("orders", WRITE), acl("returns", WRITE, denies=True)], True),
         ([acl("orders", WRITE, is_prefix=True), acl("orders", WRITE, denies=True)], True),

@@ -627,9 +627,11 @@ def test_the_offset_of_a_hidden_topic_is_refused_and_not_left_out() -> None:
     request = groups_stage.fetch(9)
     two_topics(request.groups[0], "topics")
     request.groups += groups_stage.fetch(9, "other").groups
+    response = groups.ask(request, 9)
+    assert [group.group_id for group in response.groups] == ["g", "other"]
     offsets = {
         (group.group_id, topic.name): (partition.error_code, partition.committed_offset)
-        for group in groups.ask(request, 9).groups
+        for group in response.groups
         for topic in group.topics
         for partition in topic.partitions
     }
