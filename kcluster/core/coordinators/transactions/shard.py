@@ -469,6 +469,8 @@ class TransactionShard(Shard):
             if done is not None:
                 done(turn, ErrorCode.NONE)
             return
+        if id in self.entries:
+            transaction.assert_may_follow(self.entries[id].transaction, new)
         base_offset = self.append(turn, [records.state_record(id, new)], done)
         entry = self.entries.get(id)
         if entry is None:

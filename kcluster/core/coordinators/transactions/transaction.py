@@ -168,6 +168,15 @@ def next_state(event: TransactionEvent, transaction: TransactionMetadata) -> Sta
     return outcome
 
 
+def assert_may_follow(old: TransactionMetadata, new: TransactionMetadata) -> None:
+    """Assert that a transaction keeps its partitions until it is decided, and then its outcome."""
+    if old.state is State.ONGOING:
+        assert new.partitions >= old.partitions, "TXN-1: a partition would get no marker"
+    elif old.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
+        completed = next_state(TransactionEvent.MARKED, old)
+        assert new.state in (old.state, completed), "TXN-1: a decision is final"
+
+
 def check_producer(
     transaction: TransactionMetadata | None, producer: ProducerIdAndEpoch
 ) -> TransactionMetadata:
