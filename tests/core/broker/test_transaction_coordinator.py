@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from kcluster.basics.limits import LIMITS
+from kcluster.core import purgatory
 from kcluster.core.broker.apis import list_transactions
 from kcluster.core.broker.inter_broker_client import RESPONSE_MS
 from kcluster.core.broker.transactional_requests import BUSY_MS
@@ -78,6 +79,51 @@ def test_each_new_producer_fences_the_one_before(version: int) -> None:
         refused = transactions.ask(initialize(zombie), version)
         assert refused.error_code == (FENCED if version >= 4 else OLD_FENCED)
         assert refused.producer_id == -1
+
+
+def test_the_first_producer_of_a_cluster_is_fenced_like_any_other() -> None:
+    """TXN-5. Its producer id is 0."""
+    transactions = Transactions()
+    transactions.first_producer_id = 0
+    old = transactions.begin()
+    transactions.begin()
+    assert transactions.ask(initialize(old), 5).error_code == FENCED
+    assert transactions.state() == "ONGOING"
+
+
+@pytest.mark.parametrize("producer", [ProducerIdAndEpoch(-1, 0), ProducerIdAndEpoch(1000, -1)])
+def test_a_request_with_only_an_id_or_only_an_epoch_fences_nobody(
+    producer: ProducerIdAndEpoch,
+) -> None:
+    transactions = Transactions()
+    transactions.begin()
+    assert transactions.ask(initialize(producer), 5).error_code == ErrorCode.INVALID_REQUEST
+    assert transactions.state() == "ONGOING"
+
+
+def test_a_commit_whose_outcome_is_unknown_gives_the_producer_no_next_epoch() -> None:
+    """TXN-8. The decision may be lost, and the epoch may then go to another producer."""
+    transactions = Transactions(2)
+    producer = transactions.begin()
+    transactions.stage[1].asks(end(producer), 5)
+    transactions.stage.wires.clear()
+    transactions.coordinate(2)
+    response = transactions.stage[1].answer()
+    assert (response.error_code, response.producer_epoch) == (ErrorCode.NOT_COORDINATOR, -1)
+
+
+@pytest.mark.parametrize(
+    ("version", "error"), [(4, ErrorCode.INVALID_TXN_STATE), (5, ErrorCode.TRANSACTION_ABORTABLE)]
+)
+def test_a_broker_learns_which_partitions_are_in_a_transaction(
+    version: int, error: ErrorCode
+) -> None:
+    """Unlike a client, it may ask about an internal topic."""
+    transactions = Transactions()
+    producer = transactions.begin()
+    assert errors(transactions.ask(add(producer, 0, verifies=True), version)) == [0]
+    internal = add(producer, 0, topic=STATE.topic, verifies=True)
+    assert errors(transactions.ask(internal, version)) == [error]
 
 
 @pytest.mark.parametrize("version", versions(24))
@@ -267,6 +313,28 @@ def test_transactions_are_listed_and_described() -> None:
     assert transactions.ask(ListTransactionsRequest(), 2, to=2).transaction_states == []
 
 
+def test_a_coordinator_that_is_loading_reports_no_transaction_as_missing() -> None:
+    transactions = Transactions()
+    transactions.begin()
+    broker = transactions.stage[1]
+    transactions.stage.dictate(
+        r.PartitionChanged(
+            topic_id=STATE_ID,
+            partition=0,
+            replicas=[1],
+            isr=[1],
+            leader=1,
+            leader_epoch=1,
+            partition_epoch=1,
+        )
+    )
+    broker.asks(DescribeTransactionsRequest(transactional_ids=[ID]), 0)
+    [described] = broker.answer().transaction_states
+    assert described.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    broker.asks(ListTransactionsRequest(), 2)
+    assert broker.answer().error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+
+
 def test_a_list_of_too_many_ids_needs_a_filter(monkeypatch: pytest.MonkeyPatch) -> None:
     bounded = msgspec.structs.replace(LIMITS, listed_transactional_ids=1)
     monkeypatch.setattr(list_transactions, "LIMITS", bounded)
@@ -405,6 +473,8 @@ def test_the_requests_of_a_producer_keep_their_order() -> None:
     stage.wait(5)
     added, aborted = stage[1].answers()
     assert (errors(added), aborted.error_code) == ([0], 0)
+    stage.wait(BUSY_MS)
+    assert stage[1].answers() == []
     assert not stage[1].core.context.transactional_requests.by_id
 
 
@@ -423,6 +493,32 @@ def test_a_request_that_waits_for_too_long_lets_the_next_ones_wait() -> None:
     stage.wait(BUSY_MS // 2)
     assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
     assert not stage[1].core.context.transactional_requests.by_id
+
+
+def test_a_request_behind_one_that_is_not_committed_waits_for_a_limited_time() -> None:
+    transactions = Transactions(2)
+    stage = transactions.stage
+    producer = transactions.begin()
+    stage[1].asks(end(producer), 4, 50, 50)
+    stage[1].asks(add(producer, 0), 3, 51, 51)
+    stage.wait(BUSY_MS, deliver=False)
+    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
+
+
+def test_a_request_that_may_not_wait_is_refused_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    transactions = Transactions(2)
+    stage = transactions.stage
+    producer = transactions.begin()
+    monkeypatch.setattr(purgatory, "LIMITS", msgspec.structs.replace(LIMITS, purgatory_requests=0))
+    stage[1].asks(end(producer), 4, 50, 50)
+    # This request would wait for the one before it.
+    stage[1].asks(add(producer, 0), 3, 51, 51)
+    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
+    stage.deliver(drop=lambda source, target, message: isinstance(message, bus.KafkaRequest))
+    assert stage[1].answer().error_code == 0
+    # This one would wait for the markers.
+    stage[1].asks(add(producer, 0), 3, 52, 52)
+    assert errors(stage[1].answer()) == [ErrorCode.CONCURRENT_TRANSACTIONS]
 
 
 def test_a_former_coordinator_does_not_confirm_a_transaction_of_its_successor() -> None:

@@ -10,16 +10,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.basics.limits import Limits
+from kcluster.basics.partitions import TopicId
 from kcluster.core.broker import transactional_produce
 from kcluster.core.broker.inter_broker_client import RESPONSE_MS
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.core.metadata import records as r
+from kcluster.core.turn import ON_THE_BUS, ProcessStalled, Request
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.end_txn import EndTxnResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdResponse
-from kcluster.wire.messages.produce import ProduceRequest
+from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest
 from kcluster.wire.records.batches import TRANSACTIONAL
 from tests.support.core.broker.stage import TOPIC_ID, TP, batch, is_response, produce, produced
 from tests.support.core.broker.transactions_stage import (
@@ -105,10 +108,48 @@ def test_a_batch_outside_of_a_transaction_is_refused(version: int, error: ErrorC
     """KAFKA-12671."""
     transactions = pair()
     producer = begin(transactions, 1)
-    transactions.stage[1].asks(write(producer), version)
-    transactions.settle()
-    assert outcomes(transactions) == [(error, -1)]
+    for _ in range(2):
+        transactions.stage[1].asks(write(producer), version)
+        transactions.settle()
+        assert outcomes(transactions) == [(error, -1)]
+    log = transactions.stage[1].log
+    assert log.log_end_offset == 0
+    assert log.producers.transactions.guards == {}
+
+
+def test_a_batch_for_a_topic_id_is_verified_like_one_for_a_name() -> None:
+    transactions = pair()
+    request = write(ProducerIdAndEpoch(5, 0))
+    request.topic_data[0].topic_id = TopicId(TOPIC_ID)
+    response = transactions.ask(request, 13)
+    assert produced(response).error_code == ErrorCode.INVALID_PRODUCER_ID_MAPPING
+
+
+def test_a_batch_without_records_opens_no_transaction() -> None:
+    transactions = pair()
+    request = produce(
+        data=batch(producer_id=5, producer_epoch=0, base_sequence=0, attributes=TRANSACTIONAL)
+    )
+    request.transactional_id = ID
+    assert produced(transactions.ask(request, V1)).error_code
     assert transactions.stage[1].log.log_end_offset == 0
+
+
+def test_a_batch_for_an_unknown_partition_is_refused() -> None:
+    transactions = pair()
+    response = transactions.ask(write(begin(transactions), index=9), V2)
+    assert produced(response).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
+@pytest.mark.parametrize("records", [None, b"short"])
+def test_a_partition_without_a_whole_batch_does_not_affect_the_others(
+    records: bytes | None,
+) -> None:
+    transactions = Transactions()
+    request = write(transactions.begin())
+    request.topic_data[0].partition_data.append(PartitionProduceData(index=1, records=records))
+    whole, broken = transactions.ask(request, V1).responses[0].partition_responses
+    assert (whole.error_code, broken.base_offset) == (0, -1)
 
 
 @pytest.mark.parametrize(
@@ -136,6 +177,39 @@ def test_requests_in_flight_keep_their_order_and_hold_up_nobody_else() -> None:
     assert stage[1].log.log_end_offset == 1
     stage.deliver()
     assert outcomes(transactions) == [(0, 0)] + [(0, offset) for offset in range(1, 6)]
+
+
+def test_a_request_for_a_verified_partition_does_not_overtake_one_that_waits() -> None:
+    transactions = Transactions()
+    producer = transactions.begin()
+    transactions.ask(write(producer), V1)
+    both = write(producer, 1)
+    both.topic_data += write(producer, index=1).topic_data
+    transactions.stage[1].asks(both, V1, correlation=1)
+    transactions.stage[1].asks(write(producer, 2), V1, correlation=2)
+    transactions.settle()
+    assert outcomes(transactions) == [(0, 1), (0, 2)]
+
+
+def test_a_batch_that_waits_outlives_the_buffer_in_which_it_was_received() -> None:
+    transactions = pair()
+    parts = request_frame(write(begin(transactions, 0)), V1, 1, "test")
+    frame = memoryview(bytearray(b"".join(parts)))[4:]
+    transactions.stage[1].run(Request(1, frame, ON_THE_BUS))
+    frame[:] = bytes(len(frame))
+    transactions.settle()
+    assert transactions.stage[1].records() == [b"v"]
+
+
+def test_a_leader_that_stood_still_appends_no_batch_that_has_waited() -> None:
+    """INV-19. Another broker may lead the partition by now."""
+    transactions = pair()
+    leader = transactions.stage[1]
+    leader.asks(write(begin(transactions, 0)), V1, connection=50)
+    leader.run(ProcessStalled(60_000))
+    transactions.stage.deliver()
+    assert (leader.answers(), leader.closed) == ([], [50])
+    assert leader.log.log_end_offset == 0
 
 
 def test_one_question_is_about_all_partitions_that_wait() -> None:
@@ -203,11 +277,12 @@ def test_a_client_tries_again_when_the_coordinator_does_not_answer() -> None:
     assert outcomes(transactions) == [refused, (0, 0), (0, 1)]
 
 
-def test_without_a_coordinator_the_client_tries_again() -> None:
+@pytest.mark.parametrize(("version", "sequence"), [(V1, 0), (V2, 1)])
+def test_without_a_coordinator_the_client_tries_again(version: int, sequence: int) -> None:
     transactions = pair()
     producer = begin(transactions, 0)
     transactions.coordinate(-1)
-    transactions.stage[1].asks(write(producer), V1)
+    transactions.stage[1].asks(write(producer, sequence), version)
     assert outcomes(transactions) == [(UNCERTAIN, -1)]
 
 
@@ -221,9 +296,22 @@ def test_what_waits_is_bounded(limits: dict[str, int], monkeypatch: pytest.Monke
     assert outcomes(transactions) == [(UNCERTAIN, -1)]
     transactions.settle()
     assert outcomes(transactions) == [(0, 0), (0, 1)]
+    # The first batch of the next transaction may wait again.
+    transactions.ask(end(producer), 4, to=2)
+    transactions.ask(add(producer, 0), 3, to=2)
     transactions.stage[1].asks(write(producer, 2), V1)
     transactions.settle()
-    assert outcomes(transactions) == [(0, 2)]
+    assert outcomes(transactions) == [(0, 3)]
+
+
+def test_a_batch_that_need_not_wait_is_appended_while_no_more_may_wait(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    transactions = pair()
+    producer = begin(transactions, 0)
+    transactions.ask(write(producer), V1)
+    monkeypatch.setattr(transactional_produce, "LIMITS", Limits(unverified_requests=0))
+    assert produced(transactions.ask(write(producer, 1), V1)).error_code == 0
 
 
 def test_a_request_has_one_producer() -> None:
@@ -270,6 +358,15 @@ def test_produce_adds_the_partition_and_each_transaction_has_an_epoch() -> None:
         assert ended.producer_epoch == producer.epoch + 1
         producer = ProducerIdAndEpoch(ended.producer_id, ended.producer_epoch)
         stage.wait(RESPONSE_MS + 200, deliver=transaction > 0)
+
+
+def test_produce_adds_the_partition_also_when_verification_is_disabled() -> None:
+    """TXN-7. The partition would get no marker otherwise."""
+    transactions = pair(transaction_partition_verification_enable="false")
+    producer = begin(transactions)
+    transactions.ask(write(producer), V2)
+    assert transactions.ask(end(producer), 5, to=2).error_code == 0
+    assert transactions.stage[1].log.last_stable_offset == 2
 
 
 def test_the_next_transaction_waits_for_the_marker_of_the_last_one() -> None:

@@ -7,6 +7,7 @@ import pytest
 from kcluster.basics.partitions import OFFSETS_TOPIC
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.broker.apis.txn_offset_commit import ADDING_VERSION
+from kcluster.core.broker.coordinator_topic import CREATED_MS
 from kcluster.core.coordinators.shard import LOAD_WAIT_MS, ShardPhase
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
@@ -432,3 +433,11 @@ def test_the_first_group_in_a_transaction_creates_the_offsets_topic() -> None:
     stage.wait(1)
     assert stage[1].answer().error_code == 0
     assert transactions.state() == "ONGOING"
+
+
+def test_a_producer_tries_again_when_the_offsets_topic_is_not_created_in_time() -> None:
+    transactions = Transactions()
+    producer = transactions.begin()
+    transactions.stage[1].asks(adding(producer), 4)
+    transactions.stage.wait(CREATED_MS + 100)
+    assert transactions.stage[1].answer().error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE

@@ -104,6 +104,18 @@ def test_a_marker_gets_a_response_when_it_is_committed(version: int) -> None:
     assert latest(stage, READ_COMMITTED) == 2
 
 
+def test_a_marker_gets_no_response_when_only_the_record_before_it_is_committed() -> None:
+    """TXN-1. The coordinator would never repeat the marker, which may still be lost."""
+    stage = pair()
+    write(stage, b"a", producer=7)
+    stage[1].asks(produce(b"b", acks=0), 9, connection=2)
+    stage.deliver_one(0)
+    stage[1].asks(marker(7), 2)
+    stage.deliver(drop=lambda source, target, message: target == 2)
+    assert stage[1].log.high_watermark == 2
+    assert stage[1].answers() == []
+
+
 def test_consumers_with_read_committed_read_up_to_an_open_transaction() -> None:
     stage = pair()
     stage[1].asks(produce(b"a"), 9)

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from kcluster.basics.limits import LIMITS
+from kcluster.core.cluster_clock import ClockJump, ClusterClock
 from kcluster.core.coordinators.shard import LOAD_WAIT_MS, ShardPhase
 from kcluster.core.coordinators.transactions import markers, records, shard
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
@@ -13,7 +14,7 @@ from kcluster.core.coordinators.transactions.shard import TransactionSettings
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import ProducerFenced, TransactionTimedOut, Warned
-from kcluster.errors import ErrorCode
+from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.coordinators.fake_log import FakeShardLog
 from tests.support.core.coordinators.transactions.playbook import (
     A0,
@@ -171,6 +172,23 @@ def test_a_decision_that_is_late_is_carried_out() -> None:
     assert coordinator.commit() == [ErrorCode.NONE]
 
 
+def test_a_decision_that_may_be_lost_sends_no_markers() -> None:
+    """TXN-1. The next coordinator may not have it, and then aborts the transaction."""
+    coordinator = Coordinator(stored(State.ONGOING))
+    coordinator.end(commits=True)
+    coordinator.log.depose(coordinator.turn)
+    assert coordinator.answers() == [ErrorCode.NOT_COORDINATOR]
+    assert coordinator.markers == []
+
+
+@pytest.mark.parametrize("state", [State.PREPARE_COMMIT, State.PREPARE_ABORT])
+def test_no_partition_is_verified_for_a_transaction_that_is_decided(state: State) -> None:
+    """TXN-6. The partition may have its marker already."""
+    coordinator = Coordinator(stored(state))
+    with pytest.raises(ApiError, match="CONCURRENT_TRANSACTIONS"):
+        coordinator.shard.partitions_of(ID, PRODUCER)
+
+
 # --- markers ----------------------------------------------------------------------------------
 
 
@@ -222,6 +240,17 @@ def test_markers_wait_for_a_leader_but_not_for_a_deleted_topic() -> None:
     assert marked(coordinator) == [(2, [A0], True, PRODUCER.epoch)]
     coordinator.answer_markers()
     assert coordinator.last.state is State.COMPLETE_COMMIT
+
+
+def test_the_next_transaction_is_described_with_its_own_partitions() -> None:
+    """An administrator aborts a transaction as hanging if its partition is not listed."""
+    coordinator = Coordinator(stored(State.PREPARE_COMMIT))
+    coordinator.answer_markers()
+    coordinator.commit()
+    coordinator.add(B0)
+    described = coordinator.shard.describe(ID)
+    assert described is not None
+    assert described.partitions == {B0}
 
 
 def test_the_number_of_unanswered_marker_requests_is_limited(
@@ -314,11 +343,38 @@ def test_a_coordinator_that_is_replaced_answers_and_sends_nothing_more(state: St
     assert coordinator.deadlines.count == 0
 
 
+def test_a_coordinator_that_is_replaced_repeats_no_marker() -> None:
+    coordinator = Coordinator(stored(State.PREPARE_COMMIT))
+    coordinator.answer_markers(ErrorCode.NOT_ENOUGH_REPLICAS)
+    coordinator.shard.close(coordinator.turn)
+    assert coordinator.deadlines.count == 0
+    coordinator.wait(RETRY_MS)
+    assert coordinator.markers == []
+
+
+def test_a_coordinator_that_is_replaced_stops_storing_a_loaded_decision() -> None:
+    log = FakeShardLog([records.state_record(ID, stored(State.PREPARE_COMMIT))], 1)
+    log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS]
+    coordinator = Coordinator(log=log)
+    coordinator.shard.close(coordinator.turn)
+    coordinator.wait(RETRY_MS)
+    assert len(log.records) == 1
+
+
+def test_the_next_coordinator_confirms_a_repeated_commit_also_when_it_imitates_kafka() -> None:
+    """A producer that is refused would write its records a second time."""
+    committed = stored(State.COMPLETE_COMMIT, previous_producer_id=PRODUCER.id)
+    coordinator = Coordinator(committed, settings=TransactionSettings(like_kafka=(4, 3)))
+    before_commit = ProducerIdAndEpoch(PRODUCER.id, PRODUCER.epoch - 1)
+    assert coordinator.end_2(commits=True, producer=before_commit) == [PRODUCER]
+
+
 @pytest.mark.parametrize("state", STATES)
 def test_a_coordinator_that_is_loading_decides_nothing(state: State) -> None:
     log = FakeShardLog([records.state_record(ID, stored(state))])
     coordinator = Coordinator(log=log)
     assert coordinator.shard.phase is ShardPhase.LOADING
+    coordinator.pass_time(TransactionSettings().expiration_ms)
     assert coordinator.end(commits=True) == []
     coordinator.shard.abort_overdue(coordinator.turn, 10)
     assert not coordinator.shard.expire_ids(coordinator.turn)
@@ -334,6 +390,10 @@ def test_a_busy_id_keeps_only_the_last_request_that_waits() -> None:
     for number in range(3):
         coordinator.shard.when_idle(ID, lambda turn, number=number: error_codes.append(number))
     coordinator.answer_markers()
+    coordinator.commit()
+    assert error_codes == [2]
+    # The request is not tried again when the id is idle for the next time.
+    coordinator.add(A0)
     coordinator.commit()
     assert error_codes == [2]
 
@@ -370,6 +430,27 @@ def test_a_restore_aborts_open_transactions_at_once() -> None:
         (1, [A0], False, PRODUCER.epoch + 1),
         (2, [A1], False, PRODUCER.epoch + 1),
     ]
+
+
+def test_after_a_restore_a_new_producer_first_aborts_the_transaction_that_is_still_open() -> None:
+    """TXN-7. Nobody would end it after the id has got another producer id."""
+    log = FakeShardLog([records.state_record(ID, stored(State.ONGOING))], 1)
+    log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS]
+    coordinator = Coordinator(log=log, fenced=PRODUCER.id + 1)
+    coordinator.initialize()
+    assert coordinator.commit() == [BUSY]
+    assert [marker.partitions for marker in coordinator.markers] == [[A0], [A1]]
+    assert coordinator.initialize() == [BUSY]
+
+
+@pytest.mark.parametrize(("id", "error"), [(0, ErrorCode.PRODUCER_FENCED), (10, ErrorCode.NONE)])
+def test_a_restore_fences_the_first_producer_id_and_not_the_first_one_after_it(
+    id: int, error: ErrorCode
+) -> None:
+    """TXN-5."""
+    producer = ProducerIdAndEpoch(id, 0)
+    coordinator = Coordinator(stored(State.EMPTY, producer=producer), fenced=10)
+    assert (coordinator.add(A0, producer=producer) or coordinator.commit()) == [error]
 
 
 # --- time -------------------------------------------------------------------------------------
@@ -411,6 +492,54 @@ def test_the_next_coordinator_counts_the_rest_of_the_timeout(started_ms: int, le
         coordinator.wait(1)
     coordinator.shard.abort_overdue(coordinator.turn, 10)
     assert coordinator.last.state is State.PREPARE_ABORT
+
+
+def test_adding_a_partition_does_not_extend_the_timeout() -> None:
+    """TXN-7."""
+    coordinator = Coordinator(stored(State.EMPTY))
+    for partition in (A0, A1):
+        coordinator.add(partition)
+        coordinator.commit()
+        coordinator.wait(TIMEOUT_MS // 2)
+    coordinator.shard.abort_overdue(coordinator.turn, 10)
+    assert coordinator.last.state is State.PREPARE_ABORT
+
+
+def test_a_transaction_is_overdue_from_a_jump_past_its_timeout_until_it_is_complete() -> None:
+    """A jump of the cluster's clock waits for such transactions, and for no others."""
+    longer = stored(State.ONGOING, timeout_ms=10 * TIMEOUT_MS)
+    batch = [records.state_record("longer", longer), records.state_record(ID, stored(State.EMPTY))]
+    coordinator = Coordinator(log=FakeShardLog(batch, 2))
+    turn = coordinator.turn
+    coordinator.add(A0)
+    coordinator.commit()
+    assert not coordinator.shard.has_overdue(turn)
+    turn.set_clock(ClusterClock((ClockJump(at_ms=turn.real_ms, by_ms=TIMEOUT_MS),)))
+    assert coordinator.shard.abort_overdue(turn, 10) == 1
+    coordinator.commit()
+    assert coordinator.shard.has_overdue(turn)
+    coordinator.answer_markers()
+    assert not coordinator.shard.has_overdue(turn)
+
+
+def test_no_more_overdue_transactions_are_aborted_than_the_caller_allows() -> None:
+    overdue = stored(State.ONGOING, started_ms=0)
+    batch = [records.state_record(f"id-{number}", overdue) for number in range(3)]
+    coordinator = Coordinator(log=FakeShardLog(batch, 3))
+    assert [coordinator.shard.abort_overdue(coordinator.turn, 2) for _ in range(2)] == [2, 1]
+
+
+def test_an_id_expires_only_when_its_last_record_is_committed() -> None:
+    """REP-7."""
+    coordinator = Coordinator(stored(State.PREPARE_COMMIT))
+    coordinator.answer_markers()
+    coordinator.pass_time(TransactionSettings().expiration_ms)
+    coordinator.shard.expire_ids(coordinator.turn)
+    assert coordinator.last.state is State.COMPLETE_COMMIT
+    coordinator.commit()
+    coordinator.shard.expire_ids(coordinator.turn)
+    assert coordinator.written[-1] is None
+    assert coordinator.add(A0) == [ErrorCode.INVALID_PRODUCER_ID_MAPPING]
 
 
 def test_unused_ids_expire_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,12 +10,14 @@ import pytest
 from kcluster.core.coordinators.transactions import records
 from kcluster.core.coordinators.transactions.shard import TransactionSettings
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
+from kcluster.core.traces import ProducerFenced
 from kcluster.errors import CorruptLogError, ErrorCode
 from kcluster.wire.records.transaction_records import TransactionLogValue, encode_value
 from tests.support.core.coordinators.transactions.playbook import (
     A0,
     A1,
     B0,
+    ID,
     PRODUCER,
     TIMEOUT_MS,
     Coordinator,
@@ -165,6 +167,13 @@ def test_an_unknown_id_has_no_transactions() -> None:
     coordinator = Coordinator()
     assert coordinator.add(A0) == [ErrorCode.INVALID_PRODUCER_ID_MAPPING]
     assert coordinator.end(commits=True) == [ErrorCode.INVALID_PRODUCER_ID_MAPPING]
+    assert coordinator.end_2(commits=True) == [ErrorCode.INVALID_PRODUCER_ID_MAPPING]
+
+
+def test_a_request_without_a_producer_id_is_no_retry() -> None:
+    coordinator = Coordinator(stored(State.COMPLETE_COMMIT))
+    responses = coordinator.end_2(commits=True, producer=ProducerIdAndEpoch(-1, 32766))
+    assert responses == [ErrorCode.INVALID_PRODUCER_ID_MAPPING]
 
 
 def test_a_producer_of_an_unknown_id_gets_a_new_producer_id() -> None:
@@ -208,6 +217,22 @@ def test_a_producer_that_goes_on_in_the_middle_of_its_transaction_aborts_it_firs
     coordinator.commit()
     coordinator.initialize(PRODUCER)
     assert coordinator.commit() == [ProducerIdAndEpoch(7, 4)]
+
+
+@pytest.mark.parametrize(
+    ("state", "expected", "events"),
+    [
+        (State.ONGOING, None, [ProducerFenced(ID)]),
+        (State.ONGOING, PRODUCER, []),
+        (State.COMPLETE_COMMIT, None, []),
+    ],
+)
+def test_a_producer_is_reported_as_fenced_when_another_one_aborts_its_transaction(
+    state: State, expected: ProducerIdAndEpoch | None, events: list[ProducerFenced]
+) -> None:
+    coordinator = Coordinator(stored(state))
+    coordinator.initialize(expected)
+    assert coordinator.turn.traces == events
 
 
 @pytest.mark.parametrize("timeout_ms", [-1, 0, 900_001])
@@ -255,6 +280,21 @@ def test_no_client_gets_the_epoch_that_fences_the_last_one(fence: str) -> None:
     assert coordinator.commit() == [ProducerIdAndEpoch(100, 0)]
 
 
+@pytest.mark.parametrize("producer_id", [0, 7])
+def test_a_repeated_request_gets_the_last_epoch_again(producer_id: int) -> None:
+    """A producer whose commit is refused would write its records a second time."""
+    before_last = ProducerIdAndEpoch(producer_id, 32765)
+    last = ProducerIdAndEpoch(producer_id, 32766)
+    coordinator = Coordinator(stored(State.ONGOING, producer=before_last))
+    coordinator.end_2(commits=True, producer=before_last)
+    assert coordinator.commit() == [last]
+    coordinator.answer_markers()
+    coordinator.commit()
+    assert coordinator.end_2(commits=True, producer=before_last) == [last]
+    coordinator.initialize(before_last)
+    assert coordinator.commit() == [last]
+
+
 def test_without_a_new_producer_id_the_request_fails() -> None:
     coordinator = Coordinator(stored(State.EMPTY, producer=ProducerIdAndEpoch(7, 32766)))
     coordinator.next_producer_id = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
@@ -281,12 +321,15 @@ def test_a_late_request_does_not_touch_the_next_transaction() -> None:
     assert coordinator.last.state is State.ONGOING
 
 
-@pytest.mark.parametrize("commits", [True, False])
-def test_the_transaction_of_the_last_epoch_ends_with_a_new_producer_id(commits: bool) -> None:
+@pytest.mark.parametrize(("commits", "new_id"), [(True, 0), (False, 100)])
+def test_the_transaction_of_the_last_epoch_ends_with_a_new_producer_id(
+    commits: bool, new_id: int
+) -> None:
     """TXN-8. The next coordinator goes on with it, and recognizes a retry."""
     last = ProducerIdAndEpoch(7, 32766)
-    successor = ProducerIdAndEpoch(100, 0)
+    successor = ProducerIdAndEpoch(new_id, 0)
     coordinator = Coordinator(stored(State.ONGOING, producer=last))
+    coordinator.next_producer_id = new_id
     coordinator.end_2(commits=commits, producer=last)
     assert coordinator.commit() == [successor]
     coordinator = Coordinator(coordinator.last)

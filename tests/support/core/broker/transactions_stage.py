@@ -38,6 +38,7 @@ class Transactions:
         self.replicas = list(range(1, brokers + 1))
         self.epoch = 0
         self.numbers = count(1)
+        self.first_producer_id = 1000
         self.stage.dictate(
             r.TopicCreated("orders", TOPIC_ID),
             *[
@@ -84,7 +85,8 @@ class Transactions:
         self.stage[to].asks(request, version, number, number)
         self.settle()
         for allocation in self.stage[to].heard(bus.AllocateProducerIds):
-            self.stage[to].hears(COORDINATOR, bus.ProducerIdBlock(allocation.request, 1000, 10))
+            block = bus.ProducerIdBlock(allocation.request, self.first_producer_id, 10)
+            self.stage[to].hears(COORDINATOR, block)
         self.settle()
         return self.stage[to].answer()
 
