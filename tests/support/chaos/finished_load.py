@@ -72,6 +72,8 @@ class MadeUpLoad:
         """The high watermark of partition 0 in the checkpoint file, by broker."""
         self.served_until: dict[int, int] = {}
         """The offset from which a broker refuses to serve partition 0, by broker."""
+        self.empty_responses: dict[int, int] = {}
+        """How many fetches a broker answers before it learns of the high watermark, by broker."""
         self.groups = GroupMemberHistory()
         self.histories: list[TransactionHistory] = []
         self.share: LoadShareGroup | None = None
@@ -173,7 +175,9 @@ class MadeUpLoad:
         if wanted.partition == 0:
             batches = batches[: self.served_until.get(call.broker)]
         data = PartitionData(partition_index=wanted.partition, records=None)
-        if wanted.fetch_offset < len(batches):
+        if self.empty_responses.get(call.broker):
+            self.empty_responses[call.broker] -= 1
+        elif self.ends[wanted.partition].log_start_offset <= wanted.fetch_offset < len(batches):
             data.records = memoryview(batches[wanted.fetch_offset])
         else:
             data.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER

@@ -13,6 +13,7 @@ from kcluster.tools.chaos.checkers.share_groups import (
     FinalLog,
     check_deliveries,
     should_always_release,
+    should_release,
 )
 from kcluster.tools.chaos.load.record_generator import EMPTY, OTHER
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
@@ -189,3 +190,12 @@ def test_offsets_beyond_the_bound_take_no_memory() -> None:
     history = History()
     history.on_delivery(0, range(1 << 40), 1, 0)
     assert len(history.partitions[0].confirmed) == 1_000
+
+
+def test_members_release_a_few_records_once_and_fewer_records_always() -> None:
+    """Without these, a load would test neither a second delivery nor the delivery limit."""
+    record_ids = [OTHER, *range(500)]
+    released_first = [record_id for record_id in record_ids if should_release(record_id, 1)]
+    released_again = [record_id for record_id in record_ids if should_release(record_id, 2)]
+    assert len(released_first) == 11
+    assert released_again == [POISON - 100]

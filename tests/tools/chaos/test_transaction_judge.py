@@ -112,6 +112,12 @@ def test_a_transaction_of_unknown_outcome_may_be_committed_in_full_or_not_at_all
     assert (verdict.anomalies.counts, verdict.lost) == (anomalies, 0)
 
 
+def test_a_received_record_that_no_transaction_had_is_foreign() -> None:
+    case = Case()
+    case.records[0].append(6)
+    assert case.check().anomalies.counts == {"foreign-write": 1}
+
+
 def test_a_reader_that_goes_back_is_found() -> None:
     case = Case()
     case.records[0] = [0, 1, 4, 5, 4]

@@ -267,9 +267,7 @@ class _PartitionChecker:
         except Exception as error:
             raise CorruptLogError(f"the batch at offset {batch.base_offset}: {error}") from None
         for record in records:
-            index = record.offset - begin
-            if index < 0:
-                continue
+            index = record.offset - begin  # It is negative for a record from before the load.
             if index > len(tokens):
                 tokens.extend([EMPTY] * (index - len(tokens)))
             if index == len(tokens):

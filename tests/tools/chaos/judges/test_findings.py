@@ -324,3 +324,110 @@ def test_partitions_with_unclean_elections_are_known() -> None:
         anomaly_causes.uncleanly_elected_partitions(case.journal.events, "clicks", NOON_MS)
         == frozenset()
     )
+
+
+# --- causes that do not apply
+
+
+def test_an_election_before_the_load_explains_no_loss() -> None:
+    case = Case(ALL)
+    case.elect(at=-20, before=1, leader=3, epoch=1, end=5, source="unclean")
+    case.lose(range(10, 12), 900)
+    assert case.texts() == [f"orders-0, offsets 10 to 11 lost: {UNKNOWN}"]
+
+
+def test_the_first_leader_of_a_partition_explains_no_loss() -> None:
+    case = Case(ALL)
+    case.journal = FakeJournal()
+    case.journal.coordinator(10, t.TopicCreated("orders", 2, 3))
+    case.journal.by(20, 1, t.BecameLeader("orders", 0, 0, 0, 0))
+    case.lose(range(2), 900)
+    assert case.texts() == [f"orders-0, offsets 0 to 1 lost: {UNKNOWN}"]
+
+
+def test_a_clean_election_does_not_explain_what_readers_notice() -> None:
+    case = Case()
+    case.elect(at=5_000, before=1, leader=3, epoch=1, end=812)
+    case.result.add("poll-skip", "", AnomalyLocation(0, 820))
+    assert case.texts() == [f"orders-0, offset 820 skipped by a reader: {UNKNOWN}"]
+    assert not anomaly_causes.uncleanly_elected_partitions(case.journal.events, "orders", NOON_MS)
+
+
+def test_a_warning_that_is_not_about_damage_explains_no_loss() -> None:
+    case = Case(ALL)
+    case.journal.by(200, 2, t.Warned("orders-0: an index was rebuilt", t.WarningKind.LOG_REPAIRED))
+    case.lose(range(10, 12), 50, (2,))
+    assert case.texts() == [f"orders-0, offsets 10 to 11 lost on broker 2: {UNKNOWN}"]
+
+
+def test_damage_explains_differing_logs_and_comes_before_the_settings_of_the_producer() -> None:
+    case = Case()
+    text = "orders-0 is damaged"
+    case.journal.by(200, 2, t.Warned(text, t.WarningKind.LOG_DAMAGED))
+    case.result.add("diverged-logs", "", AnomalyLocation(0, 10, (1, 2)))
+    case.result.add("corrupt-log", "", AnomalyLocation(0, 11, (2,)))
+    case.lose(range(12, 13), 50, (2,))
+    assert case.texts() == [
+        f"orders-0: the logs on brokers 1, 2 differ from offset 10 on: broker 2 reported: {text}",
+        f"orders-0: the log on broker 2 is damaged from offset 11 on: broker 2 reported: {text}",
+        f"orders-0, offset 12 lost on broker 2: broker 2 reported: {text}",
+    ]
+
+
+def test_with_acks_0_no_election_is_blamed_for_a_loss() -> None:
+    case = Case(ProducerGuarantees(0, is_idempotent=False))
+    case.lose(range(-1, 0), 900)
+    assert case.texts() == [
+        "orders-0: 1 record lost: the producer used acks=0, so no broker acknowledged them"
+    ]
+
+
+def test_a_restore_explains_only_the_loss_of_records_from_before_it() -> None:
+    case = Case(ALL)
+    case.journal._did(5_000, "process", "Restored", "restores the cluster", 0)
+    case.lose(range(10, 11), 4_000)
+    case.lose(range(20, 21), 6_000)
+    assert [finding.causes for finding in case.find()] == [
+        ["the supervisor restores the cluster"],
+        [UNKNOWN],
+    ]
+
+
+def test_a_new_leader_with_an_empty_log_explains_a_loss() -> None:
+    case = Case(ALL)
+    case.elect(at=5_000, before=1, leader=3, epoch=1, end=0, source="unclean")
+    case.lose(range(3), 4_990)
+    [finding] = case.find()
+    assert finding.causes[0] == "broker 3 was elected without being in sync (epoch 0 to 1)"
+
+
+def test_a_new_leader_that_lacked_the_first_copy_does_not_explain_a_duplicate() -> None:
+    case = Case()
+    case.elect(at=5_000, before=1, leader=3, epoch=1, end=812)
+    case.result.add("duplicate", "", AnomalyLocation(0, 820, (), 5_100, first_copy=812))
+    [finding] = case.find()
+    assert finding.causes[0].endswith("because the first response was late")
+
+
+def test_a_loss_names_only_the_faults_between_its_records_and_the_election() -> None:
+    case = Case()
+    case.elect(at=5_000, before=1, leader=3, epoch=1, end=800)
+    case.lose(range(800, 810), 4_500)
+    [finding] = case.find(
+        fault("link 1-coordinator", "drops all messages", 4_800, None),
+        fault("link 1-3", "began later", 6_000, None),
+        fault("request 3", "fails", 4_000, None),
+    )
+    assert "ended at offset 800 (link 1-coordinator drops all messages);" in finding.causes[0]
+
+
+def test_the_records_that_one_election_has_removed_are_one_finding() -> None:
+    case = Case()
+    case.elect(at=5_000, before=1, leader=3, epoch=1, end=800)
+    case.lose(range(820, 825), 4_400)
+    case.lose(range(800, 810), 4_500)
+    [finding] = case.find()
+    assert (finding.text, finding.at_ms) == (
+        "orders-0, offsets 800 to 824 lost (15 records)",
+        4_400,
+    )

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.basics.partitions import SHARE_STATE_TOPIC, TopicPartition
+from kcluster.tools.chaos.checkers import replicas
 from kcluster.tools.chaos.checkers.transactions import ABORTED
 from kcluster.tools.chaos.load.send_outcomes import OK
 from kcluster.tools.chaos.reports.report import LoadReport
@@ -91,6 +92,21 @@ def test_a_partition_that_has_not_recovered_makes_the_load_incomplete(
     assert verdict_and_anomalies(load.report(is_local=is_local)) == ("incomplete", {})
 
 
+def test_without_a_high_watermark_readable_files_do_not_complete_a_load(load: MadeUpLoad) -> None:
+    load.ends[0].high_watermark = -1
+    load.checkpoints = {1: 4, 2: 4}
+    assert verdict_and_anomalies(load.report()) == ("incomplete", {})
+
+
+def test_a_follower_that_learns_of_the_high_watermark_late_is_still_compared(
+    load: MadeUpLoad, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replicas, "AGAIN_S", 0)
+    load.empty_responses[2] = 1
+    load.logs[2, 0] = [0, 1, 2, 2]
+    assert "diverged-logs" in load.report(is_local=False).anomalies
+
+
 def test_the_files_are_compared_although_no_broker_has_named_the_replicas(load: MadeUpLoad) -> None:
     load.ends[0] = replace(load.ends[0], replicas=[], isr=[], high_watermark=-1)
     load.logs[2, 0] = [0, 1, 3]
@@ -100,7 +116,10 @@ def test_the_files_are_compared_although_no_broker_has_named_the_replicas(load: 
 
 def test_the_leader_is_checked_although_followers_do_not_serve_consumers(load: MadeUpLoad) -> None:
     load.served_until[2] = 0
-    assert verdict_and_anomalies(load.report(is_local=False)) == ("ok", {})
+    report = load.report(is_local=False)
+    assert verdict_and_anomalies(report) == ("ok", {})
+    [note] = report.notes
+    assert note.startswith("1 replica: the broker does not serve this replica")
     load.store(0, [0, 1, 2])
     assert verdict_and_anomalies(load.report(is_local=False)) == ("violated", {"lost-write": 1})
 
@@ -126,14 +145,15 @@ def test_readers_that_have_reached_the_end_must_have_received_every_record(
     assert verdict_and_anomalies(load.report()) == ("incomplete", {})
 
 
+@local_and_remote
 def test_a_load_is_incomplete_if_records_expired_before_a_reader_received_them(
-    load: MadeUpLoad,
+    load: MadeUpLoad, is_local: bool
 ) -> None:
     load.ends[0].log_start_offset = 2
-    assert verdict_and_anomalies(load.report()) == ("ok", {})
+    assert verdict_and_anomalies(load.report(is_local=is_local)) == ("ok", {})
     load.plan = replace(load.plan, readers=0)
     load.received = [[], []]
-    assert verdict_and_anomalies(load.report()) == ("incomplete", {})
+    assert verdict_and_anomalies(load.report(is_local=is_local)) == ("incomplete", {})
 
 
 def test_a_partition_must_not_have_two_owners_in_the_group_of_the_readers(load: MadeUpLoad) -> None:
@@ -220,6 +240,14 @@ def test_an_unclean_election_does_not_excuse_a_loss_in_a_second_partition(load: 
     assert load.report().verdict == "violated"
 
 
+def test_a_committed_record_that_an_unclean_election_hides_is_lost(load: MadeUpLoad) -> None:
+    load.use_one_transaction(OK)
+    load.elect(TOPIC, 0, "unclean")
+    load.elect(TOPIC, 1, "unclean")
+    load.received_again = [[], []]
+    assert verdict_and_anomalies(load.report()) == ("lost", {"unseen": 8})
+
+
 def test_an_unclean_election_does_not_excuse_a_duplicate(load: MadeUpLoad) -> None:
     load.elect(TOPIC, 0, "unclean")
     load.store(0, [0, 1, 2, 3, 3])
@@ -234,4 +262,5 @@ def test_too_few_faults_make_a_load_untested_but_do_not_hide_a_loss(load: MadeUp
     assert load.report().verdict == "violated"
     load.store(0, SEQUENCES)
     load.journal.paused(200, 1)
-    assert load.report().verdict == "ok"
+    report = load.report()
+    assert (report.verdict, report.has_too_few_faults) == ("ok", False)

@@ -1,12 +1,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from kcluster.client_core.admin import Operation
 from kcluster.errors import CorruptLogError, ErrorCode
+from kcluster.tools.chaos.checkers import replicas
 from kcluster.tools.chaos.checkers.replicas import (
     UnreadableReplica,
     read_from_broker,
@@ -125,3 +127,22 @@ def test_a_batch_with_a_wrong_crc_is_damage(tmp_path: Path) -> None:
     damaged[-1] ^= 1
     with pytest.raises(CorruptLogError, match="wrong CRC: load-0, offset 5"):
         fetched(Broker(PartitionData(records=memoryview(damaged))))
+
+
+def test_bytes_that_are_no_batch_are_damage(tmp_path: Path) -> None:
+    damaged = bytearray(served(tmp_path, 0, 10).records)
+    damaged[8:12] = bytes(4)  # This is the length of the first batch.
+    with pytest.raises(CorruptLogError, match="damaged batches of load-0"):
+        fetched(Broker(PartitionData(records=memoryview(damaged))), behind_s=0)
+
+
+def test_the_time_limit_of_a_broker_begins_again_with_each_batch(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nothing = PartitionData(records=memoryview(b""))
+    broker = Broker(nothing, served(tmp_path, 0, 10), nothing, served(tmp_path, 10, 20))
+    ten_seconds_for_each_fetch = SimpleNamespace(
+        monotonic=lambda: 10 * len(broker.offsets), sleep=lambda seconds: None
+    )
+    monkeypatch.setattr(replicas, "time", ten_seconds_for_each_fetch)
+    assert fetched(broker, behind_s=15) == [4, 9, 14]

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from kcluster.cli.reports.verdict import exit_code
@@ -57,23 +59,24 @@ def report(
 
 
 @pytest.mark.parametrize(
-    ("load_report", "verdict", "code"),
+    ("anomalies", "facts", "verdict", "code"),
     [
-        (report(), "ok", 0),
-        (report("lost-write", lost=1), "violated", 11),
-        (report("duplicate"), "violated", 11),
-        (report("diverged-logs", acks=0), "violated", 11),
-        (report("lost-write", acks=1, lost=1), "lost", 11),
-        (report("lost-write", acks=0, lost=1), "ok", 0),
-        (report("duplicate", acks=1), "ok", 0),
-        (report(is_settled=False), "incomplete", 10),
-        (report(end_offset=-1), "incomplete", 10),
-        (report("lost-write", lost=1, is_settled=False), "violated", 11),
+        ([], {}, "ok", 0),
+        (["lost-write"], {"lost": 1}, "violated", 11),
+        (["duplicate"], {}, "violated", 11),
+        (["diverged-logs"], {"acks": 0}, "violated", 11),
+        (["lost-write"], {"acks": 1, "lost": 1}, "lost", 11),
+        (["lost-write"], {"acks": 0, "lost": 1}, "ok", 0),
+        (["duplicate"], {"acks": 1}, "ok", 0),
+        ([], {"is_settled": False}, "incomplete", 10),
+        ([], {"end_offset": -1}, "incomplete", 10),
+        (["lost-write"], {"lost": 1, "is_settled": False}, "violated", 11),
     ],
 )
 def test_the_exit_code_says_whether_something_acknowledged_is_missing(
-    load_report: LoadReport, verdict: str, code: int
+    anomalies: list[str], facts: dict[str, Any], verdict: str, code: int
 ) -> None:
+    load_report = report(*anomalies, **facts)
     assert (load_report.verdict, exit_code(load_report)) == (verdict, code)
 
 
