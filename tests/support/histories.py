@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 from kcluster.tools.trials.checker import history as events
 from kcluster.tools.trials.checker.check import check
+from kcluster.tools.trials.checker.fault_points import PointFault, Target, TargetKind
 from kcluster.tools.trials.checker.history import CommitExtent, History
 from kcluster.tools.trials.checker.libraries import ClientProfile
 from kcluster.tools.trials.checker.options import CheckOptions, InputText, Line
@@ -328,6 +329,41 @@ class Program:
         history = History(trial=Trial(scenario, profile.main_target, is_single=is_single))
         run_trial(history, profile, self.references, phases, lifetimes, **more)
         return history
+
+    def finished(
+        self,
+        results: Results,
+        *,
+        scenario: str = "hold-one",
+        is_single: bool = False,
+        point_fault: PointFault | None = None,
+        under_fault: Results | None = None,
+    ) -> History:
+        """Return the history of a trial in which the program has committed its input, and has had
+        these results before and after a restart. Unlike `history`, this simulates no waiting."""
+        fifth = len(self.lines) // 5
+        begin = -1 if is_single else fifth
+        end = len(self.lines) if is_single else -fifth
+        has_malformed = scenario in ("garbage", "tombstone")
+        steps: list[events.Event] = [
+            events.Started(at_s=1, cause="first"),
+            events.InputGiven(at_s=1, lines=self.lines[:begin]),
+            events.InputGiven(at_s=1, lines=self.lines[begin:end], has_malformed=has_malformed),
+        ]
+        if under_fault is not None:
+            steps.append(events.ResultsRead(at_s=1, results=under_fault))
+        steps.append(events.FaultEnded(at_s=1))
+        if later_lines := self.lines[end:]:
+            steps.append(events.InputGiven(at_s=1, lines=later_lines))
+        steps += [
+            events.Committed(at_s=2, extent=CommitExtent.ALL),
+            events.Stopped(at_s=100, is_stalled=False, results=results),
+            events.Started(at_s=100, cause="restart"),
+            events.Ended(at_s=200),
+        ]
+        target = Target(TargetKind.TOPIC, "out")
+        trial = Trial(scenario, target, is_single=is_single, point_fault=point_fault)
+        return History(trial=trial, events=steps, results=results)
 
     def check(self, history: History) -> TrialReport:
         profile = self.profile

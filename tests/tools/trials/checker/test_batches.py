@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.batch_inference import infer_batching
-from kcluster.tools.trials.checker.batches import LISTS_MAX, possible_batchings
+from kcluster.tools.trials.checker.batch_inference import infer_batching, suspect_batching
+from kcluster.tools.trials.checker.batches import LISTS_MAX, Batching, possible_batchings
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.results import ResultRecord, Results
 from tests.support.histories import COUNT, At, Program, finishes, summary
@@ -189,6 +189,93 @@ def test_references_that_have_other_elements_give_no_verdict():
         program.outcome(finishes(batches(ALL, 4)))
 
 
+# --- how a batch is recognised and divided --------------------------------------------------
+
+EVENTS = Batching(frozenset({"value.events"}))
+
+
+def batching_of(*references: Results, infer=infer_batching) -> Batching:
+    return infer([results["out"] for results in references], ignored=set(), input_count=COUNT)
+
+
+def with_empty_batch(results: Results) -> Results:
+    return {"out": results["out"] + values({"events": []})["out"]}
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (batches(ALL, 1), batches(ALL, 2)),
+        (batches(ALL, 7, WRAPS["size and id"]), batches(ALL, 8, WRAPS["size and id"])),
+        (batches(ALL, 3, at=1), batches(ALL, 7, at=2)),
+        (with_empty_batch(batches(ALL, 5)), with_empty_batch(batches(ALL, 5))),
+    ],
+    ids=["small batches", "as many batches with ids", "a time in each element", "an empty batch"],
+)
+def test_the_references_show_that_a_list_is_a_batch(first, second):
+    assert batching_of(first, second).lists == EVENTS.lists
+
+
+@pytest.mark.parametrize(
+    ("form", "paths"),
+    [("array", {"value"}), ("two lists", {"value.ids", "value.events"})],
+)
+def test_a_batch_may_be_the_whole_value_or_one_of_several_lists(form, paths):
+    batching = batching_of(batches(ALL, 3, WRAPS[form]), batches(ALL, 7, WRAPS[form]))
+    assert batching == Batching(frozenset(paths))
+
+
+def test_results_without_a_list_stay_as_they_are_beside_batches():
+    others = values(*({"alarm": id_} for id_ in ALL), {"events": "disabled"})["out"]
+    others.append(ResultRecord.parse(0, "k", None, {}))
+    batching = batching_of(*({"out": batches(ALL, size)["out"] + others} for size in (3, 7)))
+    assert batching == EVENTS
+    assert batching.split(others) == others
+
+
+def test_an_element_with_an_empty_field_is_a_result():
+    assert len(EVENTS.split(batches(ALL, 5, coupon=None, tags=[])["out"])) == COUNT
+
+
+def test_the_fields_that_describe_a_batch_are_left_out_at_each_depth():
+    def wrap(events, number):
+        stream = {"n": len(events), "values": events}
+        first_only = {"is_first": True} if number == 0 else {}
+        return {"app": "shop", "worker": number % 2, "streams": [stream], **first_only}
+
+    empty = values(wrap([], 1))["out"]
+    batching = batching_of(*({"out": batches(ALL, size, wrap)["out"] + empty} for size in (3, 7)))
+    assert batching.left_out == {"value.worker", "value.is_first", "value.streams[0].n"}
+
+
+def test_an_envelope_is_compared_although_one_reference_has_one_batch_for_each():
+    def by_shop(size):
+        return values(
+            *(
+                {"shop": shop, "amounts": ALL[start : start + size]}
+                for shop in "ab"
+                for start in range(0, COUNT, size)
+            )
+        )
+
+    assert batching_of(by_shop(COUNT), by_shop(5)) == Batching(frozenset({"value.amounts"}))
+
+
+def test_a_key_that_names_the_batch_is_no_key_of_its_elements():
+    batch = ResultRecord.parse(0, "batch-1", json.dumps({"events": [1, 2]}), {})
+    batching = Batching(EVENTS.lists, left_out=frozenset({"key"}))
+    assert [element.key for element in batching.split([batch])] == [None, None]
+
+
+def test_a_duplicate_can_hide_a_loss_in_equal_batches_only_if_their_elements_are_equal():
+    assert batching_program((5, 5), WRAPS["size and id"]).profile.covering == set()
+
+    def bits(_):
+        return values(*({"events": list(f"{number:05b}")} for number in range(4)))
+
+    assert program_with(bits).profile.covering == {"out"}
+
+
 # --- lists that are no batches --------------------------------------------------------------
 
 
@@ -226,6 +313,52 @@ def test_tickets_that_a_counter_numbers_make_no_batch_of_an_order():
 
     references = [tickets(ALL)["out"], tickets(ALL[::-1])["out"]]
     assert not infer_batching(references, ignored=set(), input_count=COUNT).lists
+
+
+def test_equal_groups_only_look_like_batches():
+    few_orders = values(*orders(range(5)))
+    assert not batching_of(few_orders, few_orders).lists
+    assert batching_of(few_orders, few_orders, infer=suspect_batching).lists == {"value.items"}
+
+
+def test_an_order_without_items_is_a_result_and_shows_that_the_list_is_no_batch():
+    few_orders = values(*orders(range(5)), {"order": 5, "items": []})
+    assert not batching_of(few_orders, few_orders).lists
+    assert not batching_of(few_orders, few_orders, infer=suspect_batching).lists
+
+
+@pytest.mark.parametrize(
+    "event_of",
+    [lambda id_, run: f"uuid {run} {id_}", lambda id_, run: {"from": id_, "to": id_ ^ run}],
+    ids=["nothing is stable", "other combinations"],
+)
+def test_lists_with_other_elements_in_each_reference_are_no_batches(event_of):
+    def results_of(run, size):
+        events = [event_of(id_, run) for id_ in ALL]
+        return values(*({"events": events[start : start + size]} for start in ALL[::size]))
+
+    assert not batching_of(results_of(0, 4), results_of(1, 5)).lists
+
+
+def test_lists_of_which_nothing_is_stable_do_not_look_like_batches():
+    first, second = (values(*({"events": [f"uuid {run} {n}"]} for n in range(4))) for run in "ab")
+    assert not batching_of(first, second, infer=suspect_batching).lists
+
+
+@pytest.mark.parametrize(
+    ("second_groups", "last_value"),
+    [([[1], [2, 3], [4, 5]], ["out"]), ([[4, 5], [1, 2], [3], [4, 5]], [])],
+    ids=["demanded", "inferred"],
+)
+def test_a_list_in_the_last_value_of_a_key_is_not_divided(second_groups, last_value):
+    def windows(groups):
+        texts = [json.dumps({"latest": group}) for group in groups]
+        return lambda _: {"out": [ResultRecord.parse(0, "k", text, {}) for text in texts]}
+
+    first_groups = [[1, 2], [3], [4, 5]]
+    program = program_with(windows(first_groups), windows(second_groups), last_value=last_value)
+    [output] = program.profile.outputs
+    assert (output.by_last_value, output.batching, output.if_batched) == (True, Batching(), None)
 
 
 def test_the_largest_lists_are_tried_if_there_are_too_many():

@@ -101,6 +101,26 @@ def test_a_field_that_only_one_reference_has_varies() -> None:
     assert found(output, orders(retried=True)) == {}
 
 
+@pytest.mark.parametrize(
+    "trace_of",
+    [lambda n, run: f"{run}{n}-{run}x{n}-{run}y{n}", lambda n, run: f"order{n} item{n} {run}"],
+    ids=["random words", "the same ids and a time"],
+)
+def test_a_varying_field_of_several_words_is_no_batch(trace_of: Callable[[int, str], str]) -> None:
+    first, second = (
+        [result(None, {"paid": n % 2, "trace": trace_of(n, run)}) for n in range(8)] for run in "ab"
+    )
+    assert learned(first, second).varying == ["value.trace"]
+
+
+def test_results_with_ids_of_their_own_may_name_other_records_in_a_varying_field() -> None:
+    first, second = (
+        [result(None, {"id": n, "near": f"a{n} b{(n + shift) % 8}"}) for n in range(8)]
+        for shift in (1, 2)
+    )
+    assert learned(first, second).varying == ["value.near"]
+
+
 def test_a_header_that_does_not_vary_is_compared() -> None:
     def run(source: str) -> list[ResultRecord]:
         return [result(f"k{n}", {"id": n}, source=source) for n in range(COUNT)]
@@ -124,6 +144,10 @@ def test_json_in_a_header_or_in_a_string_has_no_order_either() -> None:
 def test_values_of_other_types_differ() -> None:
     values = [{"a": value} for value in (1, "1", True, None, "None", [], {}, [1])]
     assert len({frozenset(result("k", value).fields.items()) for value in values}) == len(values)
+
+
+def test_an_empty_object_differs_from_a_missing_field() -> None:
+    assert result("k", {"id": 1, "address": {}}).fields != result("k", {"id": 1}).fields
 
 
 @pytest.mark.parametrize(
@@ -175,6 +199,17 @@ def test_a_duplicate_does_not_make_up_for_a_loss() -> None:
         FindingKind.LOST: 1,
         FindingKind.DUPLICATES: 1,
     }
+
+
+def test_a_duplicate_without_an_id_does_not_stand_in_for_a_lost_result() -> None:
+    paid = result(None, "paid")
+    run = [paid, paid, result(None, "sent")]
+    assert found(learned(run, run), [paid] * 3) == {FindingKind.LOST: 1, FindingKind.DUPLICATES: 1}
+
+
+def test_a_wrong_value_is_found_although_other_input_is_optional() -> None:
+    results = orders([400, *range(1, COUNT)])
+    assert found(PLAIN, results, orders(range(10))) == {FindingKind.WRONG_TOTALS: 1}
 
 
 def test_equal_results_are_counted() -> None:
@@ -261,6 +296,13 @@ def test_results_without_one_partition_for_each_key_have_no_order(run: list[Resu
     assert found(learned(run, run), run[::-1]) == {}
 
 
+def test_a_key_that_is_in_two_partitions_in_any_run_has_no_order() -> None:
+    in_one_partition = [result("k", 1), result("k", 2)]
+    in_two_partitions = [result("k", 1), result("k", 2, partition=1)]
+    assert not learned(in_one_partition, in_two_partitions).has_order
+    assert found(learned(in_one_partition, in_one_partition), in_two_partitions[::-1]) == {}
+
+
 def test_an_order_that_differs_without_a_fault_is_not_compared() -> None:
     output = learned(orders(), orders()[::-1])
     assert not output.has_order and not output.by_last_value
@@ -317,11 +359,46 @@ def test_a_counter_of_the_process_does_not_hide_a_loss() -> None:
             for place, n in enumerate(numbers)
         ]
 
-    try:
-        output = learned(run(range(COUNT)), run(n ^ 1 for n in range(COUNT)))
-    except Unhealthy:
-        return
-    assert FindingKind.LOST in found(output, run([*range(10), *range(20, COUNT)]))
+    output = learned(run(range(COUNT)), run(n ^ 1 for n in range(COUNT)))
+    assert output.varying == ["value.number"]
+    assert found(output, run([*range(10), *range(20, COUNT)])) == {FindingKind.LOST: 10}
+
+
+def test_a_total_beside_a_stable_field_is_not_taken_for_a_field_that_varies() -> None:
+    def run(*steps: int) -> list[ResultRecord]:
+        return [result(user, {"user": user, "total": total}) for total in steps for user in "ab"]
+
+    output = learned(run(20, 60, 100), run(30, 70, 100))
+    assert found(output, run(20, 60, 90)) == {FindingKind.WRONG_TOTALS: 2}
+
+
+def test_an_aggregation_may_have_the_same_intermediate_values_for_other_keys() -> None:
+    last = [result("a", 10), result("b", 20)]
+    first = [result("a", 1), result("b", 2), *last]
+    second = [result("a", 2), result("b", 1), *last]
+    assert learned(first, second).by_last_value
+
+
+def test_results_with_ids_are_all_compared_although_their_last_values_agree() -> None:
+    def run(*backlogs: int) -> list[ResultRecord]:
+        return [result("k", {"id": n, "backlog": backlog}) for n, backlog in enumerate(backlogs)]
+
+    output = learned(run(3, 2, 1, 0), run(1, 0, 1, 0))
+    assert found(output, run(3, 2, 1, 0)[1:]) == {FindingKind.LOST: 1}
+
+
+def test_demanded_last_values_that_differ_without_a_fault_give_no_verdict() -> None:
+    no_verdict(totals([20, 100]), totals([100, 20]), by_last_value=True)
+
+
+def test_a_last_value_is_waited_for_only_if_it_can_still_become_right() -> None:
+    def missing_count(*steps: int) -> int:
+        [difference] = compare_results(output, totals(steps, unit="EUR"))
+        return difference.missing_count
+
+    run = [*totals([20], unit="none"), *totals([100], unit="EUR")]
+    output = with_row_trends(learned(run, run, by_last_value=True), [run])
+    assert (missing_count(90), missing_count(110), missing_count(100, 90)) == (KEYS, 0, 0)
 
 
 # --- rows that are behind -------------------------------------------------------------------
@@ -365,6 +442,39 @@ def test_a_balance_that_has_only_the_single_record_has_forgotten_the_others() ->
     output = of_rows(rows(-7)).for_single_record_trial(rows(-10))
     assert found(output, rows(3)) == {FindingKind.LOST: 1}
     assert found(output, rows(-4)) == {FindingKind.WRONG_TOTALS: 1}
+
+
+def test_a_row_is_behind_although_it_has_the_total_of_another_row() -> None:
+    assert found(of_rows(rows(1, 2), rows(10, 20)), rows(10, 10)) == {FindingKind.LOST: 1}
+
+
+def test_a_stock_that_only_shrinks_is_behind_although_another_has_not_changed() -> None:
+    assert found(of_rows(rows(9, 5), rows(3, 5)), rows(4, 5)) == {FindingKind.LOST: 1}
+
+
+def test_a_duplicate_that_brings_a_balance_back_to_an_earlier_value_is_no_loss() -> None:
+    output = of_rows(rows(5, 5, 1), rows(9, 3, 1), rows(10, 8, 1))
+    assert found(output, rows(9, 8, 1)) == {FindingKind.WRONG_TOTALS: 1}
+
+
+def test_a_balance_of_0_does_not_show_that_earlier_input_was_forgotten() -> None:
+    output = of_rows(rows(0, 9, 4)).for_single_record_trial(rows(5, 4, 4))  # a transfer of 5
+    assert found(output, rows(-5, 14, 4)) == {FindingKind.WRONG_TOTALS: 2}
+    assert found(output, rows(0, 9, 0)) == {FindingKind.WRONG_TOTALS: 1}
+
+
+def test_the_single_record_may_add_a_row_and_fill_or_empty_a_number() -> None:
+    before = rows("null", 3)
+    output = of_rows(rows(5, "null", 7)).for_single_record_trial(before)
+    assert found(output, before) == {FindingKind.LOST: 3}
+
+
+def test_a_missing_row_is_lost_although_it_cannot_be_told_from_the_others() -> None:
+    def amounts(*values: int) -> list[ResultRecord]:
+        return [result(None, f"EUR|{value}") for value in values]
+
+    output = of_rows(amounts(1, 2), amounts(10, 20))
+    assert found(output, amounts(10)) == {FindingKind.LOST: 1}
 
 
 def test_references_that_differ_only_in_repetitions_are_compared_by_last_values() -> None:
@@ -418,6 +528,14 @@ def test_values_of_which_nothing_is_left_give_no_verdict(key: str | None) -> Non
 def test_values_in_other_combinations_give_no_verdict() -> None:
     runs = [[result(None, {"a": n, "b": n ^ run}) for n in range(COUNT)] for run in (0, 1)]
     assert no_verdict(*runs).why == "the same values are combined in other ways"
+
+
+def test_ids_that_get_other_keys_in_each_run_are_not_left_out() -> None:
+    first, second = (
+        [result(f"k{(n + shift) % 2}", {"id": n, "paid": n < 4}) for n in range(8)]
+        for shift in (0, 1)
+    )
+    no_verdict(first, second)
 
 
 def test_totals_that_end_differently_give_no_verdict() -> None:

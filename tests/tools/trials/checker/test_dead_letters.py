@@ -6,12 +6,18 @@ import base64
 import cProfile
 import gzip
 import json
+import zlib
 
 import pytest
 
 from kcluster.tools.trials.checker.dead_letters import match_dead_letters
 from kcluster.tools.trials.checker.options import InputText
-from kcluster.tools.trials.checker.results import INFLATED_BYTES_MAX, ResultRecord, decode_text
+from kcluster.tools.trials.checker.results import (
+    INFLATED_BYTES_MAX,
+    ResultRecord,
+    decode_text,
+    inflate,
+)
 
 ORDERS = [
     {"id": number, "user": f"usér {number % 3}", "amount": 100 + number} for number in range(9)
@@ -54,9 +60,19 @@ def test_a_letter_with_a_batch_names_each_of_its_records():
     assert matches(INPUTS, f"{INPUTS[2].value}\n{INPUTS[7].value}\n") == ([2, 7], False)
 
 
+def test_a_batch_is_also_unclear_if_only_one_of_its_values_fits_several_records():
+    inputs = inputs_of(("a", "paid"), ("b", "paid"), ("c", "sent"))
+    assert matches(inputs, json.dumps({"failed": ["paid", "sent"]})) == ([2], True)
+
+
+def test_an_error_message_names_no_tombstone_and_no_value_without_words():
+    inputs = inputs_of((None, None), (None, "{}"))
+    assert matches(inputs, "the response was None") == ([], True)
+
+
 def test_the_numbers_of_an_envelope_name_no_further_record():
-    inputs = inputs_of(*((None, f"order-{number}") for number in range(9)))
-    assert matches(inputs, json.dumps({"offset": 7, "record": "order-4"})) == ([4], False)
+    inputs = inputs_of(*((None, str(number)) for number in range(9)))
+    assert matches(inputs, json.dumps({"offset": 7, "record": "4"})) == ([4], False)
 
 
 def test_a_value_that_is_a_part_of_the_letters_value_is_not_named():
@@ -128,3 +144,14 @@ def test_a_value_that_would_inflate_beyond_the_limit_stays_compressed():
     fitting, large = (gzip.compress(b"a" * (INFLATED_BYTES_MAX + more)) for more in (0, 1))
     assert decode_text(fitting) == "a" * INFLATED_BYTES_MAX
     assert decode_text(large) == large.decode(errors="backslashreplace")
+
+
+@pytest.mark.parametrize("size_max", [10, 15])
+def test_the_limit_holds_for_all_members_of_a_gzip_file_together(size_max):
+    assert inflate(gzip.compress(b"a" * 10) * 3, size_max) == b"a" * size_max
+
+
+def test_raw_deflate_may_begin_with_a_valid_checksum_of_a_zlib_header():
+    content = zlib.compress(b"a" * 23, level=0, wbits=-zlib.MAX_WBITS)
+    assert int.from_bytes(content[:2]) % 31 == 0
+    assert inflate(content, 100) == b"a" * 23

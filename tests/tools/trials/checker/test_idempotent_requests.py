@@ -8,9 +8,11 @@ from email.message import Message
 
 import pytest
 
+from kcluster.tools.trials.checker.comparison import compare_results
+from kcluster.tools.trials.checker.expected_output import infer_expected_output
 from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.http_sink import HttpSink
-from tests.support.histories import COUNT, Program, finishes
+from tests.support.histories import COUNT, Program, finishes, summary
 
 OTHERS = [f"PUT /other/{number} {number}" for number in range(COUNT)]
 A, B, C = (f"PUT /thing {value}" for value in "abc")
@@ -104,3 +106,20 @@ def test_a_repetition_at_an_earlier_fault_point_takes_no_request_away(results_of
     history = program.history(finishes(results_of([A, A, A, B, A])))
     history.earlier_results = results_of([A, A, A, B])
     assert program.check(history).findings == []
+
+
+def test_a_repetition_at_an_earlier_fault_point_hides_no_stale_resource(results_of):
+    program = program_with(results_of([A, B]))
+    history = program.history(finishes(results_of([A, A, B, A])))
+    history.earlier_results = results_of([A, A])
+    assert summary(program.check(history)) == {"stale"}
+
+
+def test_a_put_with_a_new_value_is_no_harmless_repetition(results_of):
+    assert program_with(results_of([A])).outcome(finishes(results_of([A, C]))) == {"duplicates"}
+
+
+def test_equal_puts_may_follow_each_other_if_any_reference_has_another_order(results_of):
+    runs = [results_of(requests)["$API"] for requests in ([A, B, A], [A, B, A], [A, A, B])]
+    output = infer_expected_output("$API", runs, by_last_value=False, may_have_order=True)
+    assert compare_results(output, runs[2]) == []

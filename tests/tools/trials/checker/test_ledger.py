@@ -65,7 +65,11 @@ def test_a_dead_letter_excuses_all_results_of_its_record():
 
 
 def test_a_dead_letter_may_be_a_result_that_could_not_be_written():
-    program = Program(in_pairs)
+    def parcels(records):
+        """Return results that have no word of their input, so that they name no record."""
+        return {"out": [ResultRecord.from_value(f"parcel{record.line[1]}") for record in records]}
+
+    program = Program(parcels)
     *results, unwritten = program.all_results["out"]
     assert program.outcome(diverts({"out": results}, [unwritten])) == {"dead-letters"}
     assert program.outcome(diverts({"out": results[1:]}, [unwritten])) == {"lost"}

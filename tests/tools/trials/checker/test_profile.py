@@ -5,12 +5,22 @@ from __future__ import annotations
 import pytest
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.checker.history import CommitExtent, Committed, History
-from kcluster.tools.trials.checker.profile import COMMIT_PROBE_S, is_library_topic
+from kcluster.tools.trials.checker.fault_points import BREAK, REGISTRY, Target, TargetKind
+from kcluster.tools.trials.checker.history import CommitExtent, Committed, History, InputGiven
+from kcluster.tools.trials.checker.options import CheckOptions
+from kcluster.tools.trials.checker.profile import (
+    COMMIT_PROBE_S,
+    commit_interval_s,
+    is_library_topic,
+    may_have_dead_letters,
+    result_topics,
+)
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
 from tests.support.histories import COMMIT_S, ORDERS, Program, copies, order
 
 STREAMS = "orders-4f1c-StreamThread-1-producer"
+DATABASE = Target(TargetKind.TCP, "$DB")
+OPTIONS = CheckOptions(inputs=ORDERS, lookups=["customers"], timeout_s=75, settle_s=2)
 
 
 def rows(records):
@@ -112,3 +122,133 @@ def test_a_database_may_have_the_same_rows_before_each_run():
 )
 def test_the_profile_knows_where_one_record_can_hide_the_loss_of_another(program, covering):
     assert program.profile.covering == covering
+
+
+def test_a_row_that_is_updated_can_hide_a_loss_although_each_record_has_a_row():
+    def rows_and_count(records):
+        texts = [f"{record.line[1]}|1" for record in records] + [f"all|{len(records)}"]
+        return copies(records) | {STATE: [ResultRecord.from_value(text) for text in texts]}
+
+    assert Program(rows_and_count).profile.covering == {STATE}
+
+
+def test_few_results_can_hide_a_loss_in_a_topic_only_if_its_last_values_are_compared():
+    def one_for_each_key(records):
+        return copies(records[:4])
+
+    assert Program(one_for_each_key).profile.covering == set()
+    assert Program(one_for_each_key, options={"last_value": ["out"]}).profile.covering == {"out"}
+
+
+def test_a_program_without_commits_is_tested_if_its_database_is_a_dependency():
+    program = Program(rows, commits=CommitExtent.NONE)
+    program.references[0].dependencies = [DATABASE]
+    assert program.profile.dependencies_with_points == [DATABASE]
+
+
+def test_an_empty_state_gives_no_verdict_although_a_sink_has_results():
+    program = Program(lambda records: {STATE: [], "$API": copies(records)["out"]})
+    program.references[0].written = {}
+    with pytest.raises(Unhealthy, match="no results in the state"):
+        _ = program.profile
+
+
+# --- where the faults are aimed -------------------------------------------------------------
+
+
+def test_the_registry_and_the_command_of_break_have_no_fault_points():
+    program = Program()
+    others = [Target(TargetKind.HTTP, REGISTRY), Target(TargetKind.COMMANDS, BREAK)]
+    program.references[0].dependencies = [DATABASE, *others]
+    assert program.profile.dependencies_with_points == [DATABASE]
+
+
+@pytest.mark.parametrize(
+    ("names", "target"),
+    [
+        ([STATE, "out", "welcome"], Target(TargetKind.TOPIC, "out")),
+        ([STATE, "welcome"], Target(TargetKind.COMMITS, STATE)),
+        (["welcome"], Target(TargetKind.COMMITS, "welcome")),
+    ],
+)
+def test_the_main_target_is_an_output_that_the_input_changes_if_there_is_one(names, target):
+    program = Program(lambda records: dict.fromkeys(names, copies(records)["out"]))
+    program.references[0].written_at_start = {"welcome": len(ORDERS)}
+    assert program.profile.main_target == target
+
+
+def test_a_fault_is_aimed_at_the_partition_with_the_most_results():
+    def skewed(records):
+        results = [
+            ResultRecord.parse(min(record.line[1], 1), None, record.value, {}) for record in records
+        ]
+        return {"out": results}
+
+    assert Program(skewed).profile.busiest_partition("out") == ("out", 1)
+
+
+def test_results_differ_if_they_do_in_any_of_the_named_outputs_and_only_then():
+    program = Program(lambda records: copies(records) | rows(records))
+    results = copies(ORDERS) | rows(ORDERS[1:])
+    profile = program.profile
+    assert profile.differs(results, {"out", STATE})
+    assert not profile.differs(results, {"out"})
+
+
+@pytest.mark.parametrize(
+    ("later_commits", "is_job", "interval_s"),
+    [
+        ([(2, False), (31, True)], False, 30),
+        ([], False, COMMIT_PROBE_S),
+        ([], True, 0),
+    ],
+    ids=["a commit of its own records", "no further commit", "a job"],
+)
+def test_the_commit_interval_ends_with_the_next_commit_of_input(later_commits, is_job, interval_s):
+    events = [Committed(at_s=1, extent=CommitExtent.ALL), InputGiven(at_s=1, lines=[])]
+    events += [
+        Committed(at_s=at_s, extent=CommitExtent.PART, is_new=is_new)
+        for at_s, is_new in later_commits
+    ]
+    assert commit_interval_s(OPTIONS, History(events=events, is_job=is_job)) == interval_s
+
+
+# --- which topics have results, and which dead letters --------------------------------------
+
+
+def test_lookups_and_the_topics_of_a_library_have_no_results():
+    topics = ["out", "customers", "orders-totals-changelog"]
+    history = History(
+        written=dict.fromkeys(topics, 1), groups=["orders"], client_ids={STREAMS, "admin"}
+    )
+    assert result_topics(OPTIONS, history) == ["out"]
+    assert is_library_topic("changelog__orders--in--default", History(groups=["orders"]))
+
+
+@pytest.mark.parametrize(
+    ("topic", "written", "outputs", "may_have"),
+    [
+        ("dead", {"dead": 9, "out": 11}, [], True),
+        ("dead", {"dead": 9}, [STATE], True),
+        ("dead", {"dead": 10, "out": 10}, [], False),
+        ("out", {"out": 9}, ["out"], False),
+        ("in", {"in": 9, "out": 20}, [], False),
+    ],
+    ids=["beside a topic", "beside a state", "half of the input", "the only output", "the input"],
+)
+def test_only_a_small_topic_beside_other_results_may_have_dead_letters(
+    topic, written, outputs, may_have
+):
+    reference = History(written=written, results={name: [] for name in outputs})
+    assert may_have_dead_letters(topic, reference, OPTIONS) is may_have
+
+
+def test_a_topic_has_dead_letters_without_faults_only_if_each_record_names_its_input():
+    letters = copies(ORDERS[:1])["out"]
+    program = Program()
+    program.references[0].dead_letters = {
+        "dead": letters,
+        "alarms": [*letters, ResultRecord.from_value("the stock is low")],
+        "empty": [],
+    }
+    assert program.profile.usual_letters == {"dead": {ORDERS[0].line}}

@@ -9,10 +9,15 @@ from kcluster.tools.trials.checker.history import (
     Committed,
     Ended,
     Exited,
+    FaultEnded,
     InputGiven,
+    Killed,
+    NewResults,
+    Reading,
     Rebalanced,
     Started,
     Stopped,
+    TransactionsEnded,
     TransactionsLeftOpen,
     Written,
 )
@@ -353,3 +358,94 @@ def test_a_program_that_writes_its_last_results_at_sigterm_is_not_restarted(resu
 def test_a_program_without_commits_that_does_not_read_again_has_lost_nothing():
     events = [Stopped(at_s=80, is_stalled=False), Started(at_s=80, cause="restart")]
     assert status_of(*events, now_s=160, results=Completeness.MISSING, commits=NONE) is Status.STUCK
+
+
+# --- the rule at single moments -------------------------------------------------------------
+
+MISSING = Completeness.MISSING
+CRASH = Exited(at_s=1, code=1)
+RESTART = Started(at_s=1, cause="restart")
+STOP = Stopped(at_s=1, is_stalled=False)
+FAULT_END = FaultEnded(at_s=1)
+LATER_INPUT = InputGiven(at_s=1, lines=[ORDERS[0].line])
+FULL_COMMIT = Committed(at_s=1, extent=ALL)
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        Started(at_s=50, cause="restart"),
+        Reading(at_s=50),
+        InputGiven(at_s=50, lines=[ORDERS[0].line]),
+        NewResults(at_s=50),
+        TransactionsEnded(at_s=50),
+        FaultEnded(at_s=50),
+    ],
+    ids=lambda event: type(event).__name__,
+)
+def test_the_timeout_begins_anew_with_each_step(event):
+    commit = Committed(at_s=0, extent=NONE)
+    assert status_of(commit, event, now_s=129) is Status.PENDING
+    assert status_of(commit, event, now_s=130) is Status.STALLED
+
+
+def test_the_third_exit_is_a_crash_loop():
+    assert status_of(CRASH, RESTART, CRASH, now_s=2) is Status.DOWN
+    assert status_of(CRASH, RESTART, CRASH, RESTART, CRASH, now_s=2) is Status.CRASH_LOOP
+
+
+@pytest.mark.parametrize("end", [Killed(at_s=1), STOP], ids=["killed", "stopped"])
+def test_an_exit_does_not_count_if_kcluster_has_ended_the_program(end):
+    assert status_of(CRASH, RESTART, CRASH, RESTART, CRASH, end, RESTART, now_s=2) is Status.PENDING
+
+
+def test_a_fed_program_gets_the_timeout_for_missing_results():
+    assert status_of(FULL_COMMIT, now_s=80, results=MISSING, is_fed=True) is Status.PENDING
+
+
+def test_an_open_transaction_is_waited_for_only_while_results_are_missing():
+    events = [FULL_COMMIT, TransactionsLeftOpen(at_s=1)]
+    assert status_of(*events, now_s=40, results=MISSING) is Status.PENDING
+    assert status_of(*events, now_s=40, results=Completeness.COMPLETE) is Status.DONE
+    assert status_of(*events, TransactionsEnded(at_s=1), now_s=40, results=MISSING) is (
+        Status.OVERDUE
+    )
+
+
+def test_a_partial_commit_with_missing_results_is_a_stall():
+    assert status_of(Committed(at_s=1, extent=PART), now_s=100, results=MISSING) is Status.STALLED
+
+
+def test_a_reference_without_commits_does_not_wait_for_one():
+    input_given = InputGiven(at_s=0, lines=[record.line for record in ORDERS])
+    assert status_of(input_given, now_s=7, commits=NONE) is Status.DONE
+
+
+@pytest.mark.parametrize(
+    ("events", "status"),
+    [
+        ([FAULT_END], Status.DONE),
+        ([FAULT_END, LATER_INPUT], Status.STALLED),
+        ([FULL_COMMIT, LATER_INPUT, FAULT_END], Status.STALLED),
+    ],
+    ids=["no commit yet", "input after the fault", "an earlier commit"],
+)
+def test_only_a_program_that_may_have_begun_behind_its_input_need_not_commit(events, status):
+    assert status_of(*events, now_s=100, results=Completeness.COMPLETE) is status
+
+
+@pytest.mark.parametrize(
+    ("commits", "events", "status"),
+    [
+        (NONE, [Reading(at_s=1)], Status.DONE),
+        (NONE, [Exited(at_s=1, code=0, is_orderly=True)], Status.DONE),
+        (NONE, [], Status.STUCK),
+        (PART, [FAULT_END, LATER_INPUT, Committed(at_s=1, extent=PART)], Status.DONE),
+        (PART, [FAULT_END, LATER_INPUT], Status.STUCK),
+    ],
+)
+def test_results_are_lost_only_if_the_restarted_program_has_passed_their_input(
+    commits, events, status
+):
+    restarted = [Reading(at_s=0), STOP, RESTART, *events]
+    assert status_of(*restarted, now_s=100, results=MISSING, commits=commits) is status
