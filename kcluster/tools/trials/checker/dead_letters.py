@@ -183,7 +183,10 @@ def _parts_of(text: str) -> list[str]:
 
 
 def _fields_of(text: str) -> Features:
-    return frozenset(ResultRecord.from_value(text).fields.items())
+    # The columns of a text have the same names as the members of a JSON array. Without this mark, a
+    # list of texts would pass for the first of them.
+    is_array = text.lstrip().startswith("[")
+    return frozenset({("is array", is_array), *ResultRecord.from_value(text).fields.items()})
 
 
 def _words_of(text: str) -> Features:

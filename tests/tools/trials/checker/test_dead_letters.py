@@ -60,6 +60,16 @@ def test_a_letter_with_a_batch_names_each_of_its_records():
     assert matches(INPUTS, f"{INPUTS[2].value}\n{INPUTS[7].value}\n") == ([2, 7], False)
 
 
+def test_a_list_of_plain_texts_names_each_of_their_records():
+    inputs = inputs_of((None, "order-1"), (None, "order-2"), (None, "order-3"))
+    assert matches(inputs, json.dumps(["order-1", "order-3"])) == ([0, 2], False)
+
+
+def test_a_letter_may_have_the_columns_of_a_text_as_a_list():
+    inputs = inputs_of((None, "1,pen"), (None, "2,ink"))
+    assert matches(inputs, json.dumps(["2", "ink"])) == ([1], False)
+
+
 def test_a_batch_is_also_unclear_if_only_one_of_its_values_fits_several_records():
     inputs = inputs_of(("a", "paid"), ("b", "paid"), ("c", "sent"))
     assert matches(inputs, json.dumps({"failed": ["paid", "sent"]})) == ([2], True)
