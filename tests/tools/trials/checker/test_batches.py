@@ -105,6 +105,11 @@ def test_equal_batches_may_get_other_running_numbers(before_restart, after_resta
     assert outcome_beside_equal_batches(wrap, {"out": results}) == expected
 
 
+def test_equal_batches_may_get_another_size():
+    wrap = WRAPS["size and id"]
+    assert outcome_beside_equal_batches(wrap, batches(ALL, 4, wrap)) == set()
+
+
 def test_a_new_value_around_an_equal_batch_is_wrong():
     def with_price(events, number):
         return {"price": 10 + number, "events": events}
@@ -206,11 +211,18 @@ def with_empty_batch(results: Results) -> Results:
     ("first", "second"),
     [
         (batches(ALL, 1), batches(ALL, 2)),
+        (batches([0, 1] * 10, 1), batches([0, 1] * 10, 2)),
         (batches(ALL, 7, WRAPS["size and id"]), batches(ALL, 8, WRAPS["size and id"])),
         (batches(ALL, 3, at=1), batches(ALL, 7, at=2)),
         (with_empty_batch(batches(ALL, 5)), with_empty_batch(batches(ALL, 5))),
     ],
-    ids=["small batches", "as many batches with ids", "a time in each element", "an empty batch"],
+    ids=[
+        "small batches",
+        "equal elements",
+        "as many batches with ids",
+        "a time in each element",
+        "an empty batch",
+    ],
 )
 def test_the_references_show_that_a_list_is_a_batch(first, second):
     assert batching_of(first, second).lists == EVENTS.lists
@@ -268,11 +280,10 @@ def test_a_key_that_names_the_batch_is_no_key_of_its_elements():
 
 
 def test_a_duplicate_can_hide_a_loss_in_equal_batches_only_if_their_elements_are_equal():
-    assert batching_program((5, 5), WRAPS["size and id"]).profile.covering == set()
-
     def bits(_):
         return values(*({"events": list(f"{number:05b}")} for number in range(4)))
 
+    assert batching_program((5, 5), WRAPS["size and id"]).profile.covering == set()
     assert program_with(bits).profile.covering == {"out"}
 
 
@@ -346,17 +357,20 @@ def test_lists_of_which_nothing_is_stable_do_not_look_like_batches():
 
 
 @pytest.mark.parametrize(
-    ("second_groups", "last_value"),
-    [([[1], [2, 3], [4, 5]], ["out"]), ([[4, 5], [1, 2], [3], [4, 5]], [])],
+    ("second_windows", "last_value"),
+    [
+        ([(2, [1]), (3, [2, 1, 2]), (5, [4, 5])], ["out"]),
+        ([(1, [1, 2]), (4, [1, 2]), (5, [4, 5])], []),
+    ],
     ids=["demanded", "inferred"],
 )
-def test_a_list_in_the_last_value_of_a_key_is_not_divided(second_groups, last_value):
-    def windows(groups):
-        texts = [json.dumps({"latest": group}) for group in groups]
+def test_a_list_in_the_last_value_of_a_key_is_not_divided(second_windows, last_value):
+    def writing(windows):
+        texts = [json.dumps({"total": total, "latest": latest}) for total, latest in windows]
         return lambda _: {"out": [ResultRecord.parse(0, "k", text, {}) for text in texts]}
 
-    first_groups = [[1, 2], [3], [4, 5]]
-    program = program_with(windows(first_groups), windows(second_groups), last_value=last_value)
+    first_windows = [(2, [1, 2]), (3, [1, 2]), (5, [4, 5])]
+    program = program_with(writing(first_windows), writing(second_windows), last_value=last_value)
     [output] = program.profile.outputs
     assert (output.by_last_value, output.batching, output.if_batched) == (True, Batching(), None)
 

@@ -20,7 +20,7 @@ from kcluster.tools.trials.checker.run_comparison import RunComparison, needed_r
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.checker.waiting import Completeness
 from kcluster.wire.bus.monitoring import RefusedRequest
-from tests.support.histories import ORDERS, Program, copies, copy_of, summary
+from tests.support.histories import ORDERS, Program, copies, copy_of, finishes, summary
 
 OUT = Target(TargetKind.TOPIC, "out")
 PRODUCE_FAILS = PointFault(FaultPoint(target=OUT, name="Produce"), PointFailure.ONCE)
@@ -69,6 +69,14 @@ def test_a_low_total_is_a_loss_if_the_trial_can_skip_input_or_has_a_single_recor
     assert outcome(program, program.without(19), scenario=scenario, is_single=is_single) == {kind}
 
 
+def test_many_records_under_the_fault_are_not_judged_like_a_single_one():
+    program = Program(count_row)
+    lifetime = finishes(program.without(19))
+    assert program.outcome(lifetime, scenario="no-commit", has_later_input=False) == {
+        "wrong-totals"
+    }
+
+
 def test_a_row_that_should_be_deleted_is_no_repetition_of_an_earlier_fault_point():
     def open_orders(records):
         """The last record deletes the row of the first."""
@@ -91,13 +99,23 @@ def test_the_malformed_record_may_overwrite_the_only_value_of_a_key():
     assert outcome(program, {"out": results}, scenario="garbage") == set()
 
 
-# --- several outputs ------------------------------------------------------------------------
+# --- dead letters, and several outputs ------------------------------------------------------
 
 
 def test_unclear_letters_must_be_enough_for_the_losses_of_each_output():
     program = Program(in_two_outputs)
     history = program.finished(program.all_results | copies(ORDERS[2:]))
     history.dead_letters = {"dead": [ERROR]}
+    assert summary(program.check(history)) == {"lost"}
+
+
+def test_a_letter_that_is_an_unwritten_result_excuses_no_further_loss():
+    def parcels(records):
+        return {"out": [ResultRecord.from_value(f"parcel{record.line[1]}") for record in records]}
+
+    program = Program(parcels)
+    history = program.finished(program.without(5, 6))
+    history.dead_letters = {"dead": parcels([ORDERS[5]])["out"]}
     assert summary(program.check(history)) == {"lost"}
 
 

@@ -125,11 +125,15 @@ def test_the_profile_knows_where_one_record_can_hide_the_loss_of_another(program
 
 
 def test_a_row_that_is_updated_can_hide_a_loss_although_each_record_has_a_row():
-    def rows_and_count(records):
-        texts = [f"{record.line[1]}|1" for record in records] + [f"all|{len(records)}"]
-        return copies(records) | {STATE: [ResultRecord.from_value(text) for text in texts]}
+    def shares(records):
+        """Each record updates all rows, and writes one result to a topic."""
+        ids = [record.line[1] for record in records]
+        return {
+            STATE: [ResultRecord.from_value(f"{id_}|{len(ids)}") for id_ in ids],
+            "out": [ResultRecord.from_value(f"{id_}|added") for id_ in ids],
+        }
 
-    assert Program(rows_and_count).profile.covering == {STATE}
+    assert Program(shares).profile.covering == {STATE}
 
 
 def test_few_results_can_hide_a_loss_in_a_topic_only_if_its_last_values_are_compared():

@@ -390,13 +390,14 @@ def test_the_timeout_begins_anew_with_each_step(event):
 
 
 def test_the_third_exit_is_a_crash_loop():
+    assert status_of(CRASH, RESTART, now_s=2) is Status.PENDING
     assert status_of(CRASH, RESTART, CRASH, now_s=2) is Status.DOWN
     assert status_of(CRASH, RESTART, CRASH, RESTART, CRASH, now_s=2) is Status.CRASH_LOOP
 
 
 @pytest.mark.parametrize("end", [Killed(at_s=1), STOP], ids=["killed", "stopped"])
 def test_an_exit_does_not_count_if_kcluster_has_ended_the_program(end):
-    assert status_of(CRASH, RESTART, CRASH, RESTART, CRASH, end, RESTART, now_s=2) is Status.PENDING
+    assert status_of(CRASH, RESTART, CRASH, end, RESTART, CRASH, now_s=2) is Status.DOWN
 
 
 def test_a_fed_program_gets_the_timeout_for_missing_results():
