@@ -121,16 +121,21 @@ def test_a_test_that_fails_for_another_reason_notices_nothing(project):
     assert "     0  noticed" in output
 
 
-def test_a_call_of_the_base_class_can_be_left_out(project):
-    (project / "replicas.py").write_text(
-        "class Isr(list):\n    def __init__(self, leader):\n        super().__init__([leader])\n"
-    )
+@pytest.mark.parametrize(
+    ("code", "assertion"),
+    [
+        ("class Isr(list):\n    def __init__(self): super().__init__([1])", "Isr() == [1]"),
+        ("def name(key): return key or ''", "(name(None), name('a')) == ('', 'a')"),
+    ],
+    ids=["the call of a base class", "a default that is false"],
+)
+def test_mistakes_in_special_places_are_noticed(project, code, assertion):
+    (project / "replicas.py").write_text(code)
     (project / "test_replicas.py").write_text(
-        "from replicas import Isr\ndef test_isr(): assert Isr(1) == [1]\n"
+        f"from replicas import *\ndef test_it(): assert {assertion}"
     )
     result = mutate(project, "--mutate=replicas.py")
-    assert "     1  noticed" in result.stdout
-    assert result.returncode == 0
+    assert result.returncode == 0, result.stdout
 
 
 def test_a_mistake_deletes_nothing_that_its_tests_have_not_created(project):

@@ -27,9 +27,6 @@ SIMILAR_OPERATORS: dict[type[ast.operator], type[ast.operator]] = {
 }
 SIMILAR_FUNCTIONS = {"min": "max", "max": "min", "any": "all", "all": "any"}
 
-LITERALS = (ast.Constant, ast.Tuple, ast.List, ast.Dict)
-"""In `name or ""`, the second operand is a default, and no condition."""
-
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 Code = ast.expr | ast.stmt
 
@@ -130,8 +127,7 @@ def _constant_conditions(node: ast.AST) -> Iterator[tuple[ast.expr, bool]]:
                 yield condition, True
         case ast.BoolOp():
             for condition in node.values:
-                if not isinstance(condition, LITERALS):
-                    yield condition, isinstance(node.op, ast.And)
+                yield condition, isinstance(node.op, ast.And)
 
 
 def _is_covered_by_its_operands(condition: ast.expr, value: bool) -> bool:

@@ -33,7 +33,10 @@ class Probes:
         for number, mistake in enumerate(mistakes):
             by_node[mistake.original].append((number, mistake))
         for file in {mistake.file.path: mistake.file for mistake in mistakes}.values():
-            functions.rewrite(file, partial(_with_probes, by_node))
+            last_operands = {
+                node.values[-1] for node in ast.walk(file.tree) if isinstance(node, ast.BoolOp)
+            }
+            functions.rewrite(file, partial(_with_probes, by_node, last_operands))
 
     def reached(self, number: int, value: T) -> T:
         self.triggered.add(number)
@@ -44,6 +47,12 @@ class Probes:
             self.triggered.add(number)
         return value
 
+    def last_operand(self, number: int, constant: bool, value: T) -> T:
+        """The last operand of `name or ""` becomes the result, so not only its truth counts."""
+        if value is not constant:
+            self.triggered.add(number)
+        return value
+
     def ordering(self, number: int, operator_name: str, left: Any, right: Any) -> Any:
         if left == right:
             self.triggered.add(number)
@@ -51,7 +60,7 @@ class Probes:
 
 
 def _with_probes(
-    by_node: dict[ast.AST, list[tuple[int, Mistake]]], node: ast.AST
+    by_node: dict[ast.AST, list[tuple[int, Mistake]]], last_operands: set[ast.expr], node: ast.AST
 ) -> ast.AST | list[ast.AST]:
     if node not in by_node:
         return node
@@ -64,7 +73,8 @@ def _with_probes(
     for number, mistake in reversed(by_node[node]):
         match mistake.replacement, node:
             case ast.Constant() as constant, _:
-                probed = _call("condition", number, constant, probed)
+                method = "last_operand" if node in last_operands else "condition"
+                probed = _call(method, number, constant, probed)
             case _, ast.Compare(left, [comparison], [right]) if type(comparison) in ORDERINGS:
                 operator_name = ast.Constant(ORDERINGS[type(comparison)])
                 probed = _call("ordering", number, operator_name, left, right)
