@@ -44,6 +44,7 @@ from kcluster.wire.bus.monitoring import OldestTransaction, ReplicaState
 from kcluster.wire.bus.servers import LogEnd
 
 _DIRECTORY: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d+)")
+"""The name of a replica's directory. Directories that are set aside do not match it."""
 _METADATA_LOG: Final = "__cluster_metadata"
 _NAME_BYTES: Final = 255
 """The longest file name that common file systems allow."""
@@ -91,7 +92,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 turn.disk.append(Delete(name, is_unhurried=True))
                 continue
             match = _DIRECTORY.fullmatch(name)
-            if match is None or name.endswith("-stray") or match["topic"] == _METADATA_LOG:
+            if match is None or match["topic"] == _METADATA_LOG:
                 continue
             tp = TopicPartition(match["topic"], int(match["partition"]))
             topic_id = self._read_topic_id(name)
@@ -267,6 +268,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
     def create(self, turn: Turn, tp: TopicPartition, topic_id: bytes) -> Replica:
         """Create an empty replica. `try_free_directory` must have returned True in this turn."""
         directory = str(tp)
+        assert tp not in self._state.replicas, "INV-17: a new replica replaces no other one"
+        assert directory not in self._leaving, "INV-17: a new replica has no old directory"
         log = self._new_log(tp, directory)
         self._checkpoints.reset_partition(turn, tp)
         replica = Replica(tp, topic_id, log)
@@ -306,6 +309,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
 
     def _rename_removed(self, turn: Turn, directory: str) -> None:
         """Rename the directory of a removed replica, so that its name is free after this turn."""
+        assert directory not in self._by_directory, "INV-17: a directory in use is not removed"
         cause = self._leaving.pop(directory)
         if cause:
             self._rename_as_stray(turn, directory, cause)
