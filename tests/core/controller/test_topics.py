@@ -60,6 +60,22 @@ def test_defaults_are_one_partition_and_up_to_three_replicas(playbook: Playbook)
     assert (result.num_partitions, result.replication_factor) == (1, 3)
 
 
+def test_a_configured_default_replication_factor_is_used() -> None:
+    playbook = Playbook(default_replication_factor="4")
+    playbook.join(1, 2, 3, 4)
+    (result,) = create(playbook, topic("t"))
+    assert result.replication_factor == 4
+
+
+def test_a_new_topic_never_gets_the_id_of_another_one(playbook: Playbook) -> None:
+    """The deletion of one would delete the other."""
+    random_state = playbook.core.random.getstate()
+    (first,) = create(playbook, topic("first"))
+    playbook.core.random.setstate(random_state)
+    (second,) = create(playbook, topic("second"))
+    assert first.topic_id != second.topic_id
+
+
 def test_names_that_differ_in_case_are_refused_only_where_the_file_system_ignores_case() -> None:
     for ignores_case in (False, True):
         playbook = Playbook(ignores_case=ignores_case)

@@ -1,0 +1,268 @@
+"""Which directories a broker deletes, which it sets aside, and which it leaves alone (INV-17)."""
+
+from __future__ import annotations
+
+import errno
+from typing import Any
+
+import pytest
+
+from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.core.broker.roles import PARTITIONS_PER_TURN
+from kcluster.core.metadata import records as r
+from kcluster.core.traces import Warned, WarningKind
+from kcluster.core.turn import MessageReceived, Replace
+from kcluster.errors import ErrorCode
+from kcluster.sim.disk import SimDisk
+from kcluster.wire.bus import servers as bus
+from tests.support.core.broker.stage import (
+    TOPIC_ID,
+    TP,
+    Member,
+    Stage,
+    produce,
+    produced,
+    values_of,
+)
+from tests.support.core.caseless_disk import CaselessDisk
+
+OTHER_ID = bytes(16 * [7])
+FIRST_SEGMENT = "00000000000000000000.log"
+
+
+def topic(
+    name: str, topic_id: bytes, *, broker: int = 1, leader_epoch: int = 0, partitions: int = 1
+) -> list[r.Record]:
+    """The records of a topic whose partitions have one replica."""
+    states = [
+        r.PartitionChanged(
+            topic_id=topic_id,
+            partition=index,
+            replicas=[broker],
+            isr=[broker],
+            leader=broker,
+            leader_epoch=leader_epoch,
+            partition_epoch=0,
+        )
+        for index in range(partitions)
+    ]
+    return [r.TopicCreated(name, topic_id), *states]
+
+
+def with_a_record(disk: SimDisk | None = None) -> Stage:
+    """One broker whose log of `orders` has one record, of leader epoch 0."""
+    stage = Stage(0)
+    stage.start(1, disk=disk)
+    stage.create([1])
+    stage[1].asks(produce(b"old"), 9)
+    assert produced(stage[1].answer()).error_code == 0
+    return stage
+
+
+def restart_with_metadata(stage: Stage, records: list[r.Record]) -> Member:
+    """Restart broker 1 under a controller that has only these records."""
+    stage.records = list(records)
+    stage.offset = len(records)
+    return stage.restart(1)
+
+
+def directories(member: Member) -> list[str]:
+    return sorted({path.split("/")[0] for path in member.disk.files if "/" in path})
+
+
+def values_set_aside(member: Member) -> list[Any]:
+    """The values of the records in the only directory that is set aside."""
+    [stray] = [name for name in directories(member) if name.endswith("-stray")]
+    segment = member.disk.read(f"{stray}/{FIRST_SEGMENT}", 0, 1 << 20)
+    return [record.value for record in values_of(segment)]
+
+
+# --- complete metadata without the replica ----------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "records",
+    [
+        pytest.param([], id="no such topic"),
+        pytest.param(topic("orders", TOPIC_ID, partitions=0), id="no such partition"),
+        pytest.param(topic("returns", TOPIC_ID, leader_epoch=5), id="another name"),
+        pytest.param(
+            topic("returns", TOPIC_ID, broker=2, leader_epoch=5), id="another name, moved"
+        ),
+        pytest.param(topic("orders", TOPIC_ID, broker=2), id="moved, but in no later epoch"),
+        pytest.param(topic("orders", OTHER_ID, leader_epoch=5), id="another id"),
+    ],
+)
+def test_a_log_is_set_aside_unless_the_metadata_shows_that_it_has_moved(
+    records: list[r.Record],
+) -> None:
+    member = restart_with_metadata(with_a_record(), records)
+    assert values_set_aside(member) == [b"old"]
+    assert not any(replica.log.log_end_offset for replica in member.core.replicas.values())
+    assert [warning.kind for warning in member.traced(Warned)] == [WarningKind.REPLICA_SET_ASIDE]
+
+
+def test_a_log_that_has_moved_while_its_broker_was_down_is_deleted() -> None:
+    moved = topic("orders", TOPIC_ID, broker=2, leader_epoch=1)
+    member = restart_with_metadata(with_a_record(), moved)
+    assert not member.core.replicas
+    assert directories(member) == []
+
+
+def test_an_empty_log_of_a_partition_on_other_brokers_is_deleted() -> None:
+    stage = Stage(1)
+    stage.create([1])
+    member = restart_with_metadata(stage, topic("orders", TOPIC_ID, broker=2))
+    assert directories(member) == []
+
+
+def test_a_log_that_is_set_aside_stays_as_it_is_at_later_starts() -> None:
+    stage = with_a_record()
+    before = directories(restart_with_metadata(stage, []))
+    member = stage.restart(1)
+    assert directories(member) == before
+    assert values_set_aside(member) == [b"old"]
+
+
+def test_more_logs_than_one_turn_renames_are_all_set_aside() -> None:
+    stage = Stage(1)
+    stage.dictate(*topic("wide", OTHER_ID, partitions=PARTITIONS_PER_TURN + 1))
+    stage.wait(0)
+    member = restart_with_metadata(stage, [])
+    stage.wait(0)
+    assert all(name.endswith("-stray") for name in directories(member))
+
+
+# --- what a start finds on disk ---------------------------------------------------------------
+
+
+def test_a_log_without_a_readable_topic_id_is_set_aside() -> None:
+    stage = with_a_record()
+    stage[1].disk.perform(Replace("orders-0/partition.metadata", b"garbage"))
+    member = restart_with_metadata(stage, [])
+    assert values_set_aside(member) == [b"old"]
+
+
+def test_a_start_deletes_only_the_directories_whose_deletion_was_begun() -> None:
+    disk = SimDisk()
+    kept = ["__cluster_metadata-0", "notes", "orders-0.0123-stray"]
+    for directory in (*kept, "orders-0.4567-delete"):
+        disk.perform(Replace(f"{directory}/{FIRST_SEGMENT}", b"bytes"))
+    assert directories(Stage(0).start(1, disk=disk)) == kept
+
+
+# --- deleted topics ---------------------------------------------------------------------------
+
+
+def test_a_deletion_removes_the_files_of_that_topic_only() -> None:
+    stage = with_a_record()
+    stage.dictate(*topic("returns", OTHER_ID))
+    stage.dictate(r.TopicDeleted(OTHER_ID))
+    assert directories(stage[1]) == ["orders-0"]
+    assert stage[1].records() == [b"old"]
+
+
+def test_a_broker_that_is_stopped_during_a_deletion_completes_it() -> None:
+    stage = Stage(1)
+    stage.dictate(*topic("wide", OTHER_ID, partitions=PARTITIONS_PER_TURN + 1))
+    stage.wait(0)
+    stage.dictate(r.TopicDeleted(OTHER_ID))
+    stage[1].hears(SUPERVISOR, bus.Stop(False))
+    assert directories(stage[1]) == []
+
+
+def test_a_topic_with_the_longest_name_is_set_aside_under_a_name_that_file_systems_allow() -> None:
+    stage = Stage(1)
+    stage.dictate(*topic("t" * 249, OTHER_ID))
+    [stray] = directories(restart_with_metadata(stage, []))
+    assert stray.endswith("-stray")
+    assert len(stray) <= 255
+
+
+# --- a new replica needs the name of a directory ----------------------------------------------
+
+
+def send_in_one_turn(stage: Stage, *changes: list[r.Record]) -> None:
+    """Send broker 1 a message for each change, all of which it handles before it writes."""
+    events = []
+    for records in changes:
+        first = stage.offset
+        stage.dictate(*records, to=[])
+        delta = bus.MetadataDelta(first, stage.offset)
+        events.append(MessageReceived(COORDINATOR, 1, delta, [r.encode_all(records)]))
+    stage[1].run(*events)
+
+
+def test_a_topic_that_is_deleted_and_created_by_two_messages_of_one_turn_begins_empty() -> None:
+    stage = with_a_record()
+    member = stage[1]
+    send_in_one_turn(stage, [r.TopicDeleted(TOPIC_ID)], topic("orders", OTHER_ID))
+    assert (member.replica.topic_id, member.records()) == (OTHER_ID, [])
+    stage.dictate(r.FeatureChanged("a", 1))
+    assert directories(member) == ["orders-0"]
+    assert member.traced(Warned) == []
+
+
+def test_the_deletion_of_a_topic_that_is_not_on_disk_yet_spares_its_successor() -> None:
+    stage = Stage(1)
+    replaced = [r.TopicDeleted(TOPIC_ID), *topic("orders", OTHER_ID)]
+    send_in_one_turn(stage, topic("orders", TOPIC_ID), replaced)
+    stage[1].asks(produce(b"new"), 9)
+    member = stage.restart(1)
+    assert (member.replica.topic_id, member.records()) == (OTHER_ID, [b"new"])
+
+
+def test_where_case_is_ignored_a_wide_topic_can_be_made_again_in_another_case() -> None:
+    stage = Stage(0)
+    member = stage.start(1, disk=CaselessDisk())
+    stage.dictate(*topic("wide", TOPIC_ID, partitions=PARTITIONS_PER_TURN))
+    stage.dictate(
+        r.TopicDeleted(TOPIC_ID), *topic("Wide", OTHER_ID, partitions=PARTITIONS_PER_TURN)
+    )
+    stage.wait(0)
+    assert len(member.core.replicas) == PARTITIONS_PER_TURN
+
+
+@pytest.mark.parametrize(("disk", "name"), [(SimDisk, "orders"), (CaselessDisk, "Orders")])
+def test_a_directory_that_could_not_be_deleted_is_set_aside_for_a_new_replica(
+    disk: type[SimDisk], name: str
+) -> None:
+    stage = with_a_record(disk())
+    member = stage[1]
+    stage.dictate(*topic("Invoices", bytes(16 * [8])))
+    member.disk.fail_kind["rename"] = errno.EIO
+    stage.dictate(r.TopicDeleted(TOPIC_ID))
+    assert "orders-0" in directories(member)
+    stage.dictate(*topic(name, OTHER_ID))
+    assert member.core.replicas[TopicPartition(name, 0)].log.log_end_offset == 0
+    assert values_set_aside(member) == [b"old"]
+    assert "Invoices-0" in directories(member)
+
+
+def test_a_new_replica_sets_aside_its_own_directory_and_not_one_in_another_case() -> None:
+    stage = with_a_record()
+    member = stage[1]
+    stage.dictate(*topic("Orders", bytes(16 * [8])))
+    member.disk.fail_kind["rename"] = errno.EIO
+    stage.dictate(r.TopicDeleted(TOPIC_ID))
+    stage.dictate(*topic("orders", OTHER_ID))
+    assert values_set_aside(member) == [b"old"]
+    assert "Orders-0" in directories(member)
+
+
+def test_where_case_is_ignored_a_new_replica_never_takes_a_directory_that_is_in_use() -> None:
+    stage = with_a_record(CaselessDisk())
+    stage.dictate(*topic("Orders", OTHER_ID))
+    assert list(stage[1].core.replicas) == [TP]
+    assert directories(stage[1]) == ["orders-0"]
+    assert stage[1].records() == [b"old"]
+
+
+def test_a_new_topic_takes_no_records_while_the_old_directory_has_its_name() -> None:
+    stage = with_a_record()
+    stage[1].disk.fail_kind["rename"] = errno.EIO
+    stage.dictate(r.TopicDeleted(TOPIC_ID), *topic("orders", OTHER_ID))
+    stage[1].asks(produce(b"new"), 9)
+    assert produced(stage[1].answer()).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert values_set_aside(stage[1]) == [b"old"]
