@@ -16,6 +16,7 @@ from kcluster.client_core.request_batcher import PRODUCE_BYTES, PartitionRequest
 from kcluster.errors import ErrorCode
 from kcluster.tools.copy.checkpoints import LOAD, SAVE
 from kcluster.tools.copy.comparison import PartitionComparison
+from kcluster.tools.copy.masks.sampling import sample_records
 from kcluster.tools.copy.offset_translation import translate_offset
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.records import TURNS
@@ -168,6 +169,9 @@ class _Cluster:
         self._asked.append((self._logs[tp.partition], kind, argument, call))
         return call
 
+    def partition_count(self, _topic: str) -> int:
+        return len(self._logs)
+
     def topic_identity(self, _topic: str) -> bytes:
         return b"%d" % id(self._logs[0])
 
@@ -243,3 +247,20 @@ class Process:
     def difference(self) -> str:
         difference = self.result(self._start(PartitionComparison(self.copies[0]).run()))
         return difference.text if isinstance(difference, OperationError) else ""
+
+
+def sampled_records(sources: list[Log], task: TopicCopyTask) -> list[Record]:
+    """Return the records on which the plan of a copy would try its masks."""
+    requests: list[Request] = []
+    source = cast(PartitionRequestBatcher, _Cluster("the source", sources, requests))
+    records: list[Record] = []
+    core = AdminCore(BrokerExchange([1]))
+    operation = sample_records(Semaphore(TURNS), source, task, lambda _, new: records.append(new))
+    sampling = core.start(operation, 0, None)
+    while not sampling.is_done:
+        if requests:
+            log, kind, argument, call = requests.pop(0)
+            call.end(log.answer(kind, argument))
+        core.tick(0)
+    assert sampling.error is None
+    return records

@@ -8,10 +8,14 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.registry import values
-from kcluster.registry.client import SchemaEntry
+from kcluster.registry.client import RegistryRefused, SchemaEntry
+from kcluster.registry.errors import RegistryError
 from kcluster.registry.formats.schema import SchemaType
+from kcluster.tools.copy.masks import sampling
 from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
+from kcluster.tools.copy.task import RecordSelection, TopicCopyTask
 from kcluster.wire.records.batches import Record
+from tests.support.copy.logs import Log, sampled_records
 from tests.support.copy.masking import ANN, Read, in_json, masked
 from tests.support.registry.direct import Direct
 from tests.support.registry.served import record
@@ -36,6 +40,7 @@ def mask_warnings(masks: TopicMasker, *sample: object, topic: str = "t") -> list
     ("rule", "nearest"),
     [
         ("value.customer.mail", "value.customer.email"),
+        ("value.customer.emoil", "value.customer.email"),
         ("value.customer.nmae", "value.customer.name"),
         ("value.customer.phone", "value.customer.phone_number"),
         ("value.custmer.email", "value.customer.email"),
@@ -53,6 +58,31 @@ def test_a_rule_that_names_nothing_is_a_mistake_if_a_similar_field_has_no_rule(
     assert warning.is_mistake and f"the similar field {nearest} has no rule" in warning.text
     assert warning.hint.startswith(f'{nearest} = "text"')
     [warning] = mask_warnings(read(f'[t]\n"{rule}" = "text"\n"{nearest}" = "keep"'), ORDER)
+    assert not warning.is_mistake
+
+
+@pytest.mark.parametrize(
+    ("rules", "value"),
+    [
+        ('value.name = "text"', {"full_name": "Ann"}),
+        ('value.phone = "text"', {"op": "c", "after": {"phone_number": "5"}}),
+        ('value.by.mail = "text"', {"by": {"contact": {"email": ANN}}}),
+        ('value.by.contact.mail = "text"', {"by": {"contact": {"id": 1}, "email": ANN}}),
+        ('value.by."*".mail = "text"', {"by": {"home": {"email": ANN}}}),
+        ('value = "keep"\n"value.mail" = "text"', {"email": ANN}),
+    ],
+)
+def test_a_misspelled_rule_is_a_mistake_in_any_shape_of_the_record(
+    read: Read, rules: str, value: object
+) -> None:
+    [warning] = mask_warnings(read(f"[t]\n{rules}"), value)
+    assert warning.is_mistake
+
+
+def test_a_rule_for_all_headers_is_only_a_doubt_if_no_record_has_one(read: Read) -> None:
+    masks = read('[t]\nheader."*" = "text"')
+    masks.dry_run_on_record("t", Record(b"{}"))
+    [warning] = masks.check_rules(["t"])
     assert not warning.is_mistake
 
 
@@ -74,6 +104,19 @@ def test_rules_that_fit_leave_no_doubt_and_no_note(read: Read) -> None:
     event = {"op": "c", "after": ORDER}
     assert mask_warnings(masks, event, {"id": 2}) == masks.check_rules(["other"]) == []
     assert list(masks.result_notes(["t", "other"])) == [("other", "copied unmasked")]
+
+
+def test_the_result_says_exactly_which_topics_were_copied_unmasked(read: Read) -> None:
+    masks = read(
+        '[kept]\nvalue = "keep"\n[empty]\nkey = "text"\n[t]\nkey = "text"\nvalue.fax = "text"'
+    )
+    masked(masks, Record(b"ann"), "kept")
+    masked(masks, Record(b"{}", b"ann"))
+    assert list(masks.result_notes(["kept", "empty", "t", "without-rules"])) == [
+        ("kept", "copied unmasked"),
+        ("t", 'value.fax = "text" has matched nothing'),
+        ("without-rules", "copied unmasked"),
+    ]
 
 
 def test_a_similar_field_in_the_records_that_lack_the_field_is_a_doubt(read: Read) -> None:
@@ -119,6 +162,7 @@ def test_the_plan_tells_of_a_record_that_stops_the_copy(read: Read) -> None:
 def test_the_result_names_a_field_that_a_rule_has_masked_in_another_place(read: Read) -> None:
     masks = read('[t]\nvalue.name = "name"')
     in_json(masks, {"product": {"name": "Tea"}})
+    in_json(masks, {"name": "Ann"})
     assert list(masks.result_notes(["t"])) == [
         ("t", 'value.name = "name" has also masked value.product.name')
     ]
@@ -134,6 +178,13 @@ def test_a_table_that_names_nothing_is_a_mistake_if_a_similar_topic_has_no_table
     assert warning.is_mistake and "the similar topic orders" in warning.text
     [warning] = read(f'{rules}[orders]\nvalue = "keep"').unused_rule_table_warnings(topics, topics)
     assert not warning.is_mistake
+
+
+@pytest.mark.parametrize("table", ["oders*", "*.EU.*"])
+def test_a_misspelled_pattern_is_a_mistake(read: Read, table: str) -> None:
+    topics = ["logs", "orders.eu.created"]
+    [warning] = read(f'["{table}"]\nkey = "text"').unused_rule_table_warnings(topics, topics)
+    assert (warning.topic, warning.is_mistake) == ("orders.eu.created", True)
 
 
 def test_a_table_of_another_run_and_a_topic_without_rules_are_only_doubts(read: Read) -> None:
@@ -230,6 +281,50 @@ def test_a_field_that_was_only_added_is_no_doubt(
     assert mask_warnings(read('[t]\nvalue.email = "email"', registry_with(*versions))) == []
 
 
+def mistaken_paths(masks: TopicMasker) -> list[str]:
+    """Return the fields for which the plan demands a rule."""
+    return [warning.hint.split()[0] for warning in mask_warnings(masks) if warning.is_mistake]
+
+
+def customer(**fields: object) -> SchemaEntry:
+    return avro(by=record("Customer", **fields), count="long")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "paths"),
+    [
+        (customer(to="string", id="int"), customer(email="string", id="int"), ["value.by.to"]),
+        (customer(id="int"), customer(email="string", age="int"), []),
+        (customer(email="string", mails="int"), customer(mails="int"), []),
+    ],
+    ids=["renamed", "added", "removed"],
+)
+def test_a_field_inside_an_object_needs_a_rule_under_its_other_name(
+    read: Read, old: SchemaEntry, new: SchemaEntry, paths: list[str]
+) -> None:
+    rules = '[t]\nvalue = "keep"\n"value.by.email" = "email"\n'
+    registry = registry_with(old, new)
+    assert mistaken_paths(read(rules, registry)) == paths
+    assert mistaken_paths(read(f'{rules}"value.by.to" = "email"', registry)) == []
+
+
+def test_an_alias_shows_a_renamed_field_although_its_type_has_changed(read: Read) -> None:
+    registry = registry_with(avro(to="bytes", note="string"), SchemaEntry(json.dumps(ALIASED)))
+    assert mistaken_paths(read('[t]\nvalue.email = "email"', registry)) == ["value.to"]
+
+
+def test_a_renamed_field_is_found_in_json_schema(read: Read) -> None:
+    registry = registry_with(json_schema("to"), json_schema("email"))
+    assert mistaken_paths(read('[t]\nvalue.by.email = "email"', registry)) == ["value.by.to"]
+
+
+def test_the_schemas_of_both_keys_and_values_are_checked(read: Read) -> None:
+    registry = registry_with(avro(email="string"))
+    registry.register("t-key", avro(phone="string"))
+    masks = read('[t]\nkey.phon = "digits"\nvalue.mail = "email"', registry)
+    assert mistaken_paths(masks) == ["key.phone", "value.email"]
+
+
 @pytest.mark.parametrize("order", [1, -1])
 def test_a_field_that_is_renamed_in_two_steps_is_a_mistake(read: Read, order: int) -> None:
     steps = avro(email="string"), avro(email="string", email_to="string"), avro(email_to="string")
@@ -274,3 +369,59 @@ def test_versions_that_the_user_may_not_read_are_a_doubt(read: Read) -> None:
     registry.refuses = "GET /subjects"
     [warning] = mask_warnings(read('[t]\nvalue.email = "email"', registry), {"email": ANN})
     assert "a renamed field would not be noticed" in warning.text
+
+
+@pytest.mark.parametrize(
+    "stored", [SchemaEntry("{"), proto("message A { Unknown to = 1; }")], ids=["syntax", "flaw"]
+)
+def test_a_version_whose_fields_cannot_be_read_is_a_doubt(
+    read: Read, monkeypatch: pytest.MonkeyPatch, stored: SchemaEntry
+) -> None:
+    registry = registry_with(avro(email="string"))
+    monkeypatch.setattr(registry, "version", lambda subject, number, deleted: stored)
+    [warning] = mask_warnings(read('[t]\nvalue.email = "email"', registry), {"email": ANN})
+    assert "a renamed field would not be noticed" in warning.text
+
+
+def test_a_registry_that_fails_stops_the_plan(read: Read) -> None:
+    def fail(request_line: str) -> str:
+        raise RegistryError(50001, "the store has failed")
+
+    registry = registry_with(avro(email="string"))
+    registry.proxy = fail
+    with pytest.raises(RegistryRefused):
+        mask_warnings(read('[t]\nvalue.email = "email"', registry))
+
+
+def test_the_subject_of_the_topic_is_checked_if_the_registry_names_no_other(read: Read) -> None:
+    registry = registry_with(avro(to="string"), avro(email="string"))
+    registry.proxy = lambda line: line.replace("/ids/1/subjects", "/ids/99/subjects")
+    masks = read('[t]\nvalue.email = "email"', registry)
+    with pytest.raises(UsageError) as caught:
+        masked(masks, Record(b"\0\0\0\0\1\6ann"))
+    assert "may be value.to" in caught.value.why
+
+
+# --- the sample
+
+
+@pytest.mark.parametrize(
+    ("selection", "values_in_sample"),
+    [
+        (RecordSelection(), [b"0", b"1", b"8", b"9"]),
+        (RecordSelection(last=5), [b"8", b"9"]),
+        (RecordSelection(since_ms=0), [b"8", b"9"]),
+    ],
+)
+def test_the_sample_has_the_newest_records_and_the_oldest_ones_if_they_are_copied(
+    monkeypatch: pytest.MonkeyPatch, selection: RecordSelection, values_in_sample: list[bytes]
+) -> None:
+    monkeypatch.setattr(sampling, "RECORDS_MAX", 4)
+    filled = Log()
+    filled.write(Record(b"%d" % number, timestamp=1) for number in range(10))
+    records = sampled_records([Log(), filled], TopicCopyTask("t", selection))
+    assert sorted(sampled.value for sampled in records) == values_in_sample
+
+
+def test_the_sample_of_an_empty_topic_is_empty() -> None:
+    assert sampled_records([Log()], TopicCopyTask("t")) == []

@@ -130,6 +130,14 @@ def test_avro_is_masked_inside_unions_and_logical_types(read: Read) -> None:
     }
 
 
+def test_a_field_in_an_avro_union_fits_its_rule_so_that_other_fields_stay(read: Read) -> None:
+    either = [record("Card", owner="string"), record("Bank", owner="string")]
+    schema = record("Order", pay=either, shop=record("Shop", pay=record("Till", owner="string")))
+    value = {"pay": {"shop.Bank": {"owner": ANN}}, "shop": {"pay": {"owner": "the shop"}}}
+    new = in_schema(read, SchemaType.AVRO, json.dumps(schema), 'value.pay.owner = "email"', value)
+    assert new == value | {"pay": {"shop.Bank": {"owner": of(ANN, "email")}}}
+
+
 PROTO = 'syntax = "proto3"; message A { string e_mail = 1; int64 id = 2; bytes photo = 3; }'
 
 
