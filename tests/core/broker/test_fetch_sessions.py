@@ -320,11 +320,13 @@ def test_a_session_reads_a_topic_only_while_an_acl_allows_it() -> None:
         assert reader.fetch({0: 0}) == {0: DENIED}
     assert not stage[1].traced(ReadingBegun)
     stage.dictate(r.AclCreated(acl))
-    assert reader.fetch() == {0: [b"a"]}, "the session has kept the refused partition"
+    assert reader.fetch({0: 0}) == {0: [b"a"]}
     assert len(stage[1].traced(ReadingBegun)) == 1
     reader.send({0: 1}, max_wait_ms=500)
     stage.dictate(r.AclDeleted(acl))
     assert reader.receive() == reader.fetch({0: 0}) == {0: DENIED}
+    stage.dictate(r.AclCreated(acl))
+    assert reader.fetch() == {0: [b"a"]}, "the session has kept the refused partition"
 
 
 def test_a_session_does_not_exist_for_another_user() -> None:
