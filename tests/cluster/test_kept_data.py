@@ -51,9 +51,11 @@ def test_a_cluster_is_ephemeral_only_without_a_directory_or_on_request(tmp_path:
     assert request["directory"] == str(tmp_path / "data")
 
 
-def test_up_without_configs_keeps_those_of_the_last_start() -> None:
-    stopped_cluster(configs={"num.partitions": "2", **FOREVER})
+def test_up_without_configs_keeps_those_of_the_last_start(project_file: Path) -> None:
+    stopped_cluster(configs={"min.insync.replicas": "2", **FOREVER})
     assert configs_at_start(reader="up") is None
+    project_file.write_text("[topics.orders]")
+    assert configs_at_start(reader="up", file=project_file) is None
 
 
 @pytest.mark.parametrize("reader", ["up", "python"])

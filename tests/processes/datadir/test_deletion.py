@@ -123,6 +123,13 @@ def test_a_supervisor_does_not_use_a_lock_file_that_a_purge_has_just_deleted(
 # --- starts that fail -----------------------------------------------------------------------
 
 
+def test_a_refused_start_deletes_only_the_directories_that_it_has_created(tmp_path: Path) -> None:
+    users_directory = tmp_path / "clusters"
+    users_directory.mkdir()
+    Workdir.lock_and_load("dev", users_directory / "new" / "dev").abort_start()
+    assert list(users_directory.iterdir()) == []
+
+
 def test_a_failed_start_keeps_an_existing_cluster_that_has_no_topics() -> None:
     directory = stopped_cluster()
     shutil.rmtree(directory / "broker-1")

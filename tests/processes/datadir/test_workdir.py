@@ -377,6 +377,7 @@ def test_a_directory_is_in_place_until_another_one_has_its_path(
     (tmp_path / "data").rename(tmp_path / "moved")
     assert not workdir.is_at_original_path()
     (tmp_path / "data").mkdir()
+    assert not workdir.is_at_original_path()
     (tmp_path / "data" / "cluster.json").write_text('{"name":"dev"}')
     assert not workdir.is_at_original_path()
     workdir.release()
