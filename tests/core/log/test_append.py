@@ -12,8 +12,9 @@ from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.turn import Append, SyncCompleted, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.disk import SimDisk
-from kcluster.wire.records.batches import Record, build_batch, patch_header
+from kcluster.wire.records.batches import Record, build_batch, patch_header, read_header
 from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
+from tests.support.core.log.transacting import end
 
 SMALL = LogConfig(segment_bytes=250, retention_ms=-1)
 
@@ -122,6 +123,21 @@ def test_one_push_may_fill_several_segments() -> None:
     bench.commit()
     assert len(bench.log.segment_sizes()) > 2
     assert bench.content() == pushed
+
+
+def test_a_log_does_not_roll_an_empty_segment() -> None:
+    bench = Bench()
+    bench.produce()
+    bench.log.roll(bench.turn)
+    bench.log.roll(bench.turn)
+    assert bench.log.chain.bases == [0, 1]
+
+
+def test_a_marker_gets_the_log_append_time_of_its_topic() -> None:
+    bench = Bench(LogConfig(is_log_append_time=True))
+    end(bench, 1, timestamp=WALL_MS - 5000)
+    bench.commit()
+    assert read_header(bench.content()).max_timestamp == WALL_MS
 
 
 def test_a_failed_write_removes_all_unwritten_batches() -> None:

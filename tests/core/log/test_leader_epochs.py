@@ -82,6 +82,36 @@ def test_records_of_an_older_epoch_remove_a_newer_one_without_records() -> None:
     assert epochs.entries() == [(0, 0), (3, 10)]
 
 
+def test_an_epoch_that_is_assigned_again_keeps_its_first_start() -> None:
+    epochs = cache((0, 0), (3, 10))
+    assert not epochs.assign(3, 10)
+    assert not epochs.assign(3, 15)
+    assert epochs.entries() == [(0, 0), (3, 10)]
+
+
+def test_an_epoch_that_begins_earlier_than_was_known_moves_its_start() -> None:
+    epochs = cache((0, 0), (3, 10))
+    assert epochs.assign(3, 8)
+    assert epochs.entries() == [(0, 0), (3, 8)]
+
+
+def test_an_epoch_that_goes_on_removes_all_larger_ones_and_keeps_its_start() -> None:
+    epochs = cache((0, 0), (3, 10), (5, 20))
+    assert epochs.assign(3, 25)
+    assert epochs.entries() == [(0, 0), (3, 10)]
+
+
+def test_a_truncation_removes_the_epoch_that_begins_at_the_new_end() -> None:
+    epochs = cache((0, 0), (3, 9), (5, 10))
+    assert not epochs.truncate_from_end(10, keeps_start=True)
+    assert epochs.truncate_from_end(10)
+    assert epochs.entries() == [(0, 0), (3, 9)]
+
+
+def test_a_log_without_epochs_tells_clients_of_no_end() -> None:
+    assert cache().end_offset_for_client(0, 9) == (-1, -1)
+
+
 def test_the_log_start_moves_the_start_of_its_epoch() -> None:
     epochs = cache((0, 0), (1, 10), (4, 20))
     epochs.truncate_from_start(15)
@@ -105,6 +135,18 @@ def test_a_file_with_a_flipped_bit_or_a_missing_end_is_refused() -> None:
     for content in damaged:
         with pytest.raises(CorruptLogError):
             LeaderEpochs.decode(content)
+
+
+@pytest.mark.parametrize("second", [(3, 20), (2, 20), (4, 10), (4, 9)])
+def test_a_file_whose_entries_do_not_rise_is_refused_despite_its_checksum(
+    second: tuple[int, int],
+) -> None:
+    epochs = cache((3, 10))
+    epoch, start = second
+    epochs.epochs.append(epoch)
+    epochs.starts.append(start)
+    with pytest.raises(CorruptLogError):
+        LeaderEpochs.decode(epochs.encode())
 
 
 DAMAGED = (

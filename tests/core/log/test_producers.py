@@ -182,3 +182,32 @@ def test_after_a_restore_each_idempotent_producer_may_skip_sequences_once() -> N
     assert state.knows_sequence(1)
     assert refusal(state, 30) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     assert refusal(state, 5, epoch=1) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+
+
+def test_after_a_restore_a_producer_of_the_first_coordinator_epoch_may_not_skip_either() -> None:
+    state = ProducerStates()
+    put(state, 7)
+    marker = Marker(is_commit=True, coordinator_epoch=0)
+    state.end_transaction(header(1, 0, 0, 1), marker, high_watermark=0)
+    state.allow_sequence_gaps()
+    assert refusal(state, 20) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+
+
+def test_a_broker_writes_nothing_for_a_fenced_producer() -> None:
+    """TXN-5: a group coordinator writes the offsets of a transaction in the producer's name."""
+    state = ProducerStates()
+    put(state, 0, epoch=3)
+    state.check_epoch(1, producer_epoch=3)
+    with pytest.raises(ApiError) as caught:
+        state.check_epoch(1, producer_epoch=2)
+    assert caught.value.code == ErrorCode.INVALID_PRODUCER_EPOCH
+
+
+@pytest.mark.parametrize(("count", "rest_bytes"), [(-8, 0), (8, 0), (0, 7)])
+def test_a_snapshot_whose_size_contradicts_its_count_is_refused(
+    count: int, rest_bytes: int
+) -> None:
+    """The CRC is correct."""
+    body = struct.pack(">i", count) + bytes(rest_bytes)
+    with pytest.raises(CorruptLogError):
+        ProducerStates.decode(struct.pack(">hI", 1, crc32.iscsi(body)) + body)

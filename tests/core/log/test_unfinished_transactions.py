@@ -114,6 +114,27 @@ def test_readers_skip_aborted_records_wherever_the_marker_is() -> None:
     assert bench.log.aborted_transactions(5, 7) == []
 
 
+def test_an_abort_without_records_is_not_listed() -> None:
+    """A coordinator also ends a transaction in the partitions that got none of its records."""
+    bench = Bench()
+    bench.produce(transactional(1, value=b"committed"))
+    end(bench, 1)
+    end(bench, 1, is_commit=False)
+    commit(bench)
+    assert bench.log.aborted_transactions(0, 3) == []
+    assert values(bench) == [b"committed"]
+
+
+def test_an_abort_does_not_hide_a_later_one_whose_transaction_began_the_log() -> None:
+    bench = Bench()
+    bench.produce(transactional(1))
+    bench.produce(transactional(2))
+    end(bench, 2, is_commit=False)
+    end(bench, 1, is_commit=False)
+    commit(bench)
+    assert read_committed(bench.log, 0, max_bytes=1) == []
+
+
 def test_the_transaction_index_has_kafkas_format_and_exists_only_with_entries() -> None:
     bench = Bench()
     bench.produce(transactional(7))
@@ -175,6 +196,16 @@ def test_a_batch_without_a_transaction_is_refused_while_its_producer_has_one() -
     assert bench.produce(plain).base_offset == 2
 
 
+def test_a_transaction_is_verified_only_when_its_coordinator_has_responded() -> None:
+    """TXN-6."""
+    producers = ProducerStates()
+    guard = producers.transactions.get_or_create_guard(1, epoch=3, end_epoch=3)
+    assert not producers.has_verified_transaction(1, 3)
+    guard.is_verified = True
+    assert producers.has_verified_transaction(1, 3)
+    assert not producers.has_verified_transaction(1, 4)
+
+
 def test_markers_of_older_coordinators_and_epochs_are_refused() -> None:
     bench = Bench()
     bench.produce(transactional(1, epoch=3))
@@ -213,6 +244,7 @@ def test_no_producer_is_forgotten_in_a_transaction_but_a_new_one_is_refused() ->
     bench.produce(transactional(3))
     assert bench.log.producers.ids() == [1, 3]
     assert refusal(bench.produce, transactional(4)) == ErrorCode.NOT_ENOUGH_REPLICAS
+    assert refusal(bench.log.producers.check_epoch, 4, 0) == ErrorCode.NOT_ENOUGH_REPLICAS
     end(bench, 1)
     bench.produce(transactional(4))
     assert bench.log.producers.ids() == [3, 4]
