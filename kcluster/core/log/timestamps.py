@@ -6,6 +6,7 @@ by their headers are then read.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -61,7 +62,7 @@ def max_timestamp(log: LogState) -> tuple[int, int]:
 def _max_timestamp_in(log: LogState, segment: Segment) -> tuple[int, int]:
     """Return (timestamp, offset) of the first record with the largest timestamp in a segment.
     Records below the log start do not count."""
-    timestamp, offset = segment.indexes.largest_timestamp()
+    timestamp, offset = _largest_written_timestamp(log, segment)
     at, _ = segment.find_batch(offset)
     _, header = next(segment.headers(at, segment.written_size))
     if not header[Field.RECORD_COUNT] or header[Field.BASE_OFFSET] < log.log_start_offset:
@@ -75,6 +76,22 @@ def _max_timestamp_in(log: LogState, segment: Segment) -> tuple[int, int]:
             return timestamp, record_offset
     # No record has the timestamp that the header claims: return the end of the batch.
     return timestamp, last_offset_of(header)
+
+
+def _largest_written_timestamp(log: LogState, segment: Segment) -> tuple[int, int]:
+    """Return (largest timestamp, last offset of its batch) of the written batches of a segment.
+    The indexes also include the batches of the current turn, which cannot be read yet."""
+    timestamp, offset = segment.indexes.largest_timestamp()
+    if offset < log.written_end:
+        return timestamp, offset
+    # Each entry of the time index names a batch whose timestamp exceeds all earlier ones.
+    relative_offsets = segment.indexes.time_index.offsets
+    written_entries = bisect_left(relative_offsets, log.written_end - segment.base_offset)
+    relative_offset = relative_offsets[written_entries - 1] if written_entries else 0
+    start, _ = segment.find_batch(segment.base_offset + relative_offset)
+    headers = (header for _, header in segment.headers(start, segment.written_size))
+    latest = max(headers, key=lambda header: header[Field.MAX_TIMESTAMP])
+    return latest[Field.MAX_TIMESTAMP], last_offset_of(latest)
 
 
 def _batch_with_max_timestamp(log: LogState, segment: Segment) -> tuple[int, Header, int] | None:
