@@ -50,7 +50,7 @@ def max_timestamp(log: LogState) -> tuple[int, int]:
         if segment.written_size and segment.end_offset > log.log_start_offset
     )
     for bound, _, segment in bounds:
-        if bound >= 0 or -bound < best:
+        if bound > 0 or -bound < best:
             break
         timestamp, offset = _max_timestamp_in(log, segment)
         if timestamp > best or (timestamp == best >= 0 and offset < first):

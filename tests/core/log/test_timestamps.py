@@ -39,6 +39,7 @@ SEGMENTS: dict[str, list[list[Timestamps | Emptied]]] = {
     "the same in each segment": [[[1, 5]], [[5]], [[5, 2]]],
     "the largest was removed": [[[2]], [[1], Emptied(9), [4], [3]], [[3]]],
     "the removed one hides the first": [[[5]], [Emptied(9), [5]], [Emptied(8), [5]]],
+    "a segment without records": [[[0]], [Emptied(9)], [Emptied(8), [0]]],
     "no timestamps": [[[-1]], [Emptied(9), [-1]]],
 }
 
