@@ -26,6 +26,30 @@ def test_a_failed_write_commits_no_record() -> None:
     assert bench.log.high_watermark == 1
 
 
+def test_a_failed_write_leaves_no_high_watermark_beyond_the_log_end() -> None:
+    bench = Bench()
+    bench.produce(batch(2))
+    bench.log.high_watermark = 2  # `set_high_watermark` refuses records that are not written.
+    bench.refuse_next_write()
+    bench.commit()
+    assert bench.log.high_watermark == bench.log.log_end_offset == 0
+
+
+def test_a_failed_write_keeps_the_written_records_of_every_segment() -> None:
+    bench = Bench()
+    bench.produce(batch(2))
+    bench.log.roll(bench.turn)
+    bench.produce(batch(2))
+    bench.commit()
+    content = bench.content()
+    bench.produce(batch(2))
+    bench.refuse_next_write(2)
+    bench.commit()
+    assert bench.log.failure
+    bench.reopen()
+    assert bench.content() == content
+
+
 def test_the_writes_to_two_segments_may_both_fail() -> None:
     bench = Bench()
     bench.produce(batch(2))

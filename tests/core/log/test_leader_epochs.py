@@ -137,22 +137,21 @@ def test_a_file_with_a_flipped_bit_or_a_missing_end_is_refused() -> None:
             LeaderEpochs.decode(content)
 
 
-@pytest.mark.parametrize("second", [(3, 20), (2, 20), (4, 10), (4, 9)])
+@pytest.mark.parametrize(
+    ("epochs", "starts"),
+    [([1, 1], [0, 5]), ([1, 0], [0, 5]), ([0, 1], [5, 5]), ([0, 1], [5, 4]), ([-1], [0])],
+)
 def test_a_file_whose_entries_do_not_rise_is_refused_despite_its_checksum(
-    second: tuple[int, int],
+    epochs: list[int], starts: list[int]
 ) -> None:
-    epochs = cache((3, 10))
-    epoch, start = second
-    epochs.epochs.append(epoch)
-    epochs.starts.append(start)
+    wrong = LeaderEpochs()
+    wrong.epochs = epochs
+    wrong.starts = starts
     with pytest.raises(CorruptLogError):
-        LeaderEpochs.decode(epochs.encode())
+        LeaderEpochs.decode(wrong.encode())
 
 
-DAMAGED = (
-    b"", b"1\n0\n", b"0\n2\n0 0\n", b"0\n1\nx y\n", b"0\n2\n1 0\n1 5\n", b"0\n2\n0 5\n1 5\n",
-    b"\xff\xfe", b"0\n1\n-1 0\n",
-)  # fmt: skip
+DAMAGED = (b"", b"1\n0\n", b"0\n2\n0 0\n", b"0\n1\nx y\n", b"\xff\xfe")
 
 
 @pytest.mark.parametrize("data", DAMAGED)

@@ -39,6 +39,7 @@ SEGMENTS: dict[str, list[list[Timestamps | Emptied]]] = {
     "the same in each segment": [[[1, 5]], [[5]], [[5, 2]]],
     "the largest was removed": [[[2]], [[1], Emptied(9), [4], [3]], [[3]]],
     "the removed one hides the first": [[[5]], [Emptied(9), [5]], [Emptied(8), [5]]],
+    "the removed one hides a smaller": [[Emptied(8), [3]], [Emptied(9), [5]]],
     "a segment without records": [[[0]], [Emptied(9)], [Emptied(8), [0]]],
     "no timestamps": [[[-1]], [Emptied(9), [-1]]],
 }
@@ -84,8 +85,8 @@ def test_the_largest_timestamp_ignores_the_batches_of_the_current_turn(
     bench.commit()
     for timestamp in (7, 8, 9):
         append(bench, [timestamp])
-    assert bench.log.max_timestamp() == largest
-    assert bench.log.offset_for_timestamp(7) is None
+        assert bench.log.max_timestamp() == largest
+        assert bench.log.offset_for_timestamp(timestamp) is None
 
 
 def test_a_lookup_in_a_damaged_batch_takes_the_log_offline() -> None:

@@ -56,6 +56,22 @@ def test_an_open_transaction_holds_the_last_stable_offset_until_its_marker_is_co
     assert bench.log.last_stable_offset == 5
 
 
+def test_each_transaction_holds_the_last_stable_offset_until_its_own_marker_is_committed() -> None:
+    """The last marker ends a transaction without records, which holds nothing."""
+    bench = Bench()
+    bench.produce(batch(1))
+    bench.produce(transactional(1))
+    bench.produce(transactional(2))
+    for producer_id in (1, 2, 3):
+        end(bench, producer_id)
+    bench.commit()
+    last_stable_offsets = []
+    for high_watermark in (3, 4, 5):
+        bench.log.set_high_watermark(high_watermark)
+        last_stable_offsets.append(bench.log.last_stable_offset)
+    assert last_stable_offsets == [1, 2, 5]
+
+
 def test_a_marker_above_the_high_watermark_does_not_count_after_a_restart_either() -> None:
     """The transaction is over in the snapshot of the producers, but the marker may still be lost
     (TXN-3)."""
@@ -174,6 +190,50 @@ def test_impossible_entries_of_a_transaction_index_are_refused(at: int) -> None:
     data[at] ^= 0x80
     with pytest.raises(CorruptLogError):
         TransactionIndex("x").load(bytes(data), 100)
+
+
+@pytest.mark.parametrize("markers", [(99,), (103, 103), (103, 102)])
+def test_markers_of_a_transaction_index_must_rise_from_the_base_offset(
+    markers: tuple[int, ...],
+) -> None:
+    data = b"".join(struct.pack(">hqqqq", 0, 7, 90, marker, 90) for marker in markers)
+    with pytest.raises(CorruptLogError):
+        TransactionIndex("x").load(data, base_offset=100)
+
+
+def test_aborted_transactions_are_known_after_a_clean_restart_without_a_repair() -> None:
+    """The first marker begins its segment, and the transaction at offset 0 is still open."""
+    bench = Bench()
+    bench.produce(transactional(1))
+    bench.produce(transactional(2))
+    bench.log.roll(bench.turn)
+    end(bench, 2, is_commit=False)
+    end(bench, 1, is_commit=False)
+    bench.log.roll(bench.turn)
+    bench.shut_down()
+    assert bench.reopen(RestartKind.CLEAN).repairs == []
+    commit(bench)
+    assert bench.log.last_stable_offset == 4
+    assert values(bench) == []
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_truncated_abort_does_not_hide_the_records_when_they_are_committed(
+    restarts: bool,
+) -> None:
+    bench = Bench()
+    bench.produce(transactional(1, value=b"committed"))
+    end(bench, 1, is_commit=False)
+    bench.log.roll(bench.turn)
+    bench.shut_down()
+    if restarts:
+        bench.reopen(RestartKind.CLEAN)
+    bench.log.truncate_to(bench.turn, 1)
+    end(bench, 1, leader_epoch=1)
+    bench.shut_down()
+    bench.reopen(RestartKind.CLEAN)
+    commit(bench)
+    assert values(bench) == [b"committed"]
 
 
 def test_a_transaction_that_is_replayed_is_in_the_index_once() -> None:

@@ -38,6 +38,9 @@ REFUSED: dict[str, tuple[Callable[[], bytearray], ErrorCode]] = {
     "more records than bytes": (
         lambda: forged(count=10_000, last_offset_delta=9_999), ErrorCode.INVALID_RECORD,
     ),
+    "one record more than fits": (
+        lambda: forged(batch(1, size=0), count=2, last_offset_delta=1), ErrorCode.INVALID_RECORD,
+    ),
     "producer without sequence": (
         lambda: forged(producer_id=1, producer_epoch=0), ErrorCode.INVALID_RECORD,
     ),
@@ -131,6 +134,36 @@ def test_records_without_a_timestamp_are_accepted() -> None:
     assert (read_header(data).crc, read_header(data).max_timestamp) == (before.crc, -1)
 
 
+def test_a_record_without_a_timestamp_is_not_too_old() -> None:
+    bench = Bench(LogConfig(timestamp_before_max_ms=1000))
+    assert bench.produce(build_batch([Record(b"x", timestamp=-1)])).base_offset == 0
+
+
+@pytest.mark.parametrize("first", [-1, 0])
+def test_a_missing_largest_timestamp_is_corrected_also_if_the_first_record_has_it(
+    first: int,
+) -> None:
+    """Retention would take the batch for one from 1970."""
+    records = [Record(b"x", timestamp=first), Record(b"y", timestamp=WALL_MS)]
+    data = forged(build_batch(records), max_timestamp=first)
+    Bench().produce(data)
+    assert read_header(data).max_timestamp == WALL_MS
+
+
+def test_a_compacted_topic_refuses_a_record_whose_offset_lies_beyond_its_place() -> None:
+    """The header counts two records, but the first one has the offset of the second."""
+    records = [Record(bytes(9), b"k", timestamp=WALL_MS, offset=1)]
+    data = forged(build_batch(records), count=2, last_offset_delta=1)
+    with pytest.raises(ApiError, match="gaps"):
+        Bench(LogConfig(is_compacted=True)).produce(data)
+
+
+def test_a_compacted_topic_with_log_append_time_needs_keys_too() -> None:
+    bench = Bench(LogConfig(is_compacted=True, is_log_append_time=True))
+    with pytest.raises(InvalidRecords):
+        bench.produce(batch())
+
+
 def test_the_delete_horizon_attribute_of_a_producer_is_removed() -> None:
     data = forged(build_batch([Record(b"x", timestamp=WALL_MS)]), attributes=0x40)
     Bench().produce(data)
@@ -194,7 +227,7 @@ def test_a_batch_that_is_too_large_to_be_checked_is_accepted(
         assert bench.log.offset_for_timestamp(max_timestamp) == (3, max_timestamp, 0)
     else:
         relative_ms = max_timestamp - WALL_MS
-        assert 0 <= relative_ms < 4
+        assert 0 < relative_ms < 4  # It is the timestamp of the last record that was read.
         assert bench.log.offset_for_timestamp(max_timestamp) == (3 + relative_ms, max_timestamp, 0)
 
 

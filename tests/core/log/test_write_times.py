@@ -13,7 +13,7 @@ from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core.log import write_times
 from kcluster.core.log.compaction import plan
-from kcluster.core.log.partition_log import PartitionLog
+from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.log.bench import Bench, batch
@@ -171,14 +171,42 @@ def test_tombstones_are_removed_after_delete_retention_ms() -> None:
     assert set(content(bench)) == {b"b", b"c"}
 
 
-def test_an_idle_producer_is_forgotten_after_its_expiration() -> None:
-    bench = Bench(LogConfig(producer_id_expiration_ms=DAY_MS))
+@pytest.mark.parametrize("is_log_append_time", [False, True])
+def test_an_idle_producer_is_forgotten_after_its_expiration(is_log_append_time: bool) -> None:
+    config = LogConfig(producer_id_expiration_ms=DAY_MS, is_log_append_time=is_log_append_time)
+    bench = Bench(config)
     jump(bench, 30 * DAY_MS)
     for id in (1, 2):
         write(bench, producer_id=id, producer_epoch=0, base_sequence=0)
         jump(bench, DAY_MS // 2)
     bench.log.expire_producers(bench.turn)
     assert bench.log.producers.ids() == [2]
+
+
+def test_a_client_may_not_use_the_time_of_a_cluster_that_is_ahead() -> None:
+    bench = Bench()
+    jump(bench, DAY_MS)
+    with pytest.raises(ApiError) as caught:
+        bench.produce(batch(timestamp=bench.turn.wall_ms))
+    assert caught.value.code == ErrorCode.INVALID_TIMESTAMP
+
+
+def test_a_record_of_the_current_turn_is_new() -> None:
+    bench = Bench()
+    jump(bench, DAY_MS)
+    bench.produce(batch(timestamp=bench.turn.real_ms))
+    segment = bench.log.chain.active
+    assert write_times.last_write_ms(bench.log, bench.turn, segment) == bench.turn.wall_ms
+
+
+def test_a_sealed_segment_keeps_the_time_of_its_first_write_after_a_restart() -> None:
+    bench = Bench()
+    written_ms = bench.turn.wall_ms
+    write_keyed(bench, b"k", b"v")
+    bench.shut_down()
+    pass_time(bench, DAY_MS)
+    log = bench.reopen(RestartKind.CLEAN)
+    assert write_times.first_write_ms(log, bench.turn, log.chain.items[0]) == written_ms
 
 
 def test_brokers_write_the_time_of_the_cluster_where_no_client_sets_timestamps() -> None:
