@@ -82,6 +82,16 @@ def test_a_producer_expires_by_its_last_marker_also_after_a_restart() -> None:
     assert producers.expire(WALL_MS + 5001) == 1
 
 
+def test_a_snapshot_of_the_current_turn_is_found_among_its_other_disk_operations() -> None:
+    bench = Bench()
+    bench.produce(idempotent(1))
+    bench.log.roll(bench.turn)
+    bench.turn.rename_file("other-0/file", "other-0/file.deleted")
+    snapshot = bench.log.snapshots.read_even_if_pending(bench.turn, 1)
+    assert snapshot is not None
+    assert snapshot.ids() == [1]
+
+
 # --- the state at an earlier offset ---------------------------------------------------------
 
 
