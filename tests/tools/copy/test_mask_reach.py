@@ -129,6 +129,18 @@ def test_a_repeated_name_in_embedded_json_does_not_hide_a_value(read: Read) -> N
     assert in_json(read(f"[t]\n{CUSTOMER_RULE}"), value) == {"customer": '{"email":null}'}
 
 
+def test_embedded_json_in_another_place_is_written_anew_only_if_it_repeats_a_name(
+    read: Read,
+) -> None:
+    masks = read('[t]\nvalue.email = "email"\nvalue.fax = "digits"')
+    repeating = f'{{"by": {{"email": "{ANN}", "email": null}}}}'
+    assert in_json(masks, {"order": repeating}) == {"order": '{"by":{"email":null}}'}
+    unchanged = {"order": '{"email": null}'}
+    assert in_json(masks, unchanged) == unchanged
+    unreached = {"email": None, "note": '{"a": 1, "a": 2}'}
+    assert in_json(masks, unreached) == unreached
+
+
 # --- kinds
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from decimal import Decimal
 from typing import Any
 
@@ -178,7 +179,7 @@ class FieldMasker:
                     raise MaskingError(why) from None
             else:
                 new = self.mask_value(inner, searches, path, keep)
-                if written or new != inner:
+                if written or new != inner or (searches and _repeats_a_name(value)):
                     return json_text.serialize(new)
                 return value
         is_empty = value is None or value == "" or isinstance(value, bool)
@@ -196,3 +197,11 @@ class FieldMasker:
         if self._lists_fields and not isinstance(value, bool) and not (keep and keep.path[1:]):
             self.note_unmasked(path, value)
         return value
+
+
+def _repeats_a_name(text: str) -> bool:
+    """Whether an object in this valid JSON has two fields with the same name. The parser keeps only
+    the last one, so the text has a value that no rule has seen."""
+    objects: list[list[tuple[str, Any]]] = []
+    json.loads(text, object_pairs_hook=objects.append)
+    return any(len(dict(fields)) < len(fields) for fields in objects)
