@@ -150,6 +150,16 @@ def test_a_mistake_deletes_nothing_that_its_tests_have_not_created(project):
     assert (project / "precious").exists()
 
 
+def test_the_tests_do_not_see_the_home_directory_of_the_user(project):
+    (project / "test_replicas.py").write_text(
+        "from pathlib import Path\n"
+        "def test_home(tmp_path): assert tmp_path.is_relative_to(Path.home())\n"
+    )
+    output = mutate(project, "--mutate=replicas.py").stdout
+    assert "Of 7 mistakes" in output
+    assert "Left out" not in output
+
+
 @pytest.mark.parametrize(
     ("options", "cause"),
     [

@@ -92,17 +92,14 @@ def _results_of_child(generate: Callable[[], Iterator[T]]) -> Iterator[T]:
     """Yield what `generate` yields in a child process, and remove what the child leaves behind."""
     with (
         # The short name keeps the paths of sockets within their limit.
-        tempfile.TemporaryDirectory(prefix="") as directory,
+        tempfile.TemporaryDirectory(prefix="", ignore_cleanup_errors=True) as directory,
         # Unlike a pipe, a file has an end also while a program that a test has started holds it.
         tempfile.TemporaryFile(buffering=0) as results,
     ):
         pid = os.fork()
         if pid == 0:
             try:
-                os.setsid()
-                resource.setrlimit(resource.RLIMIT_DATA, (MAX_DATA_BYTES, MAX_DATA_BYTES))
-                tempfile.tempdir = directory
-                refuse_deletions_outside(Path(directory))
+                _confine_to(directory)
                 for result in generate():
                     pickle.dump(result, results)
             except BaseException:
@@ -118,3 +115,16 @@ def _results_of_child(generate: Callable[[], Iterator[T]]) -> Iterator[T]:
         with contextlib.suppress(EOFError):
             while True:
                 yield pickle.load(results)
+
+
+def _confine_to(directory: str) -> None:
+    """Limit the harm that a mistake can do in this process."""
+    os.setsid()
+    resource.setrlimit(resource.RLIMIT_DATA, (MAX_DATA_BYTES, MAX_DATA_BYTES))
+    tempfile.tempdir = directory
+    # With a mistake, a test may start or reset the default cluster, which is the user's own.
+    os.environ["HOME"] = directory
+    for name in list(os.environ):
+        if name.startswith("XDG_") or name == "KCLUSTER_HOME":
+            del os.environ[name]
+    refuse_deletions_outside(Path(directory))
