@@ -9,12 +9,17 @@ import pytest
 
 from kcluster.config import LONG_MAX
 from kcluster.core.log.compaction import plan
-from kcluster.core.log.compaction.cleaning import ENTRY_BYTES
+from kcluster.core.log.compaction.cleaning import ENTRY_BYTES, WRITE_BYTES
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.producers import ProducerStates
+from kcluster.core.log.segment import RELATIVE_OFFSET_MAX
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode, InvalidRecords
-from kcluster.wire.records.batch_rewriting import is_empty_batch_before, trim_empty_batch
+from kcluster.wire.records.batch_rewriting import (
+    empty_batch,
+    is_empty_batch_before,
+    trim_empty_batch,
+)
 from kcluster.wire.records.batches import (
     CONTROL,
     DELETE_HORIZON,
@@ -32,28 +37,15 @@ from tests.support.core.log.compacting import (
     compact,
     compacted_config,
     content,
+    keyed,
     living,
     records_in,
+    written,
 )
 from tests.support.core.log.compaction_model import check_against
 from tests.support.seeds import quick_first
 
 HISTORIES = int(os.environ.get("KCLUSTER_HISTORIES", "200"))
-
-
-def keyed(*pairs: tuple[bytes, bytes | None], **attributes: int) -> bytearray:
-    records = [Record(value, key, timestamp=WALL_MS + n) for n, (key, value) in enumerate(pairs)]
-    return build_batch(records, **attributes)  # type: ignore[arg-type]
-
-
-def written(bench: Bench, *data: bytearray) -> None:
-    """Append each batch to a segment of its own. All of them are sealed and committed."""
-    for batch in data:
-        bench.produce(batch)
-        bench.commit()
-        bench.log.roll(bench.turn)
-    bench.commit()
-    bench.log.set_high_watermark(bench.log.log_end_offset)
 
 
 # --- random histories -----------------------------------------------------------------------
@@ -285,6 +277,48 @@ def test_control_batches_and_unreadable_ones_stay_and_keyless_records_are_remove
     assert headers == [(0, 0, 1), (1, 2, 0), (3, 3, 1), (4, 4, 1)]
 
 
+def test_a_control_record_replaces_no_record_and_never_expires() -> None:
+    bench = Bench(compacted_config(delete_retention_ms=0))
+    written(bench, keyed((b"a", b"1")))
+    control = build_batch([Record(b"control", b"a")], attributes=CONTROL)
+    bench.log.append_broker_batch(bench.turn, control, 0)
+    for _ in range(3):
+        written(bench, keyed((b"b", b"1")))
+        assert compact(bench) is not None
+    counts = {h.base_offset: h.record_count for _, h in iter_batches(bench.content())}
+    assert counts == {0: 1, 1: 1, 2: 0, 4: 1}
+
+
+def test_a_keyless_record_is_removed_from_a_batch_that_stays() -> None:
+    bench = Bench(compacted_config(is_compacted=False))
+    written(bench, build_batch([Record(b"no key"), Record(b"1", b"a")]))
+    bench.log.config = compacted_config()
+    assert compact(bench) is not None
+    assert [record.offset for record in records_in(bench)] == [1]
+
+
+def test_records_after_the_keys_that_fit_into_memory_stay_unchanged() -> None:
+    """The tombstone gets no deadline yet, because the value that it deletes is still there."""
+    bench = Bench(compacted_config())
+    bench.produce(keyed((b"a", b"1")))
+    bench.produce(keyed((b"a", None)))
+    written(bench, keyed((b"b", b"1")))
+    before = bench.content()
+    assert compact(bench, map_bytes=1) is not None
+    assert bench.log.first_dirty_offset == 1
+    assert bench.content() == before
+
+
+def test_a_segment_that_takes_several_writes_has_each_record_once() -> None:
+    bench = Bench(compacted_config(segment_bytes=4 * WRITE_BYTES))
+    value = bytes(WRITE_BYTES // 2)
+    written(bench, *(keyed((b"k%d" % n, value)) for n in range(5)))
+    before = bench.content()
+    assert compact(bench) is not None
+    assert bench.log.chain.bases == [0, 5]
+    assert bench.content() == before
+
+
 def _crc(data: bytearray) -> bytes:
     from kcluster.wire.records.batches import crc_of
 
@@ -308,6 +342,19 @@ def test_only_sealed_committed_and_old_segments_are_compacted() -> None:
     compaction_plan = plan.plan_compaction(bench.log, bench.turn)
     assert compaction_plan is not None
     assert [segment.base_offset for segment in compaction_plan.segments] == [0, 1, 2]
+
+
+def test_a_log_whose_policy_is_delete_is_not_compacted() -> None:
+    bench = Bench(compacted_config(is_compacted=False))
+    written(bench, keyed((b"a", b"1")), keyed((b"a", b"2")))
+    assert plan.plan_compaction(bench.log, bench.turn) is None
+
+
+def test_a_failed_log_is_not_compacted() -> None:
+    bench = Bench(compacted_config())
+    written(bench, keyed((b"a", b"1")), keyed((b"a", b"2")))
+    bench.log.mark_failed("a write has failed")
+    assert plan.plan_compaction(bench.log, bench.turn) is None
 
 
 def test_a_log_is_due_because_of_its_dirty_ratio_or_its_age() -> None:
@@ -342,6 +389,19 @@ def test_an_unsynced_segment_is_synced_before_it_is_compacted() -> None:
     assert plan.plan_compaction(bench.log, bench.turn) is not None
 
 
+def test_compaction_waits_only_for_a_running_sync_of_a_sealed_segment() -> None:
+    bench = Bench(compacted_config())
+    written(bench, keyed((b"a", b"1")))
+    log = bench.reopen(RestartKind.CRASH)
+    assert not plan.waits_for_sync(log)
+    log.syncs.flush(bench.turn)
+    assert plan.waits_for_sync(log)
+    bench.commit()
+    bench.produce(keyed((b"a", b"2")))
+    log.syncs.flush(bench.turn)
+    assert not plan.waits_for_sync(log)
+
+
 def test_keys_that_do_not_fit_into_memory_take_another_pass() -> None:
     bench = Bench(compacted_config())
     for value in (b"1", b"2"):
@@ -370,6 +430,29 @@ def test_small_segments_are_merged_up_to_segment_bytes() -> None:
     assert max(sizes) <= 1000
     bench.shut_down()
     assert bench.reopen(RestartKind.CLEAN).log_end_offset == 12
+
+
+def test_segments_are_not_merged_if_their_offsets_do_not_fit_into_one_index() -> None:
+    bench = Bench(compacted_config())
+    bench.replicate(empty_batch(0, RELATIVE_OFFSET_MAX, leader_epoch=0))
+    written(bench, keyed((b"a", b"1")))
+    assert compact(bench) is not None
+    assert [record.offset for record in records_in(bench)] == [RELATIVE_OFFSET_MAX + 1]
+
+
+def test_a_segment_with_other_offsets_than_planned_is_reported_and_not_compacted() -> None:
+    bench = Bench(compacted_config())
+    written(bench, keyed((b"a", b"1"), (b"b", b"1")))
+    compaction_plan = plan.plan_compaction(bench.log, bench.turn)
+    assert compaction_plan is not None
+    job = compaction_plan.make_job(1, WALL_MS, 1 << 20)
+    segment = bench.log.chain.items[0]
+    # One record with a longer value takes as many bytes as the two.
+    other = keyed((b"a", bytes(10)), leader_epoch=0)
+    assert len(other) == segment.size
+    bench.disk.files[segment.path].data[:] = other
+    with pytest.raises(CorruptLogError, match="ends at 1, not at 2"):
+        clean_now(job, bench.disk)
 
 
 def test_a_damaged_batch_is_reported_and_gets_no_new_crc() -> None:

@@ -14,7 +14,8 @@ from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.retention import FileDeletionDue, delete_dropped_files
 from kcluster.core.turn import FileSpan
 from kcluster.errors import CorruptLogError
-from tests.support.core.log.bench import DIRECTORY, Bench
+from kcluster.wire.records.batches import Record, build_batch
+from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench
 from tests.support.core.log.compacting import (
     FragileDisk,
     Killed,
@@ -23,7 +24,9 @@ from tests.support.core.log.compacting import (
     compact,
     compacted_config,
     content,
+    keyed,
     living,
+    written,
 )
 from tests.support.core.log.compaction_model import check_against
 from tests.support.seeds import quick_first
@@ -44,12 +47,17 @@ def story(seed: int) -> tuple[Bench, Writer, FragileDisk]:
     return bench, writer, disk
 
 
-def prepared(bench: Bench) -> SegmentSwap:
-    """Compact the log, and prepare the swap."""
+def cleaned(bench: Bench) -> SegmentSwap:
+    """Do the compactor's work, and return a swap that has not begun yet."""
     compaction_plan = plan.plan_compaction(bench.log, bench.turn)
     assert compaction_plan is not None
     job = compaction_plan.make_job(1, bench.turn.wall_ms, 1 << 20)
-    swap = SegmentSwap(bench.log, clean_now(job, bench.disk), compaction_plan.segments)
+    return SegmentSwap(bench.log, clean_now(job, bench.disk), compaction_plan.segments)
+
+
+def prepared(bench: Bench) -> SegmentSwap:
+    """Compact the log, and prepare the swap."""
+    swap = cleaned(bench)
     swap.create_swap_files(bench.turn)
     return swap
 
@@ -287,3 +295,149 @@ def test_a_missing_segment_is_noticed_in_spite_of_a_swap_file() -> None:
     assert disk.files.pop(missing)
     with pytest.raises(CorruptLogError):
         bench.reopen(RestartKind.CLEAN)
+
+
+# --- a swap of two segments -----------------------------------------------------------------
+
+
+def two_dirty_segments() -> Bench:
+    """A log with the sealed segments 0 and 2, which both lose a record, and are not merged."""
+    bench = Bench(compacted_config(segment_bytes=200))
+    written(bench, keyed((b"a", b"1"), (b"a", b"2")), keyed((b"b", b"1"), (b"b", b"2")))
+    return bench
+
+
+def end_first_sync(bench: Bench) -> None:
+    first, *later = bench.syncs
+    bench.syncs = [first]
+    bench.end_syncs()
+    bench.syncs = later
+
+
+def assert_swap_is_refused(bench: Bench, swap: SegmentSwap) -> None:
+    swap.create_swap_files(bench.turn)
+    bench.commit()
+    assert swap.stage is SwapStage.CANCELLED
+    assert not [name for name in bench.disk.list(DIRECTORY) if name.endswith((".cleaned", ".swap"))]
+
+
+def test_a_failed_log_takes_no_compacted_segments() -> None:
+    bench = two_dirty_segments()
+    swap = cleaned(bench)
+    bench.log.mark_failed("a write has failed")
+    assert_swap_is_refused(bench, swap)
+
+
+def test_an_incomplete_compacted_file_replaces_no_segment() -> None:
+    bench = two_dirty_segments()
+    swap = cleaned(bench)
+    del bench.disk.files[bench.log.chain.items[1].path + ".cleaned"].data[-1]
+    assert_swap_is_refused(bench, swap)
+
+
+@pytest.mark.parametrize(
+    ("truncated_to", "new_batches"),
+    [
+        pytest.param(0, [2, 2], id="another segment with the same offsets"),
+        pytest.param(2, [3], id="the same segment with another end"),
+    ],
+)
+def test_a_compacted_segment_does_not_replace_records_written_after_a_truncation(
+    truncated_to: int, new_batches: list[int]
+) -> None:
+    bench = two_dirty_segments()
+    swap = cleaned(bench)
+    bench.log.set_high_watermark(0)
+    bench.log.truncate_to(bench.turn, truncated_to)
+    written(bench, *(keyed(*[(b"c", b"new")] * count) for count in new_batches))
+    assert_swap_is_refused(bench, swap)
+
+
+def test_a_compacted_segment_does_not_replace_a_segment_that_is_active_again() -> None:
+    bench = two_dirty_segments()
+    swap = cleaned(bench)
+    bench.log.set_high_watermark(2)
+    bench.log.truncate_to(bench.turn, 2)
+    bench.produce(keyed((b"c", b"1"), (b"c", b"2")))
+    bench.commit()
+    assert_swap_is_refused(bench, swap)
+
+
+def test_no_compaction_is_planned_during_a_swap() -> None:
+    bench = two_dirty_segments()
+    prepared(bench)
+    assert plan.plan_compaction(bench.log, bench.turn) is None
+
+
+def test_each_step_of_a_swap_waits_until_all_new_segments_are_synced() -> None:
+    bench = two_dirty_segments()
+    swap = prepared(bench)
+    bench.commit(synced=False)
+    end_first_sync(bench)
+    assert swap.stage is SwapStage.PREPARING
+    bench.end_syncs()
+    swap.replace_files(bench.turn)
+    bench.commit()
+    swap.replace_segments(bench.turn)
+    bench.commit(synced=False)
+    end_first_sync(bench)
+    assert bench.log.first_dirty_offset == 0
+    bench.end_syncs()
+    assert bench.log.first_dirty_offset == 4
+
+
+def test_a_failed_sync_of_a_segment_that_is_already_in_use_damages_the_log() -> None:
+    bench = two_dirty_segments()
+    swap = prepared(bench)
+    bench.commit()
+    swap.replace_files(bench.turn)
+    bench.commit()
+    swap.replace_segments(bench.turn)
+    bench.commit(synced=False)
+    bench.end_syncs(errno.EIO)
+    assert bench.log.is_damaged
+    assert bench.log.first_dirty_offset == 0
+
+
+def test_no_old_file_is_deleted_after_a_failed_rename() -> None:
+    bench = two_dirty_segments()
+    swap = prepared(bench)
+    bench.commit()
+    swap.replace_files(bench.turn)
+    bench.disk.fail_next[bench.log.chain.items[0].path + ".swap"] = errno.EIO
+    bench.commit()
+    bench.log.mark_failed("a rename has failed")
+    swap.replace_segments(bench.turn)
+    assert not bench.turn.disk
+    assert not bench.turn.timers
+    bench.reopen(RestartKind.CRASH)
+    assert content(bench) == {b"a": b"2", b"b": b"2"}
+
+
+# --- what a merged segment inherits ---------------------------------------------------------
+
+
+def test_a_merged_segment_without_timestamps_is_as_old_as_its_newest_part() -> None:
+    bench = Bench(compacted_config(applies_retention=True, retention_ms=1000))
+    bench.produce(build_batch([Record(b"1", b"a", timestamp=-1)]))
+    bench.turn.wall_ms = WALL_MS + 500
+    bench.log.roll(bench.turn)
+    written(bench, build_batch([Record(b"1", b"b", timestamp=-1)]))
+    bench.turn.wall_ms = WALL_MS + 1500
+    assert compact(bench) is not None
+    assert bench.log.apply_retention(bench.turn) == []
+    bench.turn.wall_ms += 1
+    assert bench.log.apply_retention(bench.turn) == [0]
+
+
+def test_a_producer_whose_batches_were_deleted_is_known_after_compaction_and_truncation() -> None:
+    """INV-14. Only the snapshot at the log start has this producer then."""
+    bench = Bench(compacted_config())
+    written(bench, keyed((b"a", b"1"), producer_id=7, producer_epoch=0, base_sequence=0))
+    written(bench, keyed((b"b", b"1")), keyed((b"c", b"1")))
+    bench.log.advance_log_start(bench.turn, 1)
+    assert compact(bench) is not None
+    bench.log.set_high_watermark(2)
+    bench.log.truncate_to(bench.turn, 2)
+    bench.commit()
+    assert bench.reopen(RestartKind.CRASH).producers.ids() == [7]

@@ -35,6 +35,21 @@ def compacted_config(**more: int) -> LogConfig:
     return LogConfig(**values)  # type: ignore[arg-type]
 
 
+def keyed(*pairs: tuple[bytes, bytes | None], **attributes: int) -> bytearray:
+    records = [Record(value, key, timestamp=WALL_MS + n) for n, (key, value) in enumerate(pairs)]
+    return build_batch(records, **attributes)  # type: ignore[arg-type]
+
+
+def written(bench: Bench, *data: bytearray) -> None:
+    """Append each batch to a segment of its own. All of them are sealed and committed."""
+    for batch in data:
+        bench.produce(batch)
+        bench.commit()
+        bench.log.roll(bench.turn)
+    bench.commit()
+    bench.log.set_high_watermark(bench.log.log_end_offset)
+
+
 class Killed(BaseException):
     pass
 

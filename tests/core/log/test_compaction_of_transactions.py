@@ -1,0 +1,89 @@
+"""Compaction does not change the outcome of a transaction (TXN-10)."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.errors import ApiError
+from kcluster.wire.records.batches import TRANSACTIONAL, iter_batches
+from tests.support.core.log.bench import Bench
+from tests.support.core.log.compacting import compact, compacted_config, keyed, written
+from tests.support.core.log.transacting import end, read_committed
+
+PRODUCER = 7
+
+
+def write_transaction(bench: Bench, key: bytes, sequence: int, *, is_commit: bool) -> None:
+    """Append one record and its marker."""
+    data = keyed(
+        (key, b"value"),
+        producer_id=PRODUCER,
+        producer_epoch=0,
+        base_sequence=sequence,
+        attributes=TRANSACTIONAL,
+    )
+    bench.produce(data)
+    end(bench, PRODUCER, is_commit=is_commit)
+
+
+def seal_and_compact(bench: Bench) -> None:
+    bench.log.roll(bench.turn)
+    bench.commit()
+    bench.log.set_high_watermark(bench.log.log_end_offset)
+    assert compact(bench) is not None
+
+
+def compact_until_markers_have_expired(bench: Bench) -> None:
+    """The passes remove the records, give the markers a deadline, and remove the markers."""
+    for _ in range(3):
+        written(bench, keyed((b"other", b"value")))
+        assert compact(bench) is not None
+
+
+def committed_keys(bench: Bench) -> list[bytes | None]:
+    return [record.key for record in read_committed(bench.log, 0)]
+
+
+def test_only_the_aborted_transactions_of_a_producer_lose_their_records() -> None:
+    bench = Bench(compacted_config())
+    write_transaction(bench, b"before", sequence=0, is_commit=True)
+    write_transaction(bench, b"aborted", sequence=1, is_commit=False)
+    write_transaction(bench, b"after", sequence=2, is_commit=True)
+    seal_and_compact(bench)
+    assert committed_keys(bench) == [b"before", b"after"]
+
+
+def test_an_aborted_record_of_a_forgotten_producer_replaces_no_record() -> None:
+    bench = Bench(compacted_config())
+    bench.produce(keyed((b"a", b"committed")))
+    write_transaction(bench, b"a", sequence=0, is_commit=False)
+    bench.commit()
+    bench.log.set_high_watermark(bench.log.log_end_offset)
+    bench.turn.wall_ms += bench.config.producer_id_expiration_ms
+    assert bench.log.expire_producers(bench.turn) == 1
+    seal_and_compact(bench)
+    assert [record.value for record in read_committed(bench.log, 0)] == [b"committed"]
+
+
+def test_a_marker_is_removed_only_if_its_transaction_has_no_records() -> None:
+    bench = Bench(compacted_config(delete_retention_ms=0))
+    write_transaction(bench, b"a", sequence=0, is_commit=True)
+    write_transaction(bench, b"b", sequence=1, is_commit=True)
+    write_transaction(bench, b"b", sequence=2, is_commit=True)
+    compact_until_markers_have_expired(bench)
+    headers = [header for _, header in iter_batches(bench.content())]
+    assert [header.base_offset for header in headers if header.is_control] == [1, 5]
+
+
+def test_a_replica_that_copies_the_compacted_log_refuses_a_fenced_producer() -> None:
+    """TXN-5. Only the last marker has the new producer epoch."""
+    leader = Bench(compacted_config(delete_retention_ms=0))
+    write_transaction(leader, b"a", sequence=0, is_commit=True)
+    end(leader, PRODUCER, is_commit=False, epoch=1)
+    compact_until_markers_have_expired(leader)
+    follower = Bench(compacted_config())
+    follower.replicate(leader.content())
+    with pytest.raises(ApiError, match="epoch"):
+        follower.produce(
+            keyed((b"a", b"late"), producer_id=PRODUCER, producer_epoch=0, base_sequence=1)
+        )
