@@ -509,6 +509,14 @@ def test_a_read_returns_records_or_only_empty_batches_at_the_end() -> None:
         position = result.next_offset
 
 
+@pytest.mark.parametrize("restart", RestartKind)
+def test_empty_batches_are_skipped_after_a_restart(restart: RestartKind) -> None:
+    bench = Bench(compacted_config())
+    written(bench, keyed((b"a", b"1")), keyed((b"a", b"2")))
+    assert compact(bench) is not None
+    assert bench.reopen(restart).read(0, 1, 2, skips_empty=True).first_offset == 1
+
+
 def test_damage_in_a_skipped_empty_batch_is_found() -> None:
     bench, _ = gappy()
     path = bench.log.chain.items[0].path

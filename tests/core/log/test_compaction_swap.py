@@ -26,9 +26,11 @@ from tests.support.core.log.compacting import (
     content,
     keyed,
     living,
+    records_in,
     written,
 )
 from tests.support.core.log.compaction_model import check_against
+from tests.support.core.log.transacting import end, transactional
 from tests.support.seeds import quick_first
 
 
@@ -412,6 +414,39 @@ def test_no_old_file_is_deleted_after_a_failed_rename() -> None:
     assert not bench.turn.timers
     bench.reopen(RestartKind.CRASH)
     assert content(bench) == {b"a": b"2", b"b": b"2"}
+
+
+# --- recovery completes a swap --------------------------------------------------------------
+
+
+@pytest.mark.parametrize("restart", RestartKind)
+def test_recovery_replaces_exactly_the_segments_that_a_swap_file_has_merged(
+    restart: RestartKind,
+) -> None:
+    bench = Bench(compacted_config(index_interval_bytes=0))
+    bench.produce(keyed((b"a", b"1")))
+    written(bench, keyed((b"b", b"1")), keyed((b"a", b"2")))
+    bench.produce(keyed((b"c", b"1")))
+    prepared(bench)
+    bench.shut_down()
+    for _ in range(2):
+        log = bench.reopen(restart)
+        assert log.chain.bases == [0, 3]
+        assert [record.offset for record in records_in(bench)] == [1, 2, 3]
+        names = bench.disk.list(DIRECTORY)
+        assert not [name for name in names if name.endswith((".swap", ".deleted"))]
+        assert all(path in bench.disk.files for segment in log.chain for path in segment.paths())
+
+
+def test_a_swap_that_recovery_completes_keeps_no_transaction_index_of_the_old_segment() -> None:
+    """TXN-10. When compaction has removed the marker, its entry would hide later transactions."""
+    bench = Bench(compacted_config())
+    bench.produce(transactional(7))
+    end(bench, 7, is_commit=False)
+    written(bench, keyed((b"a", b"1")))
+    prepared(bench)
+    bench.shut_down()
+    assert bench.reopen(RestartKind.CLEAN).aborted_transactions(0, 3) == []
 
 
 # --- what a merged segment inherits ---------------------------------------------------------

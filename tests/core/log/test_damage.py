@@ -8,9 +8,13 @@ from kcluster.core.log import damage
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError
-from kcluster.sim.disk import SimFile
+from kcluster.sim.disk import SimDisk, SimFile
+from kcluster.wire.records.batch_rewriting import empty_batch
+from kcluster.wire.records.batches import HEADER_BYTES
 from tests.support.core.log.bench import DIRECTORY, Bench, batch
 from tests.support.core.log.filled import CONFIG, active, filled
+
+LENGTH_POSITION = 8
 
 
 def wide() -> Bench:
@@ -31,6 +35,14 @@ def test_a_valid_batch_after_an_invalid_one_is_damage_after_a_crash(at: float) -
     with pytest.raises(CorruptLogError):
         bench.reopen(RestartKind.CRASH)
     assert bench.reopen(RestartKind.CRASH, repair=True).log_end_offset < 10
+
+
+def test_a_damaged_length_before_the_last_batch_is_no_unfinished_write() -> None:
+    bench = wide()
+    position, _ = bench.log.chain.active.find_batch(8)
+    active(bench)[position + LENGTH_POSITION] ^= 1
+    with pytest.raises(CorruptLogError):
+        bench.reopen(RestartKind.CRASH)
 
 
 def test_a_valid_batch_after_an_invalid_one_is_cut_off_after_a_power_failure() -> None:
@@ -128,3 +140,24 @@ def test_a_later_valid_batch_is_found_and_other_bytes_are_not_taken_for_one() ->
     assert not damage.has_batch_after(bench.disk, path, 0, len(data), 10)
     data[start : start + 100] = data[2 * start : 2 * start + 100] = b"\2" * 100
     assert not damage.has_batch_after(bench.disk, path, 0, len(data), 0)
+
+
+@pytest.mark.parametrize(
+    "junk_bytes",
+    [1, *(damage.CHUNK_BYTES + shift for shift in (1 - HEADER_BYTES, 2 - HEADER_BYTES, 0, 1))],
+)
+def test_the_smallest_batch_is_found_at_the_end_of_a_file_and_between_two_chunks(
+    junk_bytes: int,
+) -> None:
+    disk = SimDisk()
+    data = bytearray(junk_bytes) + empty_batch(5, 5, leader_epoch=0)
+    disk.files["segment"] = SimFile(data)
+    assert damage.find_batch_after(disk, "segment", 0, len(data), 5) == junk_bytes
+
+
+def test_an_empty_last_batch_with_a_wrong_crc_is_damage() -> None:
+    bench = wide()
+    active(bench).extend(empty_batch(10, 10, leader_epoch=2))
+    active(bench)[-1] ^= 1
+    with pytest.raises(CorruptLogError, match="CRC"):
+        bench.reopen(RestartKind.CRASH)

@@ -68,6 +68,17 @@ def test_the_time_index_keeps_only_ascending_timestamps(steps: list, target: int
     assert list(zip(decoded.timestamps, decoded.offsets, strict=True)) == kept_entries
 
 
+def test_an_offset_index_is_stored_as_in_kafka() -> None:
+    assert offset_index([(1, 70), (4, 300)]).encode_file() == struct.pack(">iiii", 1, 70, 4, 300)
+
+
+def test_the_time_index_has_no_entry_for_a_missing_or_repeated_timestamp() -> None:
+    index = TimeIndex()
+    for offset, timestamp in enumerate([-1, 0, 5, 5, 3]):
+        index.append_if_later(timestamp, offset)
+    assert index.encode_file() == struct.pack(">qiqi", 0, 1, 5, 2)
+
+
 def test_sealing_adds_the_largest_timestamp_unless_it_is_there() -> None:
     index = TimeIndex()
     index.append_if_later(100, 1)
@@ -82,3 +93,4 @@ def test_an_incomplete_or_unordered_index_file_is_refused() -> None:
     assert OffsetIndex.decode(struct.pack(">iiii", 5, 1, 5, 2)) is None
     assert OffsetIndex.decode(struct.pack(">iiii", 5, 2, 6, 2)) is None
     assert TimeIndex.decode(struct.pack(">qiqi", 5, 2, 4, 3)) is None
+    assert TimeIndex.decode(struct.pack(">qiqi", 4, 3, 5, 2)) is None

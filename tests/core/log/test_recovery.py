@@ -7,6 +7,7 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core import traces
+from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.segment import LOG, file_name
 from kcluster.core.turn import Replace, Turn
@@ -14,6 +15,7 @@ from kcluster.errors import CorruptLogError
 from kcluster.sim.disk import SimFile
 from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 from tests.support.core.log.filled import CONFIG, active, filled
+from tests.support.core.log.transacting import end, read_committed, transactional
 
 
 def path(name: str) -> str:
@@ -105,17 +107,77 @@ def test_a_file_that_ends_below_the_recovery_point_is_reported(
 
 
 @pytest.mark.parametrize("restart", RestartKind)
-def test_a_missing_segment_is_noticed(restart: RestartKind) -> None:
-    for victim in (0, 1, -1):
-        bench = filled(flushed=True)
-        del bench.disk.files[bench.log.chain.items[victim].path]
-        with pytest.raises(CorruptLogError):
-            bench.reopen(restart)
-            bench.content()
-            # Retention may have deleted the first segment, so its absence alone is no damage.
-            assert victim == 0
-            assert bench.log.log_start_offset > 0
-            raise CorruptLogError("noticed because of the log start")
+@pytest.mark.parametrize(("victim", "error"), [(1, "should begin at"), (-1, "was synced")])
+def test_a_missing_segment_below_the_recovery_point_is_reported(
+    restart: RestartKind, victim: int, error: str
+) -> None:
+    bench = filled(flushed=True)
+    del bench.disk.files[bench.log.chain.items[victim].path]
+    with pytest.raises(CorruptLogError, match=error):
+        bench.reopen(restart)
+
+
+def test_a_gap_above_the_recovery_point_is_cut_off_only_after_a_power_failure() -> None:
+    bench = filled()
+    missing = bench.log.chain.items[1]
+    bench.recovery_point = missing.base_offset
+    del bench.disk.files[missing.path]
+    with pytest.raises(CorruptLogError, match="should begin at"):
+        bench.reopen(RestartKind.CRASH)
+    assert bench.reopen(RestartKind.LOSSY).log_end_offset == missing.base_offset
+    assert [name for name in bench.disk.list(DIRECTORY) if name.endswith(LOG)] == [
+        file_name(0, LOG)
+    ]
+
+
+def test_a_segment_within_another_one_is_damage_after_a_clean_shutdown() -> None:
+    bench = filled()
+    bench.shut_down()
+    bench.disk.perform(Replace(path(file_name(1, LOG)), batch(base_offset=1, leader_epoch=0)))
+    with pytest.raises(CorruptLogError, match="should begin at"):
+        bench.reopen(RestartKind.CLEAN)
+
+
+def test_an_incomplete_batch_is_damage_after_a_clean_shutdown_even_without_checkpoints() -> None:
+    bench = filled()
+    bench.shut_down()
+    bench.recovery_point = 0
+    del active(bench)[-5:]
+    with pytest.raises(CorruptLogError):
+        bench.reopen(RestartKind.CLEAN)
+
+
+@pytest.mark.parametrize("damage", ["flipped", "cut"])
+def test_a_segment_that_a_power_failure_brought_back_does_not_make_records_count_as_durable(
+    damage: str,
+) -> None:
+    bench = filled(3)
+    bench.recovery_point = 1
+    if damage == "flipped":
+        active(bench)[-1] ^= 1
+    else:
+        del active(bench)[-1]
+    bench.disk.perform(Replace(path(file_name(1, LOG)), batch(base_offset=1, leader_epoch=0)))
+    assert bench.reopen(RestartKind.LOSSY).log_end_offset == 2
+    assert active(bench) == bench.content()
+
+
+def test_a_log_that_was_cut_off_is_synced_so_that_the_old_records_cannot_return() -> None:
+    bench = filled(flushed=True)
+    bench.recovery_point = 0
+    bench.disk.files[bench.log.chain.items[1].path].data[70] ^= 1
+    end_offset = bench.reopen(RestartKind.LOSSY).log_end_offset
+    bench.disk.lose_power()
+    assert bench.reopen(RestartKind.LOSSY).log_end_offset == end_offset
+
+
+def test_files_that_only_look_like_segments_are_ignored_and_kept() -> None:
+    bench = filled()
+    names = ["1.log", "notes-on-this-outage.log"]
+    for name in names:
+        bench.disk.perform(Replace(path(name), b"text"))
+    assert bench.reopen(RestartKind.CRASH).log_end_offset == 20
+    assert set(names) <= set(bench.disk.list(DIRECTORY))
 
 
 @pytest.mark.parametrize("recovery_point", [0, 3, 5, 20])
@@ -380,3 +442,194 @@ def test_retention_deletes_nothing_because_of_a_damaged_time_index(damage: str) 
     assert log.apply_retention(bench.turn) == []
     assert [s.indexes.largest_timestamp()[0] for s in log.chain][-1] == WALL_MS + 1900
     assert log.offset_for_timestamp(WALL_MS + 950) == (10, WALL_MS + 1000, 0)
+
+
+# --- the offsets of a recovered log ---------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("restart", "recovery_point", "checkpointed", "flushed_end", "high_watermark"),
+    [
+        (RestartKind.CLEAN, 0, 5, 20, 5),
+        (RestartKind.CRASH, 10, 5, 10, 5),
+        (RestartKind.CRASH, 10, 20, 10, 10),
+        (RestartKind.LOSSY, 10, 25, 10, 10),
+    ],
+)
+def test_the_high_watermark_after_a_restart_covers_what_is_both_committed_and_durable(
+    restart: RestartKind,
+    recovery_point: int,
+    checkpointed: int,
+    flushed_end: int,
+    high_watermark: int,
+) -> None:
+    bench = filled()
+    log = PartitionLog(TP, DIRECTORY, bench.disk, CONFIG)
+    log.open(Turn(), restart, recovery_point=recovery_point, high_watermark=checkpointed)
+    assert (log.flushed_end, log.high_watermark) == (flushed_end, high_watermark)
+
+
+def test_a_first_segment_that_a_power_failure_took_is_noted_and_the_log_opens() -> None:
+    bench = filled()
+    first, second = bench.log.chain.items[:2]
+    del bench.disk.files[first.path]
+    bench.log_start_offset = 0
+    log = bench.reopen(RestartKind.LOSSY)
+    assert log.has_lost_start
+    assert log.log_start_offset == log.flushed_end == second.base_offset
+
+
+# --- leader epochs (INV-8) ------------------------------------------------------------------
+
+
+def save_epochs(bench: Bench, entries: list[tuple[int, int]]) -> None:
+    epochs = LeaderEpochs()
+    for epoch, start_offset in entries:
+        epochs.assign(epoch, start_offset)
+    bench.disk.perform(Replace(path("leader-epoch-checkpoint"), epochs.encode()))
+
+
+@pytest.mark.parametrize("recovery_point", [0, 20])
+@pytest.mark.parametrize(
+    "outdated", [[(0, 0)], [(0, 0), (1, 20)], [(0, 0), (1, 10)], [(0, 0), (1, 8), (2, 16), (3, 25)]]
+)
+def test_after_a_power_failure_the_batches_correct_an_outdated_epoch_cache(
+    outdated: list[tuple[int, int]], recovery_point: int
+) -> None:
+    bench = filled()
+    bench.recovery_point = recovery_point
+    save_epochs(bench, outdated)
+    assert bench.reopen(RestartKind.LOSSY).epochs.entries() == [(0, 0), (1, 8), (2, 16)]
+
+
+def test_an_epoch_that_the_cache_lets_begin_after_its_segment_is_corrected() -> None:
+    bench = Bench(CONFIG)
+    for epoch in (0, 1, 1):
+        bench.produce(epoch=epoch)
+        bench.log.roll(bench.turn)
+    bench.shut_down()
+    save_epochs(bench, [(0, 0), (1, 2)])
+    assert bench.reopen(RestartKind.LOSSY).epochs.entries() == [(0, 0), (1, 1)]
+
+
+def test_no_epoch_begins_after_the_end_of_a_recovered_log() -> None:
+    bench = filled()
+    bench.shut_down()
+    save_epochs(bench, [(0, 0), (1, 8), (2, 16), (3, 25)])
+    assert bench.reopen(RestartKind.CLEAN).epochs.latest == 2
+
+
+def test_a_log_whose_records_are_all_deleted_has_no_last_epoch() -> None:
+    bench = filled()
+    bench.log_start_offset = 20
+    assert bench.reopen(RestartKind.CRASH).last_epoch == -1
+
+
+def test_a_segment_that_begins_with_an_older_epoch_is_cut_off_after_a_power_failure() -> None:
+    bench = Bench(CONFIG)
+    bench.produce(epoch=5)
+    bench.commit()
+    bench.disk.perform(Replace(path(file_name(1, LOG)), batch(base_offset=1, leader_epoch=4)))
+    log = bench.reopen(RestartKind.LOSSY)
+    assert (log.log_end_offset, log.epochs.entries()) == (1, [(5, 0)])
+
+
+@pytest.mark.parametrize("restart", [RestartKind.CRASH, RestartKind.CLEAN])
+def test_an_epoch_cache_that_is_not_durable_becomes_so_with_the_next_flush(
+    restart: RestartKind,
+) -> None:
+    bench = filled(2)
+    name = path("leader-epoch-checkpoint")
+    if restart is RestartKind.CLEAN:
+        bench.shut_down()
+        bench.disk.remove_durably(name)
+    log = bench.reopen(restart)
+    bench.produce()
+    log.syncs.flush(bench.turn)
+    bench.commit()
+    bench.disk.lose_power()
+    assert bench.disk.read(name, 0, 1000) == log.epochs.encode()
+
+
+# --- indexes --------------------------------------------------------------------------------
+
+
+def index_files(bench: Bench) -> dict[str, bytes]:
+    files = bench.disk.files
+    return {name: bytes(file.data) for name, file in files.items() if name.endswith("index")}
+
+
+@pytest.mark.parametrize("restart", RestartKind)
+@pytest.mark.parametrize("suffix", [".index", ".timeindex"])
+@pytest.mark.parametrize("damage", ["missing", "cut"])
+def test_a_restart_writes_an_unusable_index_of_a_sealed_segment_again(
+    damage: str, suffix: str, restart: RestartKind
+) -> None:
+    bench = filled(6)
+    bench.log.roll(bench.turn)
+    bench.shut_down()
+    before = index_files(bench)
+    name = path(file_name(0, suffix))
+    if damage == "missing":
+        del bench.disk.files[name]
+    else:
+        del bench.disk.files[name].data[-1]
+    bench.reopen(restart)
+    assert index_files(bench) == before
+
+
+def test_index_files_that_were_not_durable_are_not_trusted_after_a_power_failure() -> None:
+    """The sealed segment gets new files, and the active one keeps its indexes in memory."""
+    bench = filled(6)
+    sealed_indexes = index_files(bench)
+    bench.log.save_indexes_and_epochs(bench.turn)
+    bench.commit()
+    for name in index_files(bench):
+        bench.disk.files[name].data.clear()
+    log = bench.reopen(RestartKind.LOSSY)
+    assert index_files(bench) == sealed_indexes
+    assert all(name in bench.disk.files for name in log.chain.active.paths())
+
+
+def test_the_age_of_the_active_segment_is_known_after_a_clean_shutdown() -> None:
+    bench = Bench(LogConfig(segment_ms=5000))
+    bench.produce(batch(timestamp=WALL_MS - 5000))
+    bench.shut_down()
+    log = bench.reopen(RestartKind.CLEAN)
+    bench.produce(batch(timestamp=WALL_MS + 1))
+    assert log.chain.bases == [0, 1]
+
+
+@pytest.mark.parametrize("restart", [RestartKind.CRASH, RestartKind.LOSSY])
+def test_an_aborted_transaction_stays_hidden_although_a_later_snapshot_exists(
+    restart: RestartKind,
+) -> None:
+    """TXN-4."""
+    bench = Bench()
+    bench.produce(transactional(7))
+    end(bench, 7, is_commit=False)
+    bench.log.roll(bench.turn)
+    bench.commit()
+    log = bench.reopen(restart)
+    log.set_high_watermark(2)
+    assert read_committed(log, 0) == []
+    bench.shut_down()
+    log = bench.reopen(RestartKind.CLEAN)
+    log.set_high_watermark(2)
+    assert read_committed(log, 0) == []
+
+
+def test_an_abort_marker_that_a_power_failure_took_hides_no_records() -> None:
+    bench = Bench()
+    bench.produce(transactional(7))
+    size_without_marker = bench.log.size_bytes
+    end(bench, 7, is_commit=False)
+    bench.shut_down()
+    bench.recovery_point = 0
+    del active(bench)[size_without_marker:]
+    bench.reopen(RestartKind.LOSSY)
+    end(bench, 7, is_commit=True)
+    bench.shut_down()
+    log = bench.reopen(RestartKind.CLEAN)
+    log.set_high_watermark(2)
+    assert [record.offset for record in read_committed(log, 0)] == [0]

@@ -10,6 +10,7 @@ import pytest
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.log.damage import MAGIC_POSITION
+from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.retention import FileDeletionDue, delete_dropped_files
@@ -56,6 +57,28 @@ def test_no_segment_above_the_high_watermark_is_deleted() -> None:
     bench.turn.wall_ms = WALL_MS + 10**9
     bench.log.set_high_watermark(5)
     assert bench.log.apply_retention(bench.turn) == [0, 2]
+
+
+def test_a_log_whose_policy_is_only_compact_loses_no_old_segments() -> None:
+    bench = filled(segments_of(2))
+    bench.log.config = segments_of(2, retention_ms=0, is_compacted=True, applies_retention=False)
+    bench.turn.wall_ms = WALL_MS + 10**9
+    assert bench.log.apply_retention(bench.turn) == []
+
+
+def test_a_failed_log_loses_no_segments() -> None:
+    bench = filled(segments_of(2, retention_ms=0))
+    bench.turn.wall_ms = WALL_MS + 10**9
+    bench.log.mark_failed("a write has failed")
+    assert bench.log.apply_retention(bench.turn) == []
+
+
+def test_the_epoch_cache_on_disk_begins_at_the_new_log_start() -> None:
+    bench = filled(segments_of(2))
+    bench.log.advance_log_start(bench.turn, 4)
+    bench.shut_down()
+    saved = bench.disk.read(f"{DIRECTORY}/leader-epoch-checkpoint", 0, 1000)
+    assert LeaderEpochs.decode(saved).entries() == [(0, 4)]
 
 
 def test_the_active_segment_is_sealed_before_it_is_deleted() -> None:
