@@ -57,7 +57,6 @@ def is_torn_write(files: Files, path: str, position: int, end: int, base_offset:
     header = files.read(path, position, HEADER_BYTES)
     is_whole = (
         len(header) == HEADER_BYTES
-        and header[MAGIC_POSITION] == MAGIC
         and HEADER_BYTES <= size_of(HEADER.unpack(header)) <= end - position
     )
     return not is_whole and not has_batch_after(files, path, position, end, base_offset)

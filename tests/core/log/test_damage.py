@@ -65,6 +65,14 @@ def test_a_complete_last_batch_with_a_wrong_crc_is_damage(from_end: int) -> None
         bench.reopen(RestartKind.CRASH)
 
 
+def test_a_complete_last_batch_with_a_wrong_magic_byte_is_damage() -> None:
+    bench = wide()
+    position, _ = bench.log.chain.active.find_batch(9)
+    active(bench)[position + damage.MAGIC_POSITION] ^= 1
+    with pytest.raises(CorruptLogError):
+        bench.reopen(RestartKind.CRASH)
+
+
 def test_a_log_without_segments_is_damaged_except_after_a_power_failure() -> None:
     bench = wide()
     path = bench.log.chain.active.path
