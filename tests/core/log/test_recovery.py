@@ -233,6 +233,17 @@ def test_a_batch_with_a_damaged_epoch_is_cut_off_with_all_later_ones(victim: int
     assert before.startswith(bench.content())
 
 
+def test_a_damaged_epoch_of_the_last_batch_is_found_after_a_clean_shutdown() -> None:
+    bench = filled()
+    bench.shut_down()
+    position, _ = bench.log.chain.active.find_batch(19)
+    active(bench)[position + 12] ^= 1  # the leader epoch, behind offset and length
+    with pytest.raises(CorruptLogError, match="leader-epoch-checkpoint has 2"):
+        bench.reopen(RestartKind.CLEAN)
+    log = bench.reopen(RestartKind.CLEAN, repair=True)
+    assert (log.log_end_offset, log.epochs.latest) == (19, 2)
+
+
 def test_verify_segment_checks_the_whole_segment() -> None:
     bench = filled(flushed=True)
     bench.shut_down()

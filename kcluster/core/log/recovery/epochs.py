@@ -13,7 +13,7 @@ from kcluster.core.log.restart_kind import RestartKind
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import DiskOperation, Replace
 from kcluster.errors import CorruptLogError
-from kcluster.wire.records.batch_header import Field
+from kcluster.wire.records.batch_header import Field, Header
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
@@ -27,28 +27,42 @@ class RecoveredEpochs:
         size = log.files.size(self._path)
         self._content = log.files.read(self._path, 0, size) if size >= 0 else None
         self.cache = LeaderEpochs()
-        self.saved = LeaderEpochs()
+        self._saved = LeaderEpochs()
         """The epochs from the file, to compare batches with. They include all batches of the log,
         except after a power failure; then this cache stays empty."""
         if self._content is not None:
             try:
                 self.cache = LeaderEpochs.decode(self._content)
                 if restart is not RestartKind.LOSSY:
-                    self.saved = LeaderEpochs.decode(self._content)
+                    self._saved = LeaderEpochs.decode(self._content)
             except CorruptLogError as error:
                 log.repairs.append(f"{self._path} was rebuilt: {error}")
         self._last_entry = self.cache.entries()[-1] if self.cache.epochs else (-1, -1)
 
+    def check_batch(self, segment: Segment, position: int, header: Header, last_epoch: int) -> None:
+        """Raise CorruptLogError if the leader epoch of a batch is lower than `last_epoch`, or
+        contradicts the file. No CRC covers the epoch, so only this comparison finds its damage."""
+        epoch = header[Field.LEADER_EPOCH]
+        if epoch < last_epoch:
+            raise CorruptLogError(
+                f"{segment.path}: the batch at byte {position} has leader epoch {epoch}, "
+                f"but follows epoch {last_epoch}"
+            )
+        saved_epoch = self._saved.epoch_of(header[Field.BASE_OFFSET])
+        if saved_epoch not in (-1, epoch):
+            raise CorruptLogError(
+                f"{segment.path}: the batch at byte {position} has leader epoch {epoch}, "
+                f"but {FILE_NAME} has {saved_epoch} for its offset"
+            )
+
     def rebuild_from_batches(self, segment: Segment) -> None:
         """Compute the epochs of `segment` from its batches, because the cache does not match its
-        last batch."""
+        last batch. Raises CorruptLogError."""
         self.cache.truncate_from_end(segment.base_offset)
         last_epoch = 0
         for position, header in segment.headers(0, segment.written_size):
-            epoch = header[Field.LEADER_EPOCH]
-            if epoch < last_epoch:
-                raise wrong_epoch_error(segment, position, epoch, last_epoch)
-            last_epoch = epoch
+            self.check_batch(segment, position, header, last_epoch)
+            last_epoch = header[Field.LEADER_EPOCH]
             if last_epoch != self.cache.latest:
                 self.cache.assign(last_epoch, header[Field.BASE_OFFSET])
 
@@ -70,12 +84,3 @@ class RecoveredEpochs:
             return []
         cache.is_dirty = True
         return [Replace(self._path, content)]
-
-
-def wrong_epoch_error(
-    segment: Segment, position: int, epoch: int, last_epoch: int
-) -> CorruptLogError:
-    return CorruptLogError(
-        f"{segment.path}: the batch at byte {position} has leader epoch {epoch}, but follows epoch "
-        f"{last_epoch}"
-    )

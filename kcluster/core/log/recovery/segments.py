@@ -7,8 +7,7 @@ None. The segment then ends before the first invalid batch.
 from __future__ import annotations
 
 from kcluster.core.log.index import OFFSET_ENTRY_BYTES, OffsetIndex
-from kcluster.core.log.leader_epochs import FILE_NAME
-from kcluster.core.log.recovery.epochs import RecoveredEpochs, wrong_epoch_error
+from kcluster.core.log.recovery.epochs import RecoveredEpochs
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import Segment
 from kcluster.errors import CorruptLogError
@@ -93,16 +92,8 @@ def scan_segment(
     batches = checked_batches(segment.files, segment.path, (0, size), segment.base_offset)
     try:
         for position, header in batches:
+            epochs.check_batch(segment, position, header, last_epoch)
             epoch = header[Field.LEADER_EPOCH]
-            if epoch < last_epoch:
-                raise wrong_epoch_error(segment, position, epoch, last_epoch)
-            saved_epoch = epochs.saved.epoch_of(header[Field.BASE_OFFSET])
-            if saved_epoch not in (-1, epoch):
-                # No CRC covers the epoch of a batch, so it may be damaged unnoticed.
-                raise CorruptLogError(
-                    f"{segment.path}: the batch at byte {position} has leader epoch {epoch}, "
-                    f"but {FILE_NAME} has {saved_epoch} for its offset"
-                )
             if epoch != last_epoch:
                 last_epoch = epoch
                 cache.assign(epoch, header[Field.BASE_OFFSET])
