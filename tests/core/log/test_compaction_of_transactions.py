@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kcluster.core.log.partition_log import RestartKind
 from kcluster.errors import ApiError
 from kcluster.wire.records.batches import TRANSACTIONAL, iter_batches
 from tests.support.core.log.bench import Bench
@@ -87,3 +88,14 @@ def test_a_replica_that_copies_the_compacted_log_refuses_a_fenced_producer() -> 
         follower.produce(
             keyed((b"a", b"late"), producer_id=PRODUCER, producer_epoch=0, base_sequence=1)
         )
+
+
+def test_a_removed_abort_marker_hides_no_later_transaction_after_a_restart() -> None:
+    bench = Bench(compacted_config(delete_retention_ms=0))
+    write_transaction(bench, b"aborted", sequence=0, is_commit=False)
+    write_transaction(bench, b"committed", sequence=1, is_commit=True)
+    compact_until_markers_have_expired(bench)
+    bench.shut_down()
+    log = bench.reopen(RestartKind.CLEAN)
+    log.set_high_watermark(log.log_end_offset)
+    assert committed_keys(bench) == [b"committed", b"other"]
