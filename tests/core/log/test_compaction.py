@@ -15,6 +15,7 @@ from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import RELATIVE_OFFSET_MAX
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode, InvalidRecords
+from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batch_rewriting import (
     empty_batch,
     is_empty_batch_before,
@@ -437,6 +438,8 @@ def test_segments_are_not_merged_if_their_offsets_do_not_fit_into_one_index() ->
     bench.replicate(empty_batch(0, RELATIVE_OFFSET_MAX, leader_epoch=0))
     written(bench, keyed((b"a", b"1")))
     assert compact(bench) is not None
+    bench.shut_down()
+    bench.reopen(RestartKind.CLEAN)
     assert [record.offset for record in records_in(bench)] == [RELATIVE_OFFSET_MAX + 1]
 
 
@@ -453,6 +456,29 @@ def test_a_segment_with_other_offsets_than_planned_is_reported_and_not_compacted
     bench.disk.files[segment.path].data[:] = other
     with pytest.raises(CorruptLogError, match="ends at 1, not at 2"):
         clean_now(job, bench.disk)
+
+
+class ShrinkingDisk(SimDisk):
+    """Cuts off the last byte of a file after its next reads."""
+
+    reads_left = -1
+
+    def read(self, path: str, position: int, size: int) -> bytes:
+        data = super().read(path, position, size)
+        self.reads_left -= 1
+        if not self.reads_left:
+            del self.files[path].data[-1]
+        return data
+
+
+@pytest.mark.parametrize("reads", [1, 2, 3])
+def test_a_segment_that_is_cut_short_during_its_compaction_is_reported(reads: int) -> None:
+    disk = ShrinkingDisk()
+    bench = Bench(compacted_config(), disk)
+    written(bench, keyed((b"a", b"1")))
+    disk.reads_left = reads
+    with pytest.raises(CorruptLogError):
+        compact(bench)
 
 
 def test_a_damaged_batch_is_reported_and_gets_no_new_crc() -> None:

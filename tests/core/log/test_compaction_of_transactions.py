@@ -76,14 +76,18 @@ def test_a_marker_is_removed_only_if_its_transaction_has_no_records() -> None:
     assert [header.base_offset for header in headers if header.is_control] == [1, 5]
 
 
-def test_a_replica_that_copies_the_compacted_log_refuses_a_fenced_producer() -> None:
-    """TXN-5. Only the last marker has the new producer epoch."""
+def test_a_replica_that_copies_the_compacted_log_refuses_fenced_producers_and_coordinators() -> (
+    None
+):
+    """TXN-5 and TXN-9. Only the last marker has the new epochs."""
     leader = Bench(compacted_config(delete_retention_ms=0))
     write_transaction(leader, b"a", sequence=0, is_commit=True)
-    end(leader, PRODUCER, is_commit=False, epoch=1)
+    end(leader, PRODUCER, is_commit=False, epoch=1, coordinator_epoch=1)
     compact_until_markers_have_expired(leader)
     follower = Bench(compacted_config())
     follower.replicate(leader.content())
+    with pytest.raises(ApiError, match="coordinator"):
+        end(follower, PRODUCER, epoch=1, coordinator_epoch=0)
     with pytest.raises(ApiError, match="epoch"):
         follower.produce(
             keyed((b"a", b"late"), producer_id=PRODUCER, producer_epoch=0, base_sequence=1)

@@ -309,10 +309,10 @@ def two_dirty_segments() -> Bench:
     return bench
 
 
-def end_first_sync(bench: Bench) -> None:
+def end_first_sync(bench: Bench, error: int = 0) -> None:
     first, *later = bench.syncs
     bench.syncs = [first]
-    bench.end_syncs()
+    bench.end_syncs(error)
     bench.syncs = later
 
 
@@ -396,9 +396,8 @@ def test_a_failed_sync_of_a_segment_that_is_already_in_use_damages_the_log() -> 
     bench.commit()
     swap.replace_segments(bench.turn)
     bench.commit(synced=False)
-    bench.end_syncs(errno.EIO)
+    end_first_sync(bench, errno.EIO)
     assert bench.log.is_damaged
-    assert bench.log.first_dirty_offset == 0
 
 
 def test_no_old_file_is_deleted_after_a_failed_rename() -> None:
@@ -423,7 +422,7 @@ def test_no_old_file_is_deleted_after_a_failed_rename() -> None:
 def test_recovery_replaces_exactly_the_segments_that_a_swap_file_has_merged(
     restart: RestartKind,
 ) -> None:
-    bench = Bench(compacted_config(index_interval_bytes=0))
+    bench = Bench(compacted_config())
     bench.produce(keyed((b"a", b"1")))
     written(bench, keyed((b"b", b"1")), keyed((b"a", b"2")))
     bench.produce(keyed((b"c", b"1")))

@@ -173,10 +173,11 @@ def test_a_log_that_was_cut_off_is_synced_so_that_the_old_records_cannot_return(
 
 def test_files_that_only_look_like_segments_are_ignored_and_kept() -> None:
     bench = filled()
+    bench.shut_down()
     names = ["1.log", "notes-on-this-outage.log"]
     for name in names:
         bench.disk.perform(Replace(path(name), b"text"))
-    assert bench.reopen(RestartKind.CRASH).log_end_offset == 20
+    assert bench.reopen(RestartKind.CLEAN).log_end_offset == 20
     assert set(names) <= set(bench.disk.list(DIRECTORY))
 
 

@@ -14,7 +14,6 @@ from kcluster.core.log.scan import CHECK_BYTES, checked_batches
 from kcluster.core.log.segment import KNOWN_POSITIONS, RELATIVE_OFFSET_MAX
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_rewriting import empty_batch
-from kcluster.wire.records.batches import HEADER_BYTES, LENGTH_OVERHEAD
 from tests.support.core.log.bench import Bench, batch, forged
 from tests.support.core.log.filled import active
 from tests.support.core.log.transacting import end, read_committed, transactional
@@ -64,11 +63,31 @@ def test_a_truncated_segment_equals_one_that_never_had_the_removed_batches(
     truncated.log.truncate_to(truncated.turn, BASE + 2 * kept + 1)
     expected = empty_log(index_interval_bytes)
     produce(expected, TIMESTAMPS[:kept], count=2)
+    assert truncated.log.chain.active.end_offset == expected.log.chain.active.end_offset
     for bench in (truncated, expected):
         produce(bench, [200, 250], count=3)
         bench.commit()
     assert responses(truncated) == responses(expected)
     assert truncated.log.chain.active.indexes.encode() == expected.log.chain.active.indexes.encode()
+
+
+def test_the_timestamp_of_a_removed_batch_does_not_return_with_the_next_truncation() -> None:
+    bench = empty_log()
+    for timestamps, kept in (([100, 900], 1), ([200, 300], 2)):
+        produce(bench, timestamps)
+        bench.commit()
+        bench.log.truncate_to(bench.turn, BASE + kept)
+    assert bench.log.max_timestamp() == (BASE + 1, 200)
+
+
+def test_unwritten_batches_in_place_of_those_of_an_earlier_process_are_not_read() -> None:
+    bench = empty_log()
+    produce(bench, TIMESTAMPS)
+    bench.shut_down()
+    log = bench.reopen(RestartKind.CLEAN)
+    log.truncate_to(bench.turn, BASE + 1)
+    produce(bench, [200, 300])
+    assert log.offset_for_timestamp(250) is None
 
 
 def test_records_in_place_of_truncated_ones_are_synced_again() -> None:
@@ -93,6 +112,8 @@ def test_a_truncation_deletes_the_index_files_that_describe_the_removed_batches(
     bench.log.truncate_to(bench.turn, BASE + 2)
     bench.commit()
     assert not [path for path in bench.disk.files if path.endswith("index")]
+    segment = bench.log.chain.active
+    assert segment.paths() == [segment.path]
 
 
 def test_a_truncation_makes_no_records_count_as_synced() -> None:
@@ -176,6 +197,7 @@ def test_an_offset_index_with_a_wrong_entry_changes_no_response(
     "entries",
     [
         pytest.param([(101, 7), (501, 9)], id="a later batch"),
+        pytest.param([(10, 1), (20, 3), (30, 5), (501, 9)], id="earlier timestamps"),
         pytest.param([(101, 1), (900, 9)], id="another timestamp"),
         pytest.param([(101, 1), (900, 10)], id="beyond the log"),
     ],
@@ -233,7 +255,7 @@ def test_a_batch_is_checked_even_if_the_batches_around_it_were_read_before() -> 
 
 IMPOSSIBLE_FIELDS = [
     {"magic": 1},
-    {"length": HEADER_BYTES - LENGTH_OVERHEAD - 1},
+    {"length": 9, "crc": 0},  # it ends with the CRC, which then covers no bytes
     {"length": BATCH_BYTES},
     {"last_offset_delta": -1},
     {"base_offset": BASE - 1},
@@ -261,8 +283,10 @@ def test_an_impossible_header_is_reported_when_a_read_begins_there(fields: dict[
 def test_an_impossible_header_fails_the_check_in_spite_of_its_crc(fields: dict[str, int]) -> None:
     bench = with_second_batch(**fields)
     path = bench.log.chain.active.path
+    batches = checked_batches(bench.disk, path, (0, 2 * BATCH_BYTES), BASE)
+    next(batches)
     with pytest.raises(CorruptLogError):
-        list(checked_batches(bench.disk, path, (0, 2 * BATCH_BYTES), BASE))
+        next(batches)
 
 
 def test_a_batch_that_is_larger_than_one_read_of_the_check_survives_a_restart() -> None:
