@@ -144,6 +144,7 @@ def _set_log_start(log: LogState, turn: Turn, offset: int) -> None:
 
 def _drop_oldest_segment(log: LogState, turn: Turn, cause: str) -> None:
     segment = log.chain.drop_first()
+    assert segment.end_offset <= log.log_start_offset, "INV-20: only deleted records go"
     # The snapshots go last: if a crash or a power failure leaves the segment, the segment still
     # needs them.
     log.dropped_files += [*segment.paths(), *log.snapshots.forget_below(segment.end_offset)]

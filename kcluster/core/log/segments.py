@@ -28,6 +28,7 @@ class Segments:
 
     def add(self, segment: Segment) -> None:
         assert segment.base_offset > self.bases[-1]
+        assert segment.base_offset == self.active.end_offset, "INV-15: offsets have no gap"
         self.items.append(segment)
         self.bases.append(segment.base_offset)
         self.active = segment

@@ -283,7 +283,7 @@ class LogRecovery:
         newest = max((offset for offset in offsets if offset <= log.log_end_offset), default=-1)
         log.snapshots.offsets = offsets
         for offset in offsets[:]:
-            if offset != newest and (offset > log.log_end_offset or offset not in log.chain.bases):
+            if offset != newest and offset not in log.chain.bases:
                 log.snapshots.delete(turn, offset)
         for segment in self.unindexed:
             segment.aborted.delete(turn)
