@@ -148,6 +148,19 @@ def test_an_unwritten_batch_can_be_truncated_after_the_cache_of_positions_was_fu
     assert bench.log.log_end_offset == BASE + 2
 
 
+@pytest.mark.parametrize("restart", RestartKind)
+def test_the_first_batch_after_a_restart_can_be_truncated_before_it_is_written(
+    restart: RestartKind,
+) -> None:
+    bench = empty_log()
+    produce(bench, [100])
+    bench.shut_down()
+    log = bench.reopen(restart)
+    produce(bench, [200], count=2)
+    log.truncate_to(bench.turn, BASE + 2)
+    assert log.log_end_offset == BASE + 1
+
+
 def test_a_read_is_not_disturbed_by_index_entries_of_unwritten_batches() -> None:
     bench = empty_log()
     produce(bench, [100], count=2)
