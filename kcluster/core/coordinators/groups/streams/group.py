@@ -220,11 +220,18 @@ class StreamsGroup(ConsumerGroup):
 
         A task that stays with its member changes its role in one step, so that the member keeps its
         state open. A standby task goes on until it becomes active, and an active task becomes a
-        standby task in the response that revokes it."""
+        standby task in the response that revokes it.
+
+        A member that has released tasks leaves its epoch even if it has more tasks to give up, so
+        that its late commits for the released tasks are refused. Kafka's CurrentAssignmentBuilder
+        does this only in streams groups (KAFKA-19974)."""
         promoted = {task for task in member.assigned if _with_role(ACTIVE, task) in target} - target
         moved = super().reconcile_member(member, target | promoted, owned)
         if moved is member:
             return member
+        if member.revoking and moved.revoking:
+            next_epoch = min(member.epoch + 1, self.assignment_epoch)
+            moved = msgspec.structs.replace(moved, epoch=next_epoch)
         assigned = {
             part: since
             for part, since in moved.assigned.items()

@@ -298,6 +298,25 @@ def test_an_older_epoch_commits_only_tasks_that_the_member_has_had_since(produce
     story >> Commit("a", 5, ("g-log", 0), **old) << Refused("a", stale)
 
 
+@pytest.mark.parametrize("producer", [None, 7])
+def test_a_late_commit_of_a_released_task_is_refused_while_more_are_revoked(producer: Any) -> None:
+    story = StreamsStory({"orders": 6, "g-log": 6}).settle("a")
+    story >> Thread("b") << Given("b", 3, [])
+    story >> Thread("a") << Given("a", 2, [0, 1, 2])
+    story >> Thread("c") << Given("c", 4, [])
+    # The member releases three tasks, and has to give up another one.
+    story >> Thread("a") << Given("a", 3, [0, 1])
+    story >> Thread("b") << Given("b", 4, [3, 4])
+    story >> Commit("b", 9, ("orders", 3), generation=4) << Ok("b")
+
+    stale = ErrorCode.ILLEGAL_GENERATION if producer else ErrorCode.STALE_MEMBER_EPOCH
+    story >> Commit("a", 5, ("orders", 3), generation=2, producer=producer) << Refused("a", stale)
+    assert story.offset(("orders", 3)) == 9
+    # It may still commit the task that it is giving up.
+    story >> Commit("a", 5, ("orders", 2), generation=2, producer=producer) << Ok("a")
+    story >> Thread("a") << Given("a", 4)
+
+
 def test_offsets_of_source_topics_stay_while_the_group_has_members() -> None:
     story = StreamsStory().settle("a")
     story >> Commit("a", 5) << Ok("a")
