@@ -93,3 +93,13 @@ def test_damage_in_a_topic_of_the_program_is_part_of_the_verdict() -> None:
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert failed_cases(report) == ["replicas do not differ"]
     assert "theirs-0 on broker 2: bad CRC" in html_page.render_html(report)
+
+
+def test_the_text_says_what_was_lost_and_ends_with_the_verdict(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    print_verdict(lost(text="orders-0, offset 7 lost"), VerdictFormat.TABLE)
+    text = capsys.readouterr().out
+    assert "lost 1  duplicated 0" in text
+    assert "orders-0, offset 7 lost" in text
+    assert text.endswith("a guarantee does not hold\n")

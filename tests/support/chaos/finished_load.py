@@ -114,7 +114,7 @@ class MadeUpLoad:
     def report(self, *, is_local: bool = True) -> LoadReport:
         """Check the load. The replicas of a cluster that is not local are fetched."""
         if is_local:
-            self._write_files()
+            self.write_files()
         metrics = LoadMetrics(len(PARTITIONS))
         metrics.begun_ms = NOON_MS
         metrics.count_sent(sum(map(len, self.streams)))
@@ -155,7 +155,7 @@ class MadeUpLoad:
             for offset, sequence in enumerate(self.logs[broker, partition])
         ]
 
-    def _write_files(self) -> None:
+    def write_files(self) -> None:
         for broker, partition in self.logs:
             directory = self.directory / f"broker-{broker}" / f"{TOPIC}-{partition}"
             directory.mkdir(parents=True, exist_ok=True)
