@@ -40,6 +40,8 @@ class ScriptedLoad(MadeUpLoad):
         """The partitions whose leaders do not answer ListOffsets."""
         self.crashing: set[str] = set()
         """The names of the threads that crash while they end."""
+        self.hanging: set[str] = set()
+        """The names of the threads that never end."""
         self.when_reader_ends: Callable[[], None] = lambda: None
         self.running: list[ClientThread] = []
         self.published_verdicts: list[str] = []
@@ -111,7 +113,8 @@ class ScriptedLoad(MadeUpLoad):
 
     def _join(self, thread: ClientThread, wait_s: float) -> None:
         assert thread.stops.is_set(), f"{thread.name} was not told to stop"
-        self.running.remove(thread)
+        if thread.name not in self.hanging:
+            self.running.remove(thread)
         if thread.name in self.crashing:
             thread.crash = "KeyError(7)"
         if isinstance(thread, WriterThread):

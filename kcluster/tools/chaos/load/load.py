@@ -89,7 +89,7 @@ class CheckedLoad:
         self._stopped_ms = 0
         self._is_drained = False
         self._is_read_again = False
-        self._has_crashed = False
+        self._has_unchecked_records = False
         self._command = command
         self._publication: LoadStatusPublisher | None = None
         self._figures: LoadFigures | None = None
@@ -246,6 +246,7 @@ class CheckedLoad:
         for writer in self._writers:
             writer.join(settle_s + READY_S)
             if writer.is_alive():
+                self._has_unchecked_records = True
                 self.notes.append(f"{writer.name} did not end; the outcome of its sends is unknown")
             self._note_client_errors(writer)
             if writer.is_full:
@@ -274,7 +275,7 @@ class CheckedLoad:
             what = f"{thread.name} had to open a new client {thread.breaks} times"
             self.notes.append(f"{what}: {thread.problem}")
         if thread.crash:
-            self._has_crashed = True
+            self._has_unchecked_records = True
             self.notes.append(f"{thread.name} crashed, which is a bug: {thread.crash}")
 
     def _await_in_sync(self, admin: Admin, settle_s: float, down: Collection[int]) -> None:
@@ -369,6 +370,7 @@ class CheckedLoad:
         if not self._is_drained:
             self.metrics.reader_waits.close_open_gaps(self.metrics.elapsed_ms(time.monotonic_ns()))
         if any(consumed.is_cut for consumed in self._consumed):
+            self._has_unchecked_records = True
             self.notes.append("the topic has more records than can be checked against the readers")
         if self._readers and not self._is_drained:
             self.notes.append(f"the readers did not reach the end in {settle_s:g} s")
@@ -438,13 +440,13 @@ class CheckedLoad:
 
     @property
     def _has_fully_recovered(self) -> bool:
-        """Whether `stop_and_drain` has seen a leader and a full ISR in each partition, and all
-        readers at the end."""
+        """Whether `stop_and_drain` has seen a leader and a full ISR in each partition, all
+        readers at the end, and no client whose records cannot be checked."""
         return (
             all(end.is_in_sync for end in self._ends)
             and (self._is_drained or not self._readers)
             and (self._is_read_again or not self.plan.has_transactions)
-            and not self._has_crashed
+            and not self._has_unchecked_records
         )
 
     @property

@@ -215,6 +215,22 @@ def test_a_client_that_has_crashed_makes_the_load_incomplete(
     assert report.notes == [f"{name} crashed, which is a bug: KeyError(7)"]
 
 
+def test_a_writer_that_does_not_end_makes_the_load_incomplete(script: ScriptedLoad) -> None:
+    script.hanging = {"writer-0"}
+    report = finish(start_load(script))
+    assert report.verdict == "incomplete"
+    assert report.notes == ["writer-0 did not end; the outcome of its sends is unknown"]
+
+
+def test_a_load_is_incomplete_if_its_readers_got_more_records_than_they_keep(
+    script: ScriptedLoad, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(load_module, "SENDS_MAX", 1)
+    report = finish(start_load(script))
+    assert report.verdict == "incomplete"
+    assert report.notes == ["the topic has more records than can be checked against the readers"]
+
+
 @pytest.mark.parametrize(
     ("accepted", "start_offset", "verdict"),
     [(4, 4, "ok"), (3, 3, "incomplete"), (3, 4, "violated")],
