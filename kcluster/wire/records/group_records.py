@@ -3,10 +3,11 @@
     key     INT16 record type | OffsetCommitKey (types 0 and 1) or GroupMetadataKey (type 2)
     value   INT16 version     | OffsetCommitValue or GroupMetadataValue; null is a tombstone
 
-All versions can be read. Values are written in version 3, which every Kafka since 2.3 can read. An
-offset with its own expiry time is written in version 1, because later versions do not have that
-field. `consumer_group_records` has the types 3 to 8 and 16, `share_group_records` those from 10 to
-15, and `streams_group_records` those from 17 to 23.
+All versions can be read. Groups are written in version 3, which every Kafka since 2.3 can read.
+Offsets are written in version 4, which has the topic id. An offset with its own expiry time is
+written in version 1, because later versions do not have that field. `consumer_group_records` has
+the types 3 to 8 and 16, `share_group_records` those from 10 to 15, and `streams_group_records`
+those from 17 to 23.
 
 Sources: `GroupMetadataValue`, `OffsetCommitValue` of Kafka's group coordinator; KIP-848, KIP-915.
 """
@@ -30,6 +31,7 @@ STREAMS_TYPES: Final = range(17, 24)
 _PREFIX: Final = struct.Struct(">h")
 _LEGACY_OFFSET_COMMIT: Final = 0
 VALUE_VERSION: Final = 3
+OFFSET_VERSION: Final = 4
 EXPIRING_VERSION: Final = 1
 
 
@@ -110,11 +112,11 @@ def encode_key(key: Key) -> bytes:
 
 
 def encode_value(value: Value) -> bytes:
-    """Encode a value in version 3 or the highest below it. An offset with its own expiry time is
-    encoded in version 1."""
+    """Encode a value in version 3 or the highest below it. An offset is encoded in version 4, or in
+    version 1 if it has its own expiry time."""
     version = min(VALUE_VERSION, valid_versions(type(value)).high)
-    if isinstance(value, OffsetCommitValue) and value.expire_timestamp >= 0:
-        version = EXPIRING_VERSION
+    if isinstance(value, OffsetCommitValue):
+        version = EXPIRING_VERSION if value.expire_timestamp >= 0 else OFFSET_VERSION
     return _encode_with_prefix(version, value, version)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.basics.partitions import OFFSETS_TOPIC, TopicId
+from kcluster.basics.partitions import NO_LEADER, OFFSETS_TOPIC, TopicId
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.coordinators.shard import LOAD_WAIT_MS, ShardPhase
 from kcluster.core.metadata import records as r
@@ -210,9 +210,7 @@ def test_a_broker_that_closes_its_logs_coordinates_nothing_any_more() -> None:
 # --- topics that go, logs that fail -------------------------------------------------------
 
 
-def test_offsets_of_a_deleted_topic_do_not_apply_to_a_new_one() -> None:
-    groups = Groups(3)
-    groups.ask(commit(), 9)
+def create_orders_again(groups: Groups) -> None:
     other = bytes(range(32, 48))
     groups.stage.dictate(
         r.TopicDeleted(TOPIC_ID),
@@ -228,9 +226,37 @@ def test_offsets_of_a_deleted_topic_do_not_apply_to_a_new_one() -> None:
         ),
     )
     groups.settle()
+
+
+def test_offsets_of_a_deleted_topic_do_not_apply_to_a_new_one() -> None:
+    groups = Groups(3)
+    groups.ask(commit(), 9)
+    create_orders_again(groups)
     assert groups.offset() == -1
     groups.lead(2)
     assert groups.offset(to=2) == -1
+
+
+def test_a_new_topic_has_no_old_offsets_although_they_cannot_be_deleted() -> None:
+    groups = Groups(3, min_insync_replicas="2")
+    groups.ask(commit(), 9)
+    groups.lead(1, isr=[1])
+    create_orders_again(groups)
+    assert groups.offset() == -1
+    groups.lead(2)
+    assert groups.offset(to=2) == -1
+
+
+def test_a_topic_that_is_created_again_without_a_coordinator_has_only_its_own_offsets() -> None:
+    groups = Groups(3)
+    groups.ask(commit(offset=5), 9)
+    groups.lead(NO_LEADER)
+    create_orders_again(groups)
+    groups.lead(2)
+    assert groups.offset(to=2) == -1
+    groups.ask(commit(offset=1), 9, to=2)
+    groups.lead(3)
+    assert groups.offset(to=3) == 1
 
 
 def test_a_topic_of_groups_that_is_deleted_takes_its_groups_along() -> None:

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from kcluster.basics.partitions import TopicId
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.errors import ErrorCode
@@ -60,10 +61,14 @@ def collect_valid_offsets(
             elif _utf16_length(metadata) > metadata_max_length:
                 result.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
             else:
-                offset = request_partition.committed_offset
-                leader_epoch = request_partition.committed_leader_epoch
-                entry = OffsetAndMetadata(offset, leader_epoch, metadata, turn.wall_ms, expire_ms)
-                entries[name, index] = entry
+                entries[name, index] = OffsetAndMetadata(
+                    offset=request_partition.committed_offset,
+                    leader_epoch=request_partition.committed_leader_epoch,
+                    metadata=metadata,
+                    commit_ms=turn.wall_ms,
+                    expire_ms=expire_ms,
+                    topic_id=TopicId(topic_image.id),
+                )
     return entries
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from kcluster.basics.partitions import ZERO_TOPIC_ID
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember
@@ -214,9 +215,20 @@ def fetch_offsets(
     for partition in partitions:
         if requires_stable and offsets.is_unstable(partition, high_watermark):
             entries[partition] = UNSTABLE
-        elif (entry := offsets.committed_offset(partition, high_watermark)) is not None:
+            continue
+        entry = offsets.committed_offset(partition, high_watermark)
+        if entry is not None and not _is_of_earlier_topic(shard, partition[0], entry):
             entries[partition] = entry
     return entries
+
+
+def _is_of_earlier_topic(shard: GroupShard, topic: str, entry: OffsetAndMetadata) -> bool:
+    """Whether the offset was committed for a deleted topic whose name a new topic has now.
+
+    Such an offset remains if no coordinator could delete it with its topic. Kafka compares the
+    ids only for requests that name topics by id (KAFKA-19154)."""
+    current_topic = shard.image().topics.get(topic)
+    return current_topic is not None and entry.topic_id not in (current_topic.id, ZERO_TOPIC_ID)
 
 
 def fetch_all_offsets(

@@ -20,6 +20,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from kcluster.basics.partitions import ZERO_TOPIC_ID, TopicId
+
 DELETED: Final = -(1 << 63) - 1
 """The offset of an entry that is a deletion.
 
@@ -43,6 +45,8 @@ class OffsetAndMetadata(msgspec.Struct, frozen=True, gc=False):
     marker_offset: int = -1
     """The offset of the marker that committed its transaction; -1 if the offset had no transaction,
     or if the shard was loaded after the marker."""
+    topic_id: TopicId = ZERO_TOPIC_ID
+    """The id of the topic for which the offset was committed; zero if its record has none."""
 
     def is_committed(self, high_watermark: int) -> bool:
         return self.log_offset < high_watermark and self.marker_offset < high_watermark

@@ -78,6 +78,7 @@ def offset_record(
         metadata=entry.metadata,
         commit_timestamp=entry.commit_ms,
         expire_timestamp=entry.expire_ms,
+        topic_id=entry.topic_id,
     )
     return Record(encode_value(value), _offset_key(group_id, partition), timestamp=wall_ms)
 
@@ -112,6 +113,7 @@ def replay(
                 commit_ms=value.commit_timestamp,
                 expire_ms=value.expire_timestamp,
                 log_offset=offset,
+                topic_id=value.topic_id,
             )
             group = table.get_or_add(group_id)
             if producer_id >= 0:
