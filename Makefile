@@ -152,7 +152,7 @@ fuzz: $(FUZZ_READY)  ## fuzz the decoders, and give the property tests new examp
 
 # TESTS narrows the quick tests without real clusters. OPTIONS are those of tests/mutation/plugin.py.
 FILES ?= $(if $(SINCE),kcluster,$(shell grep ^kcluster tests/mutation/data_guards.txt))
-mutate: $(TEST_READY)  ## show mistakes that the tests miss, in FILES=... or SINCE=COMMIT
+mutate: $(TEST_READY)  ## show mistakes that tests miss: FILES=... or SINCE=COMMIT, TESTS=...
 	@$(PY) -m pytest -q -p tests.mutation.plugin --suite=quick -m "not live" --assert=plain \
 		--tb=native --hypothesis-profile=no-shrinking $(if $(SINCE),--mutate-since=$(SINCE)) \
 		$(addprefix --mutate=,$(FILES)) $(OPTIONS) $(TESTS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -62,7 +63,7 @@ def mutate(project: Path, *options: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "tests.mutation.plugin", *options],
         cwd=project,
-        env={"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PATH": "/usr/bin:/bin:/usr/local/bin"},
+        env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,
         text=True,
         check=False,
@@ -116,7 +117,7 @@ def test_a_test_that_fails_for_another_reason_notices_nothing(project):
         "def test_fails(): assert can_lead(False, True)\n"
     )
     output = mutate(project, "--mutate=replicas.py").stdout
-    assert "fails when it runs alone: test_replicas.py::test_needs_the_first" in output
+    assert "needs other tests: test_replicas.py::test_needs_the_first" in output
     assert "fails without a mistake: test_replicas.py::test_fails" in output
     assert "     0  noticed" in output
 
@@ -138,16 +139,56 @@ def test_mistakes_in_special_places_are_noticed(project, code, assertion):
     assert result.returncode == 0, result.stdout
 
 
-def test_a_mistake_deletes_nothing_that_its_tests_have_not_created(project):
-    (project / "precious").mkdir()
+def test_a_flaky_test_notices_nothing(project):
     (project / "test_replicas.py").write_text(
         "from replicas import *\n"
-        "def test_keeps(): clean('precious', is_left_over=False)\n"
-        "def test_cleans(tmp_path): clean(tmp_path, True); assert not tmp_path.exists()\n"
+        "def test_fails_the_second_time():\n"
+        "    Replica(0).is_empty\n"
+        "    with open('runs', 'a') as runs:\n"
+        "        runs.write('x')\n"
+        "        assert runs.tell() != 2\n"
     )
     output = mutate(project, "--mutate=replicas.py").stdout
-    assert "     2  noticed" in output
-    assert (project / "precious").exists()
+    assert "it is flaky" in output
+    assert "     0  noticed" in output
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        "shutil.rmtree('precious')",
+        "os.remove('precious/file')",
+        "open('precious/file', 'w')",
+        "os.truncate('precious/file', 0)",
+        "os.rename('precious/file', 'elsewhere')",
+        "os.replace(tempfile.mkstemp()[1], 'precious/file')",
+    ],
+)
+def test_a_mistake_destroys_no_file_and_the_refusal_does_not_count_as_noticing(project, action):
+    (project / "precious").mkdir()
+    (project / "precious/file").write_text("content")
+    (project / "replicas.py").write_text(
+        "import os, shutil, tempfile\n"
+        "def clean(is_in_use):\n"
+        "    if is_in_use: return\n"
+        f"    {action}\n"
+    )
+    (project / "test_replicas.py").write_text("from replicas import *\ndef test_it(): clean(True)")
+    output = mutate(project, "--mutate=replicas.py").stdout
+    assert "replicas.py:3: clean: survived all tests" in output
+    assert (project / "precious/file").read_text() == "content"
+
+
+def test_the_tests_may_delete_what_they_have_created(project):
+    (project / "test_replicas.py").write_text(
+        "import os, tempfile\n"
+        "from replicas import *\n"
+        "def test_cleans():\n"
+        "    directory = tempfile.mkdtemp(dir='.')\n"
+        "    clean(directory, is_left_over=True)\n"
+        "    assert not os.path.exists(directory)\n"
+    )
+    assert "     1  noticed" in mutate(project, "--mutate=replicas.py").stdout
 
 
 def test_the_tests_do_not_see_the_home_directory_of_the_user(project):
@@ -163,14 +204,18 @@ def test_the_tests_do_not_see_the_home_directory_of_the_user(project):
 @pytest.mark.parametrize(
     ("options", "cause"),
     [
+        ("--mutate=broken.py", "broken.py cannot be parsed"),
         ("--mutate=missing.py", "missing.py is no Python file"),
         ("--mutate=replicas.py --mutate-since=HEAD", "nothing was tried"),
         ("--mutate=replicas.py --mutate-since=no-commit", "git diff failed"),
+        ("--mutate=replicas.py --mutate-since=--output=replicas.py", "git diff failed"),
+        ("--mutate=replicas.py -p xdist.plugin -n 2", "pytest-xdist would only run the tests"),
         ("--mutate=replicas.py -k no_such_test", "no tests were collected"),
         ("--mutate=replicas.py --mutate-draw=0", "a draw takes from 1 to all 7"),
     ],
 )
 def test_a_run_that_tries_nothing_fails(project, options, cause):
+    (project / "broken.py").write_text("def f(x:")
     commit_all(project)
     result = mutate(project, *options.split())
     assert cause in result.stderr

@@ -8,6 +8,7 @@ import os
 import pickle
 import resource
 import signal
+import sys
 import tempfile
 import time
 import traceback
@@ -19,7 +20,7 @@ from typing import TypeVar
 import pytest
 from _pytest.runner import runtestprotocol
 
-from tests.mutation.deletion_guard import refuse_deletions_outside
+from tests.mutation.file_guard import FileGuard
 from tests.mutation.mistakes import Mistake
 from tests.mutation.patching import LoadedFunctions
 from tests.mutation.probes import Probes
@@ -36,7 +37,8 @@ MAX_TEST_S = 60
 class Baseline:
     """What a test did without a mistake."""
 
-    has_passed: bool
+    failure: str
+    """The last line of the error; empty if the test has passed."""
     duration_s: float
     triggered: frozenset[int]
     """The indexes of the mistakes that would have made a difference."""
@@ -47,13 +49,13 @@ def run_with_probes(
 ) -> Iterator[Baseline]:
     """Yield a result for each test, unless the child process dies."""
 
-    def in_child() -> Iterator[Baseline]:
+    def in_child(guard: FileGuard) -> Iterator[Baseline]:
         probes = Probes(mistakes, functions)
         for test, next_test in itertools.zip_longest(tests, tests[1:]):
             probes.triggered.clear()
             begun_s = time.perf_counter()
-            has_passed = _passes(test, next_test)
-            yield Baseline(has_passed, time.perf_counter() - begun_s, frozenset(probes.triggered))
+            failure = _failure_of(test, next_test)
+            yield Baseline(failure, time.perf_counter() - begun_s, frozenset(probes.triggered))
 
     return _results_of_child(in_child)
 
@@ -64,31 +66,37 @@ def first_failure(
     """Run the tests in order, and return the first that fails, hangs or ends the process."""
     tests = list(durations_s)
 
-    def in_child() -> Iterator[str]:
+    def in_child(guard: FileGuard) -> Iterator[str]:
         if mistake is not None:
             functions.make_mistake(mistake)
         yield "ready"
         for test, next_test in itertools.zip_longest(tests, tests[1:]):
             # This timer counts processor time, so a busy machine does not look like a loop.
             signal.setitimer(signal.ITIMER_PROF, 2 + 3 * durations_s[test])
-            if not _passes(test, next_test):
+            if _failure_of(test, next_test):
+                yield "refused" if guard.has_refused else "failed"
                 return
             yield "passed"
 
     steps = list(_results_of_child(in_child))
     if "ready" not in steps:
-        raise RuntimeError(f"the code could not be changed: {mistake and mistake.name}")
+        raise RuntimeError(f"the code could not be changed: {mistake and mistake.place}")
+    if mistake is not None and "refused" in steps:
+        return None  # Without the guard, the test might have passed.
     passed_count = steps.count("passed")
     return tests[passed_count] if passed_count < len(tests) else None
 
 
-def _passes(test: pytest.Item, next_test: pytest.Item | None) -> bool:
+def _failure_of(test: pytest.Item, next_test: pytest.Item | None) -> str:
+    """Run a test. Return the last line of its error, or an empty string if it passes."""
     signal.alarm(MAX_TEST_S)
-    reports = runtestprotocol(test, log=False, nextitem=next_test)
-    return not any(report.failed for report in reports)
+    for report in runtestprotocol(test, log=False, nextitem=next_test):
+        if report.failed:
+            return report.longreprtext.rpartition("\n")[2] or "no message"
+    return ""
 
 
-def _results_of_child(generate: Callable[[], Iterator[T]]) -> Iterator[T]:
+def _results_of_child(generate: Callable[[FileGuard], Iterator[T]]) -> Iterator[T]:
     """Yield what `generate` yields in a child process, and remove what the child leaves behind."""
     with (
         # The short name keeps the paths of sockets within their limit.
@@ -100,7 +108,7 @@ def _results_of_child(generate: Callable[[], Iterator[T]]) -> Iterator[T]:
         if pid == 0:
             try:
                 _confine_to(directory)
-                for result in generate():
+                for result in generate(FileGuard(Path(directory))):
                     pickle.dump(result, results)
             except BaseException:
                 traceback.print_exc()
@@ -120,6 +128,8 @@ def _results_of_child(generate: Callable[[], Iterator[T]]) -> Iterator[T]:
 def _confine_to(directory: str) -> None:
     """Limit the harm that a mistake can do in this process."""
     os.setsid()
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    sys.dont_write_bytecode = True
     resource.setrlimit(resource.RLIMIT_DATA, (MAX_DATA_BYTES, MAX_DATA_BYTES))
     tempfile.tempdir = directory
     # With a mistake, a test may start or reset the default cluster, which is the user's own.
@@ -127,4 +137,3 @@ def _confine_to(directory: str) -> None:
     for name in list(os.environ):
         if name.startswith("XDG_") or name == "KCLUSTER_HOME":
             del os.environ[name]
-    refuse_deletions_outside(Path(directory))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ast
 import copy
-from collections import Counter
+import importlib.util
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -36,23 +36,26 @@ class SourceFile:
     path: Path
     """The path from the current directory, which is also where the module is imported from."""
     lines: list[bytes]
-    """The lines are bytes, because the columns of `ast` count bytes."""
+    """The lines are in UTF-8, because the columns of `ast` count its bytes."""
     tree: ast.Module
 
     @classmethod
     def read(cls, path: Path) -> SourceFile:
         source = path.read_bytes()
-        return cls(path, source.splitlines(), ast.parse(source, str(path)))
+        tree = ast.parse(source, str(path))
+        return cls(path, importlib.util.decode_source(source).encode().splitlines(), tree)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Mistake:
-    name: str
-    """The name has no line number, so it stays the same when other functions change."""
     file: SourceFile
     function: str
     original: Code
     replacement: Code
+
+    @property
+    def place(self) -> str:
+        return f"{self.file.path}:{self.original.lineno}"
 
     @property
     def line_numbers(self) -> range:
@@ -69,19 +72,9 @@ class Mistake:
 
 
 def mistakes_in(file: SourceFile) -> Iterator[Mistake]:
-    occurrences = Counter[str]()
-    for function_name, function in _functions_in(file.tree.body, prefix=""):
+    for name, function in _functions_in(file.tree.body, prefix=""):
         for original, replacement in _changes_in(function):
-            change = f"{ast.unparse(original)} -> {ast.unparse(replacement)}"
-            name = f"{file.path}::{function_name}: {change}"
-            occurrences[name] += 1
-            yield Mistake(
-                name=f"{name} #{occurrences[name]}",
-                file=file,
-                function=function_name,
-                original=original,
-                replacement=replacement,
-            )
+            yield Mistake(file=file, function=name, original=original, replacement=replacement)
 
 
 def _functions_in(body: list[ast.stmt], prefix: str) -> Iterator[tuple[str, Function]]:

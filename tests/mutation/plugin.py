@@ -5,14 +5,14 @@ The exit code is 0 if the tests notice all mistakes, and 1 if one survives.
 
 from __future__ import annotations
 
-import json
 import random
+import signal
 from collections import Counter, defaultdict
 from enum import StrEnum
-from pathlib import Path
 
 import pytest
 
+from kcluster.basics.wording import pluralize
 from tests.mutation import forks
 from tests.mutation.mistakes import Mistake
 from tests.mutation.patching import LoadedFunctions
@@ -53,20 +53,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--mutate-seconds",
         type=float,
         default=10,
-        help="How long the tests of one mistake may take together. Default: 10.",
-    )
-    group.addoption(
-        "--mutate-results",
-        type=Path,
-        metavar="FILE",
-        help="Add each outcome to this file of JSON lines, and skip the mistakes that it lists as "
-        "noticed.",
+        help="After so many seconds, no further test begins for a mistake. Default: 10.",
     )
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
     """Choose the mistakes before the tests are collected, so that a wrong option fails at once."""
     option = session.config.option
+    if getattr(option, "dist", "no") != "no":
+        raise pytest.UsageError("pytest-xdist would only run the tests, and try no mistake")
     mistakes = select_mistakes(option.mutate, option.mutate_since)
     if not mistakes:
         raise pytest.UsageError("the chosen lines have no place for a mistake; nothing was tried")
@@ -81,31 +77,23 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 def pytest_runtestloop(session: pytest.Session) -> bool:
     if session.testsfailed or not session.items:
         raise pytest.UsageError("no tests were collected, or not all; nothing was tried")
-    option = session.config.option
-    all_mistakes = session.config.stash[MISTAKES]
-    noticed_before = _noticed_names(option.mutate_results)
-    mistakes = [mistake for mistake in all_mistakes if mistake.name not in noticed_before]
-    skipped_count = len(all_mistakes) - len(mistakes)
-    if skipped_count:
-        _print(f"{skipped_count} mistakes were noticed according to {option.mutate_results}.")
-    _print(f"Running {len(session.items)} tests to learn where {len(mistakes)} mistakes matter.")
-    search = Search(session.items, mistakes, budget_s=option.mutate_seconds)
-    outcomes = Counter({Outcome.NOTICED: skipped_count})
+    # SIGTERM does not reach the child processes, so this process must unwind and end them.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    mistakes = session.config.stash[MISTAKES]
+    mistakes_text = pluralize(len(mistakes), "mistake")
+    _print(f"Running {pluralize(len(session.items), 'test')} with probes for {mistakes_text}.")
+    search = Search(session.items, mistakes, budget_s=session.config.option.mutate_seconds)
+    outcomes = Counter[Outcome]()
     for mistake in mistakes:
         outcome = search.try_mistake(mistake)
         outcomes[outcome] += 1
         if outcome != Outcome.NOTICED:
-            _print(
-                f"\n{mistake.file.path}:{mistake.original.lineno}: {mistake.function}: {outcome}"
-            )
+            _print(f"\n{mistake.place}: {mistake.function}: {outcome}")
             _print("\n".join(mistake.diff()))
-        if option.mutate_results:
-            with option.mutate_results.open("a") as results:
-                print(json.dumps({"mistake": mistake.name, "outcome": outcome.name}), file=results)
-    _print(f"\nOf {len(all_mistakes)} mistakes:")
+    _print(f"\nOf {mistakes_text}:")
     for outcome in Outcome:
         _print(f"{outcomes[outcome]:6}  {outcome}")
-    session.testsfailed = len(all_mistakes) - outcomes[Outcome.NOTICED]
+    session.testsfailed = len(mistakes) - outcomes[Outcome.NOTICED]
     return True
 
 
@@ -126,8 +114,9 @@ class Search:
         if len(baselines) < len(tests):
             raise pytest.UsageError(f"{tests[len(baselines)].nodeid} hangs or ends its process")
         for test, baseline in zip(tests, baselines, strict=True):
-            if not baseline.has_passed:
+            if baseline.failure:
                 _print(f"Left out, because it fails without a mistake: {test.nodeid}")
+                _print(f"  {baseline.failure}")
                 continue
             self._durations_s[test] = baseline.duration_s
             for number in baseline.triggered:
@@ -143,8 +132,8 @@ class Search:
         failed_test = forks.first_failure(chosen, mistake, self._functions)
         if failed_test is None:
             return Outcome.SURVIVED if len(chosen) == len(tests) else Outcome.CUT_OFF
-        if not self._is_reliable(failed_test):
-            _print(f"Left out, because it fails when it runs alone: {failed_test.nodeid}")
+        if not self._is_reliable(failed_test, mistake):
+            _print(f"Left out, because it is flaky or needs other tests: {failed_test.nodeid}")
             del self._durations_s[failed_test]
             return self.try_mistake(mistake)
         noticing_tests.add(failed_test)
@@ -161,19 +150,14 @@ class Search:
                 break
         return chosen
 
-    def _is_reliable(self, test: pytest.Item) -> bool:
-        """A test that needs another one before it would seem to notice each mistake."""
+    def _is_reliable(self, test: pytest.Item, mistake: Mistake) -> bool:
+        """Return whether the test alone passes without the mistake, and fails again with it."""
+        alone = {test: self._durations_s[test]}
         if test not in self._passes_alone:
-            failure = forks.first_failure({test: self._durations_s[test]}, None, self._functions)
-            self._passes_alone[test] = failure is None
-        return self._passes_alone[test]
-
-
-def _noticed_names(results: Path | None) -> set[str]:
-    if results is None or not results.exists():
-        return set()
-    entries = [json.loads(line) for line in results.read_text().splitlines()]
-    return {entry["mistake"] for entry in entries if entry["outcome"] == Outcome.NOTICED.name}
+            self._passes_alone[test] = forks.first_failure(alone, None, self._functions) is None
+        if not self._passes_alone[test]:
+            return False
+        return forks.first_failure(alone, mistake, self._functions) is not None
 
 
 def _print(text: str) -> None:

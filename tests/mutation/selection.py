@@ -19,7 +19,11 @@ def select_mistakes(paths: list[str], since: str | None) -> list[Mistake]:
         if changed_paths is not None and path not in changed_paths:
             continue
         changed_lines = _changed_lines(path, since) if since else None
-        for mistake in mistakes_in(SourceFile.read(path)):
+        try:
+            file = SourceFile.read(path)
+        except SyntaxError as error:
+            raise pytest.UsageError(f"{path} cannot be parsed: {error}") from None
+        for mistake in mistakes_in(file):
             if changed_lines is None or changed_lines.intersection(mistake.line_numbers):
                 mistakes.append(mistake)
     return mistakes
@@ -42,7 +46,7 @@ def _python_files(names: list[str]) -> list[Path]:
 
 def _changed_paths(commit: str) -> set[Path]:
     """Return the files that differ from the commit, including those that Git does not track."""
-    changed = _git("diff", "--name-only", "--relative", "-z", commit, "--")
+    changed = _git("diff", "--name-only", "--relative", "-z", "--end-of-options", commit, "--")
     untracked = _git("ls-files", "--others", "--exclude-standard", "-z")
     return {Path(name) for name in (changed + untracked).split("\0") if name}
 
