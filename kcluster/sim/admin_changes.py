@@ -11,6 +11,7 @@ request that may delete records.
     records      DeleteRecords deletes some or all committed records
     quotas       quotas change for some clients, for the default client, and for the user
     reassign     partitions move to other replicas, or a reassignment is cancelled
+    cancel       a reassignment is cancelled while none of the original replicas runs
     clock        the clock of the cluster is moved forward
 """
 
@@ -30,6 +31,7 @@ from kcluster.core.metadata.quotas import (
     Entity,
     entity_of,
 )
+from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.admin import (
     alter_config,
@@ -71,6 +73,10 @@ JUMPS: Final = 4
 """How often the clock of the cluster is moved."""
 JUMP_LENGTHS_MS: Final = [1_000, 60_000, 4 * 3_600_000]
 CANCELS: Final = 0.25
+POLL_MS: Final = 20
+STATE_WITHIN_MS: Final = 2500
+"""How long a task waits for a state of a partition: longer than a session. It continues in any
+case."""
 THROTTLES: Final = 0.2
 RATES: Final = [500, 5_000, 1_000_000, None]
 """Replication throttles in bytes a second. Even with the lowest throttle, the few records of a
@@ -310,11 +316,7 @@ class AdminChanges:
             count = min(max(count, self.min_isr), len(brokers))
             is_cancellation = self.random.random() < CANCELS
             replicas = None if is_cancellation else self.random.sample(brokers, count)
-            client.cluster.log_line(f"{tp}: reassign to {replicas}")
-            error = yield from reassign(client, tp, replicas)
-            client.cluster.log_line(f"{tp}: {error.name if error is not None else 'no answer'}")
-            if error not in REFUSALS:
-                client.unexpected_errors.append(f"{tp}: reassignment to {replicas}: {error!r}")
+            yield from _request_reassignment(client, client.random_broker(), tp, replicas)
             if self.random.random() < THROTTLES:
                 rate = self.random.choice(RATES)
                 client.cluster.log_line(f"{tp.topic}: throttle {rate}")
@@ -323,3 +325,54 @@ class AdminChanges:
         for topic in sorted(throttled):
             while not (yield from throttle_replication(client, topic, None)):
                 pass
+
+    def cancel_without_original_replicas(
+        self,
+        client: SimClient,
+        tp: TopicPartition,
+        state_of: Callable[[TopicPartition], PartitionChanged | None],
+    ) -> Task:
+        """Cancel reassignments when an added replica may be the only one with all records.
+
+        Each reassignment adds two replicas. One of them is down, so that it cannot complete. The
+        other joins the ISR, and leads when the original replicas have been killed."""
+        cluster = client.cluster
+
+        def await_state(condition: Callable[[PartitionChanged, int], bool], broker: int) -> Task:
+            for _ in range(STATE_WITHIN_MS // POLL_MS):
+                state = state_of(tp)
+                if state is not None and condition(state, broker):
+                    return
+                yield Sleep(POLL_MS)
+
+        while not client.is_stopped:
+            yield Sleep(self.random.randint(100, 2000))
+            state = state_of(tp)
+            if client.is_stopped or state is None:
+                continue
+            originals = state.replicas
+            spares = [id for id in cluster.broker_ids if id not in originals]
+            if len(spares) < 2:
+                continue
+            absent, joining = self.random.sample(spares, 2)
+            cluster.kill(absent)
+            yield from _request_reassignment(client, joining, tp, [absent, joining, originals[0]])
+            yield from await_state(lambda state, broker: broker in state.isr, joining)
+            for id in originals:
+                cluster.kill(id)
+            yield from await_state(lambda state, broker: broker == state.leader, joining)
+            yield Sleep(self.random.randint(0, 1500))
+            yield from _request_reassignment(client, joining, tp, None)
+            for id in (absent, *originals):
+                cluster.start(id)
+
+
+def _request_reassignment(
+    client: SimClient, broker: int, tp: TopicPartition, replicas: list[int] | None
+) -> Task:
+    """Request a reassignment, or its cancellation if `replicas` is None, and check the result."""
+    client.cluster.log_line(f"{tp}: reassign to {replicas}")
+    error = yield from reassign(client, broker, tp, replicas)
+    client.cluster.log_line(f"{tp}: {error.name if error is not None else 'no answer'}")
+    if error not in REFUSALS:
+        client.unexpected_errors.append(f"{tp}: reassignment to {replicas}: {error!r}")

@@ -64,6 +64,13 @@ RACK_SEEDS: Final = 0.2
 """The fraction of seeds with racks, in which consumers read from followers in their rack."""
 GARBLED_SEEDS: Final = 0.1
 """The fraction of seeds in which bits of replicated records change on the network."""
+SMALL_CREDIT_SEEDS: Final = 0.1
+"""The fraction of seeds in which followers have a credit of SMALL_CREDIT_BYTES. The few records of
+a simulation never use up the real credit."""
+SMALL_CREDIT_BYTES: Final = 500
+RISKY_CANCEL_SEEDS: Final = 0.3
+"""The fraction of seeds with risky cancellations, among those with five brokers. These
+cancellations need two brokers without a replica."""
 COMPACTED_SEEDS: Final = 0.3
 RETENTION_SEEDS: Final = 0.2
 KEEPS_TOMBSTONES_MS: Final = 24 * 3_600_000
@@ -94,6 +101,8 @@ class SimOptions:
     supervisor_us: tuple[int, int]
     silent_share: float
     """The share of the kills of brokers that are silent."""
+    has_small_credit: bool
+    """Whether a leader stops pushing to a follower after a few unacknowledged batches."""
     compactor_us: tuple[int, int]
     groups: int
     consumer_groups: int
@@ -112,6 +121,8 @@ class SimOptions:
     """The topics' retention time; -1 for no limit, as in `retention_bytes`."""
     retention_bytes: int
     changes: tuple[str, ...]
+    has_risky_cancellations: bool
+    """Whether reassignments are cancelled while none of the original replicas runs."""
     snapshot_records: int
     """The number of metadata records between two snapshots; 0 for the controller's default."""
     settings: dict[str, str] = field(default_factory=dict)
@@ -138,6 +149,7 @@ class SimOptions:
             f"fsync {self.sync_us[0]}-{self.sync_us[1]} us",
             f"supervisor {self.supervisor_us[0]}-{self.supervisor_us[1]} us",
             f"{self.silent_share:.0%} of kills silent" if self.silent_share else "",
+            f"a credit of {SMALL_CREDIT_BYTES} bytes" if self.has_small_credit else "",
             f"{self.groups} groups" if self.groups else "",
             f"{self.consumer_groups} groups of consumers" if self.consumer_groups else "",
             f"{self.transactions} transactional ids" if self.transactions else "",
@@ -146,6 +158,7 @@ class SimOptions:
             f"{self.session_consumers} consumers with sessions" if self.session_consumers else "",
             f"{self.keys} keys" if self.keys else "",
             f"changes: {', '.join(self.changes)}" if self.changes else "",
+            "risky cancellations" if self.has_risky_cancellations else "",
             f"a snapshot every {self.snapshot_records}" if self.snapshot_records else "",
             " ".join(changed),
         ]
@@ -210,6 +223,9 @@ def draw_options(seed: int) -> SimOptions:
     if "reassign" in changes:
         # Reassignments need brokers without a replica.
         brokers = max(brokers, seeded_random(seed, "reassignment").choice([4, 5]))
+    wants_risky_cancellations = (
+        seeded_random(seed, "risky cancellations").random() < RISKY_CANCEL_SEEDS
+    )
     may_be_compacted = is_compacted or "config" in changes
     return SimOptions(
         brokers=brokers,
@@ -223,6 +239,7 @@ def draw_options(seed: int) -> SimOptions:
         sync_us=choice.choice([(200, 3000), (200, 3000), (5_000, 80_000)]),
         supervisor_us=choice.choice([(200, 2000), (200, 2000), (1_000, 3_000_000)]),
         silent_share=seeded_random(seed, "silent kills").choice([0, 0, 0, 0.5, 1]),
+        has_small_credit=seeded_random(seed, "push credits").random() < SMALL_CREDIT_SEEDS,
         compactor_us=compactor_us,
         groups=seeded_random(seed, "groups").choice([0, 1, 1, 2]),
         consumer_groups=seeded_random(seed, "consumer groups").choice([0, 0, 0, 1]),
@@ -236,6 +253,7 @@ def draw_options(seed: int) -> SimOptions:
         retention_ms=retention_ms,
         retention_bytes=retention_bytes,
         changes=changes,
+        has_risky_cancellations=wants_risky_cancellations and brokers == 5,
         snapshot_records=choice.choice([0, 20, 100]),
         settings=settings,
     )

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Container, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -113,15 +113,21 @@ class Simulation:
         streams_groups: int | None = None,
         session_consumers: int | None = None,
         skipped: Container[int] = frozenset(),
-        has_silent_kills: bool = True,
+        is_for_mutant: bool = False,
     ) -> None:
         """Set up the cluster, clients, faults and checks of a seed. Arguments that are None are
         drawn from the seed. If only `groups` or only `consumer_groups` is given, there are no
-        groups of the other protocol. `skipped` has the numbers of faults that are left out. Without
-        `has_silent_kills`, the controller is told of every kill at once."""
+        groups of the other protocol. `skipped` has the numbers of faults that are left out. With
+        `is_for_mutant`, there are no silent kills, small credits or risky cancellations, because
+        the seeds that are known to notice mutants were found without them."""
         self.seed = seed
         self.fault_ms = fault_ms
-        self.options = options = drawing.draw_options(seed)
+        options = drawing.draw_options(seed)
+        if is_for_mutant:
+            options = replace(
+                options, silent_share=0, has_small_credit=False, has_risky_cancellations=False
+            )
+        self.options = options
         self._choice = seeded_random(seed, "load")
         self._rack_choice = seeded_random(seed, "racks of consumers")
         self._session_consumers = _given_or_drawn(session_consumers, options.session_consumers)
@@ -134,7 +140,7 @@ class Simulation:
         min_isr = options.settings["min.insync.replicas"]
         self.cluster = cluster = SimCluster(
             seed,
-            make_broker=make_broker,
+            make_broker=self._make_broker,
             make_controller=self._make_controller,
             brokers=options.brokers,
             settings=self.shares.broker_settings(min_isr)
@@ -143,7 +149,7 @@ class Simulation:
             | self.transactions.broker_settings(min_isr),
         )
         cluster.supervisor_us = options.supervisor_us
-        cluster.silent_share = options.silent_share if has_silent_kills else 0
+        cluster.silent_share = options.silent_share
         cluster.sync_us = options.sync_us
         cluster.compactors.operation_us = options.compactor_us
         cluster.network.conditions = options.conditions
@@ -204,6 +210,12 @@ class Simulation:
     def rare_state_counts(self) -> Counter[str]:
         """How often each rare state has been reached so far."""
         return self.rare.summary()
+
+    def _make_broker(self, arguments: StateMachineArguments) -> Any:
+        core: Any = make_broker(arguments)
+        if self.options.has_small_credit:
+            core.outgoing.credit_bytes = drawing.SMALL_CREDIT_BYTES
+        return core
 
     def _make_controller(self, arguments: StateMachineArguments) -> Any:
         core: Any = make_controller(arguments)
@@ -409,6 +421,13 @@ class Simulation:
             pause_ms = seeded_random(self.seed, "reassignments").choice([200, 1500, 4000])
             changes.start_change_task(
                 "reassign", changes.reassign_partitions, self._movable_partitions, pause_ms
+            )
+        if self.options.has_risky_cancellations:
+            changes.start_change_task(
+                "cancel",
+                changes.cancel_without_original_replicas,
+                self.partitions()[0],
+                self.observer.partition_state,
             )
         for topic, count in list(self.topics.items()):
             if "partitions" in enabled_changes:

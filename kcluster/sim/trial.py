@@ -127,9 +127,7 @@ def run(
     Raises UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
     skipped = NumberRanges.parse(trial.without)
-    options = (
-        mutant.client_counts._asdict() | {"has_silent_kills": False} if mutant is not None else {}
-    )
+    options = mutant.client_counts._asdict() | {"is_for_mutant": True} if mutant is not None else {}
     if trial.share_groups is not None:
         options["share_groups"] = trial.share_groups
     if trial.streams_groups is not None:

@@ -84,6 +84,8 @@ class OutgoingStreams:
         self._are_followers_read = are_followers_read
         self._damaged = on_corrupt_log
         self._max_read_bytes = max(1, max_read_bytes)
+        self.credit_bytes = LIMITS.follower_credit_bytes
+        """How many bytes each follower broker may have unacknowledged."""
         self.throttles = Throttles()
         self._is_throttle_armed = False
         self.peers: dict[int, FollowerBroker] = {}
@@ -296,7 +298,7 @@ class OutgoingStreams:
         queue = peer.queue
         throttles = self.throttles
         for _ in range(len(queue)):
-            credit = LIMITS.follower_credit_bytes - peer.unacknowledged_bytes
+            credit = self.credit_bytes - peer.unacknowledged_bytes
             stream = queue[0]
             limits = throttles.buckets_for(stream.leader, peer.broker_id) if throttles.is_on else ()
             for limit in limits:

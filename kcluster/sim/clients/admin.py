@@ -111,14 +111,14 @@ def alter_quota(client: SimClient, entity: Entity, key: str, value: float | None
 
 
 def reassign(
-    client: SimClient, tp: TopicPartition, replicas: list[int] | None
+    client: SimClient, broker: int, tp: TopicPartition, replicas: list[int] | None
 ) -> Generator[Step, Any, ErrorCode | None]:
     """Request a reassignment once, or cancel it when `replicas` is None. Returns the partition's
     error code, or None without a reply."""
     partition = apr.ReassignablePartition(partition_index=tp.partition, replicas=replicas)
     topic = apr.ReassignableTopic(name=tp.topic, partitions=[partition])
     request = apr.AlterPartitionReassignmentsRequest(timeout_ms=2000, topics=[topic])
-    response = yield SimRequest(client.random_broker(), request, 1, 3000)
+    response = yield SimRequest(broker, request, 1, 3000)
     if response is None:
         return None
     if response.error_code:

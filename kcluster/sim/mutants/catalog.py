@@ -142,7 +142,7 @@ def passes_unmutated(seed: int, client_counts: RequiredClientCounts) -> bool:
 
 
 def _run_and_detect(seed: int, client_counts: RequiredClientCounts) -> MutantDetection | None:
-    simulation = Simulation(seed, **client_counts._asdict(), has_silent_kills=False)
+    simulation = Simulation(seed, **client_counts._asdict(), is_for_mutant=True)
     try:
         result = simulation.run()
     except InvariantViolated as violated:

@@ -264,7 +264,8 @@ class Script:
         def task() -> Task:
             error = None
             while error is None:  # Without a reply, ask another broker.
-                error = yield from reassign(client, parse_partition(words[0]), replicas)
+                tp = parse_partition(words[0])
+                error = yield from reassign(client, client.random_broker(), tp, replicas)
             if error != ErrorCode.NONE:
                 self.tell(error.name)
 
