@@ -46,12 +46,12 @@ def create(admin: KafkaAdminClient, name: str, configs: dict[str, str]) -> str:
 
 def produce(producer: KafkaProducer, name: str, number: int) -> int:
     sent = producer.send(
-        turn=TOPIC,
-        api_key=name.encode(),
-        api_version=b"key",
-        body=[("codec", name.encode())],
-        client_id=0,
-        timeout_ms=timestamp(number),
+        TOPIC,
+        value=name.encode(),
+        key=b"key",
+        headers=[("codec", name.encode())],
+        partition=0,
+        timestamp_ms=timestamp(number),
     )
     return int(sent.get(PATIENCE_S).offset)
 
