@@ -25,7 +25,7 @@ pytestmark = [
 
 def faststream(version: str, *others: str, python: str = "") -> Release:
     packages = (f"faststream=={version}", *others)
-    return Release("FastStream", version, "python/faststream_service.py", packages, python)
+    return Release("FastStream", version, "python/faststream_bugs.py", packages, python)
 
 
 def aiokafka(version: str) -> Release:
