@@ -27,6 +27,10 @@ from kcluster.tools.trials.trial_planning import TrialNotApplicable
 OVERTAKE_S: Final = 2
 OVERTAKE_PORTIONS: Final = 12
 
+READ_RESPONSES_S: Final = 1
+"""The time that a program has to read a leader's responses before the leader is killed. A program
+that has not read a response sends its records again, and so loses none even with acks=1."""
+
 GARBAGE: Final = InputRecord(0, b"this is not JSON \xff", b"kcluster-garbage")
 
 
@@ -164,6 +168,7 @@ def kill_leader(context: TrialContext) -> None:
     with cluster.fault.link(old, follower):
         run.send_input(context.phases.under)
         context.await_write(count_unreplicated)
+        run.wait(never, READ_RESPONSES_S)
         records = pluralize(count_unreplicated(), "unreplicated record")
         run.note(f"the leader of {context.failing_partitions} is killed with {records}")
         cluster.kill(old)
