@@ -84,6 +84,14 @@ def test_a_read_from_the_middle_of_a_segment_keeps_both_limits() -> None:
     assert bench.log.read(6, max_bytes, upto=15, at_least_one=False).next_offset == 12
 
 
+def test_a_read_that_just_fits_does_not_skip_the_batches_of_the_current_turn() -> None:
+    bench = two_segments()
+    bench.produce(batch(3))
+    result = bench.log.read(6, 2 * BATCH_BYTES, upto=15)
+    assert result.size == 2 * BATCH_BYTES
+    assert result.next_offset == 12
+
+
 def test_a_batch_that_exceeds_the_bytes_is_returned_only_on_demand() -> None:
     """REP-11."""
     log = two_segments().log

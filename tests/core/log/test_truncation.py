@@ -72,6 +72,24 @@ def test_a_truncation_leaves_no_file_that_describes_the_removed_records() -> Non
     assert bench.disk.list(DIRECTORY) == [f"{0:020}.log", FILE_NAME]
 
 
+def test_a_segment_whose_only_abort_was_truncated_can_be_deleted_later() -> None:
+    """Its transaction index is gone, and an attempt to rename that file would fail."""
+    bench = Bench()
+    bench.produce(transactional(1))
+    end(bench, 1, is_commit=False)
+    bench.log.roll(bench.turn)
+    bench.commit()
+    bench.log.truncate_to(bench.turn, 1)
+    end(bench, 1, leader_epoch=1)
+    bench.log.roll(bench.turn)
+    bench.commit()
+    bench.log.set_high_watermark(2)
+    bench.log.advance_log_start(bench.turn, 2)
+    bench.commit()
+    assert bench.log.chain.bases == [2]
+    assert bench.failed == []
+
+
 def test_a_truncated_leader_epoch_does_not_make_later_records_look_damaged() -> None:
     bench = three_segments()
     bench.log.truncate_to(bench.turn, 4)

@@ -87,6 +87,15 @@ def test_a_marker_above_the_high_watermark_does_not_count_after_a_restart_either
     assert log.last_stable_offset == 5
 
 
+def test_finished_transactions_do_not_pile_up_in_a_log_that_no_consumer_reads() -> None:
+    bench = Bench()
+    for sequence in range(5):
+        bench.produce(transactional(1, sequence))
+        end(bench, 1)
+        commit(bench)
+    assert len(bench.log.producers.transactions.ended) <= 1
+
+
 def test_a_failed_write_of_a_marker_leaves_the_transaction_open() -> None:
     bench = Bench()
     bench.produce(transactional(1))

@@ -37,6 +37,21 @@ def with_records(replicas: list[int], *values: bytes, **configs: str) -> Stage:
     return stage
 
 
+def test_the_broker_with_id_zero_is_followed_and_follows_like_any_other() -> None:
+    """The ids begin there with `--first-id 0`."""
+    stage = Stage(1)
+    stage.start(0)
+    stage.create([0, 1])
+    stage[0].run(write(b"a"))
+    stage.deliver()
+    assert stage[1].records() == [b"a"]
+    stage.change(leader=1)
+    stage[1].run(write(b"b"))
+    stage.deliver()
+    assert stage[0].records() == [b"a", b"b"]
+    assert stage[1].log.high_watermark == 2
+
+
 # --- messages of other streams (REP-3) --------------------------------------------------------
 
 
