@@ -45,6 +45,17 @@ def test_a_damaged_length_before_the_last_batch_is_no_unfinished_write() -> None
         bench.reopen(RestartKind.CRASH)
 
 
+def test_only_a_checkpoint_shows_that_a_last_batch_with_too_large_a_length_is_damage() -> None:
+    bench = wide()
+    position, _ = bench.log.chain.active.find_batch(9)
+    active(bench)[position + LENGTH_POSITION] ^= 1
+    bench.recovery_point = 10
+    with pytest.raises(CorruptLogError):
+        bench.reopen(RestartKind.CRASH)
+    bench.recovery_point = 9
+    assert bench.reopen(RestartKind.CRASH).log_end_offset == 9
+
+
 def test_a_valid_batch_after_an_invalid_one_is_cut_off_after_a_power_failure() -> None:
     bench = wide()
     active(bench)[len(active(bench)) // 2] ^= 1
