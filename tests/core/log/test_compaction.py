@@ -414,6 +414,22 @@ def test_keys_that_do_not_fit_into_memory_take_another_pass() -> None:
     assert [r.value for r in records_in(bench)] == [b"2"] * 20
 
 
+def test_each_pass_gets_further_even_if_one_batch_fills_the_memory() -> None:
+    bench = Bench(compacted_config())
+    written(bench, *(keyed((b"k%d" % n, b"1")) for n in range(3)))
+    for cleaned_end in (1, 2, 3):
+        assert compact(bench, map_bytes=1) is not None
+        assert bench.log.first_dirty_offset == cleaned_end
+
+
+def test_the_bytes_of_long_keys_count_as_memory() -> None:
+    bench = Bench(compacted_config())
+    key_bytes = 2 * ENTRY_BYTES
+    written(bench, keyed((b"a" * key_bytes, b"1")), keyed((b"b" * key_bytes, b"1")))
+    assert compact(bench, map_bytes=key_bytes) is not None
+    assert bench.log.first_dirty_offset == 1
+
+
 def test_a_key_takes_memory_once_however_often_it_occurs() -> None:
     bench = Bench(compacted_config())
     written(bench, *(keyed((b"k%d" % (n % 3), bytes(50))) for n in range(60)))

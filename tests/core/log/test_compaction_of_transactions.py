@@ -76,6 +76,17 @@ def test_a_marker_is_removed_only_if_its_transaction_has_no_records() -> None:
     assert [header.base_offset for header in headers if header.is_control] == [1, 5]
 
 
+def test_segments_after_the_keys_that_fit_into_memory_keep_their_transactions() -> None:
+    """Their snapshots stay, and a transaction that is open in a snapshot needs its marker."""
+    bench = Bench(compacted_config())
+    written(bench, keyed((b"a", b"value")))
+    write_transaction(bench, b"aborted", sequence=0, is_commit=False)
+    written(bench, keyed((b"b", b"value")))
+    before = bench.content()
+    assert compact(bench, map_bytes=1) is not None
+    assert bench.content() == before
+
+
 def test_a_replica_that_copies_the_compacted_log_refuses_fenced_producers_and_coordinators() -> (
     None
 ):

@@ -603,6 +603,22 @@ def test_index_files_that_were_not_durable_are_not_trusted_after_a_power_failure
     assert all(name in bench.disk.files for name in log.chain.active.paths())
 
 
+def test_a_segment_that_recovery_has_cut_to_nothing_can_be_deleted_later() -> None:
+    """Its index files are gone, so renaming them would fail."""
+    bench = filled(1)
+    bench.log.save_indexes_and_epochs(bench.turn)
+    bench.commit()
+    del active(bench)[-1]
+    log = bench.reopen(RestartKind.LOSSY)
+    bench.produce()
+    bench.commit()
+    log.set_high_watermark(1)
+    log.advance_log_start(bench.turn, 1)
+    assert log.apply_retention(bench.turn) == [0]
+    bench.commit()
+    assert not bench.failed
+
+
 def test_the_age_of_the_active_segment_is_known_after_a_clean_shutdown() -> None:
     bench = Bench(LogConfig(segment_ms=5000))
     bench.produce(batch(timestamp=WALL_MS - 5000))

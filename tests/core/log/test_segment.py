@@ -148,6 +148,18 @@ def test_an_unwritten_batch_can_be_truncated_after_the_cache_of_positions_was_fu
     assert bench.log.log_end_offset == BASE + 2
 
 
+def test_the_first_batch_after_a_truncation_can_be_truncated_before_it_is_written() -> None:
+    """The cache of positions is full, so it forgets the position of the first truncation."""
+    bench = empty_log(index_interval_bytes=4096)
+    produce(bench, [100, 100], count=2)
+    bench.commit()
+    produce(bench, [100] * KNOWN_POSITIONS, count=2)
+    bench.log.truncate_to(bench.turn, BASE + 3)
+    produce(bench, [200], count=2)
+    bench.log.truncate_to(bench.turn, BASE + 3)
+    assert bench.log.log_end_offset == BASE + 2
+
+
 @pytest.mark.parametrize("restart", RestartKind)
 def test_the_first_batch_after_a_restart_can_be_truncated_before_it_is_written(
     restart: RestartKind,
@@ -254,6 +266,13 @@ def test_a_rebuild_of_the_indexes_does_not_forget_an_unwritten_batch(
 
 
 # --- damaged batches ------------------------------------------------------------------------
+
+
+def test_a_check_that_begins_in_the_middle_of_a_sound_segment_finds_no_damage() -> None:
+    bench = shut_down_log()
+    log = bench.reopen(RestartKind.CLEAN)
+    data, _ = log.read_bytes(BASE + 2, 1 << 20, BASE + 10)
+    assert data == active(bench)[BATCH_BYTES:]
 
 
 def test_a_batch_is_checked_even_if_the_batches_around_it_were_read_before() -> None:
