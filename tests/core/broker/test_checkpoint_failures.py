@@ -59,6 +59,22 @@ def test_a_failed_checkpoint_is_written_again() -> None:
     assert files.parse_offsets(stage[1].disk.read(files.HIGH_WATERMARKS, 0, 1000)) == {TP: 1}
 
 
+def test_a_log_whose_checkpoint_was_lowered_stays_online_when_a_later_write_fails() -> None:
+    stage = Stage(1)
+    stage.create([1])
+    for value in (b"a", b"b"):
+        stage[1].asks(produce(value), 9)
+    stage.wait(WRITTEN_MS)
+    stage[1].log.truncate_to(stage[1].turn, 1)
+    stage[1].run()
+    stage[1].disk.fail_next[files.HIGH_WATERMARKS] = errno.EIO
+    for value in (b"c", b"d"):
+        stage[1].asks(produce(value), 9)
+    stage.wait(WRITTEN_MS)
+    assert not stage[1].disk.fail_next, "the write has failed"
+    assert not stage[1].replica.offline
+
+
 def test_no_record_of_a_damaged_log_counts_as_committed() -> None:
     stage = Stage(2)
     stage.create([2, 1])

@@ -259,6 +259,14 @@ def test_a_topic_that_is_created_again_without_a_coordinator_has_only_its_own_of
     assert groups.offset(to=3) == 1
 
 
+def test_an_offset_whose_record_has_no_topic_id_applies_under_the_next_coordinator() -> None:
+    """Records of earlier releases have no topic id, nor have those with their own expiry time."""
+    groups = Groups(3)
+    groups.ask(commit(4, offset=5, retention_time_ms=60_000), 4)
+    groups.lead(2)
+    assert groups.offset(to=2) == 5
+
+
 def test_a_topic_of_groups_that_is_deleted_takes_its_groups_along() -> None:
     groups = Groups()
     groups.ask(commit(), 9)

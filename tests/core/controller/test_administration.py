@@ -296,6 +296,20 @@ def test_a_stopped_broker_without_replicas_is_unregistered_and_may_return(
     assert playbook.image.is_alive(4)
 
 
+def test_after_an_unregistration_a_start_waits_for_exactly_the_other_brokers() -> None:
+    """A start that ends early may elect a leader before the replica with all records is back."""
+    playbook = Playbook()
+    playbook.join(1)
+    playbook.register(3)
+    killed = bus.ProcessState(3, playbook.incarnations[3], "ipc://x", 1, "killed")
+    playbook.receive(SUPERVISOR, bus.Announce([killed]))
+    assert unregister(playbook, 3) == 0
+    playbook.heartbeat(1)
+    assert playbook.core.partitions.is_starting
+    playbook.join(2)
+    assert not playbook.core.partitions.is_starting
+
+
 def test_the_default_replication_factor_does_not_count_an_unregistered_broker() -> None:
     playbook = Playbook()
     playbook.join(1, 2, 3)
