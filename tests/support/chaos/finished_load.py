@@ -74,6 +74,8 @@ class MadeUpLoad:
         """The offset from which a broker refuses to serve partition 0, by broker."""
         self.empty_responses: dict[int, int] = {}
         """How many fetches a broker answers before it learns of the high watermark, by broker."""
+        self.later_leaders: dict[int, int] = {}
+        """The leader that the brokers name while the replicas are fetched, by partition."""
         self.groups = GroupMemberHistory()
         self.histories: list[TransactionHistory] = []
         self.share: LoadShareGroup | None = None
@@ -121,12 +123,16 @@ class MadeUpLoad:
         settings = msgspec.structs.replace(
             small().load, topic=TOPIC, acks=self.plan.acks, is_idempotent=self.plan.is_idempotent
         )
+        states = [
+            SimpleNamespace(index=partition, leader=leader)
+            for partition, leader in self.later_leaders.items()
+        ]
         finished = FinishedLoad(
             plan=self.plan,
             settings=settings,
             command="kcluster load",
             local_cluster=CLUSTER if is_local else None,
-            topic=cast(LoadTopic, SimpleNamespace(partition_states=lambda admin: [])),
+            topic=cast(LoadTopic, SimpleNamespace(partition_states=lambda admin: states)),
             generator=GENERATOR,
             streams=self.streams,
             metrics=metrics,

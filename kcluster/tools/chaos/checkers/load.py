@@ -205,8 +205,7 @@ def _check_replicas(
     has_seen_all = load.plan.readers and not load.plan.has_transactions
     for partition, end in enumerate(load.ends):
         tp = TopicPartition(load.plan.topic, partition)
-        # The leader may have changed since all replicas were in sync. A broker may refuse to
-        # serve consumers from a follower, so the report has to know which replica leads.
+        # The leader may have changed since all replicas were in sync.
         if admin is not None:
             for state in load.topic.partition_states(admin):
                 if state.index == partition and state.leader >= 0:

@@ -270,8 +270,8 @@ def make_report(
     scanned = {
         replica.partition for replica in replicas if replica.end_offset >= 0 and not replica.problem
     }
-    is_led = scanned >= {replica.partition for replica in replicas if replica.is_leader}
-    is_checked = is_settled and is_led and metrics.sent > 0
+    are_all_scanned = scanned >= {replica.partition for replica in replicas}
+    is_checked = is_settled and are_all_scanned and metrics.sent > 0
     verdict = "ok"
     if any(anomaly.is_promised for anomaly in anomalies.values()):
         verdict = "violated"

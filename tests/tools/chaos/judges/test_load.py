@@ -133,6 +133,16 @@ def test_a_load_is_incomplete_if_no_replica_of_a_partition_was_read_to_its_end(
     assert verdict_and_anomalies(load.report(is_local=False)) == ("incomplete", {})
 
 
+@pytest.mark.parametrize("later_leader", [-1, 2, 3], ids=["none", "a follower", "a new replica"])
+def test_a_partition_that_was_not_read_makes_a_load_incomplete_whoever_leads_it_by_then(
+    load: MadeUpLoad, later_leader: int
+) -> None:
+    load.store(0, [0, 1, 2])
+    load.served_until = {1: 0, 2: 0}
+    load.later_leaders[0] = later_leader
+    assert verdict_and_anomalies(load.report(is_local=False)) == ("incomplete", {})
+
+
 # --- readers
 
 
