@@ -5,13 +5,17 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 import xml.etree.ElementTree as ET
 
 import pytest
+from msgspec.structs import replace
 
+from kcluster.cli import main
 from kcluster.cli.reports.verdict import VerdictFormat, exit_code, print_verdict
 from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.report import LoadReport, with_fault_count
+from kcluster.tools.chaos.scenarios import run as engine
 from kcluster.tools.chaos.scenarios.run import with_program_result
 from tests.support.chaos.reports import lost, small
 
@@ -19,6 +23,28 @@ from tests.support.chaos.reports import lost, small
 def failed_cases(report: LoadReport) -> list[str | None]:
     [suite] = ET.fromstring(junit.render_junit(report))
     return [case.get("name") for case in suite if len(case)]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "program_code", "command_code"),
+    [
+        ("ok", 0, 0),
+        ("ok", None, 0),
+        ("ok", 3, 3),
+        ("incomplete", 0, 10),
+        ("incomplete", None, 10),
+        ("incomplete", 3, 3),
+        ("untested", 0, 10),
+        ("lost", 0, 11),
+        ("violated", 3, 11),
+    ],
+)
+def test_the_exit_code_tells_of_a_failed_check_then_of_the_program_then_of_an_incomplete_check(
+    verdict: str, program_code: int | None, command_code: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    report = with_program_result(replace(small(), verdict=verdict), program_code, [], [])
+    monkeypatch.setattr(engine, "run_scenario", lambda *arguments: report)
+    assert main.run(["chaos", "run", "kill-leader", "--", sys.executable]) == command_code
 
 
 def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(

@@ -110,6 +110,25 @@ def test_equal_batches_may_get_another_size():
     assert outcome_beside_equal_batches(wrap, batches(ALL, 4, wrap)) == set()
 
 
+def test_an_element_that_is_missing_from_numbered_batches_of_two_is_lost():
+    wrap = WRAPS["size and id"]
+    program = batching_program((2, 2), wrap)
+    assert summary(program.check(program.finished(batches(ALL[:-1], 2, wrap)))) == {"lost"}
+
+
+@pytest.mark.parametrize(
+    ("ids", "size", "form"),
+    [([0, 1, 2, 3] * 5, 10, "object"), ([0, 1, *ALL[:-2]], 5, "size and id")],
+    ids=["two batches", "nine in ten elements are distinct"],
+)
+def test_an_element_that_is_missing_from_equal_batches_is_lost_although_some_are_alike(
+    ids, size, form
+):
+    program = program_with(lambda _: batches(ids, size, WRAPS[form]))
+    history = program.finished(batches(ids[:-1], size, WRAPS[form]))
+    assert summary(program.check(history)) == {"lost"}
+
+
 def test_a_new_value_around_an_equal_batch_is_wrong():
     def with_price(events, number):
         return {"price": 10 + number, "events": events}
@@ -404,3 +423,16 @@ def test_ids_with_commas_in_other_groups_get_no_verdict():
     )
     with pytest.raises(Unhealthy, match="differ from run to run"):
         program.outcome(finishes(requests([0, 4, COUNT])))
+
+
+@pytest.mark.parametrize(
+    "other_pairs", [["a,c", "b,d", "e,g", "f,h"], ["a,b", "c,d", "e,g", "f,h"]]
+)
+def test_pairs_of_ids_get_no_verdict_if_at_least_half_of_them_are_other_pairs(other_pairs):
+    def requests(pairs):
+        return {"out": [ResultRecord(0, None, text, {"query.ids": text}) for text in pairs]}
+
+    pairs = ["a,b", "c,d", "e,f", "g,h"]
+    program = program_with(lambda _: requests(pairs), lambda _: requests(other_pairs))
+    with pytest.raises(Unhealthy, match="differ from run to run"):
+        program.check(program.finished(requests(["a,b", "c,d", "e,f", "g"])))

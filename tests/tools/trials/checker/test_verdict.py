@@ -28,6 +28,7 @@ from kcluster.tools.trials.checker.scenarios import NAMES, Trial
 from kcluster.tools.trials.checker.verdict import judge, needs_third_reference
 from kcluster.tools.trials.checker.waiting import EXITS_MAX
 from kcluster.tools.trials.report import Report
+from kcluster.wire.bus.monitoring import RefusedRequest
 from tests.support.histories import LIBRDKAFKA, ORDERS, Program, copies, summary
 
 OUT = Target(TargetKind.TOPIC, "out")
@@ -137,6 +138,19 @@ def test_a_point_that_shows_no_loss_counts_only_for_its_findings():
     report = report_of(program, passed, point)
     assert (report.verdict, summary(report.trials[0])) == ("ok", {"rebalance-exit"})
     assert report_of(program, point, abandoned(passed.trial)).verdict == "incomplete"
+
+
+def test_a_warning_at_a_point_does_not_make_up_for_a_commit_that_was_refused_there():
+    program = Program()
+    point = program.finished(REPEATED, point_fault=PRODUCE_FAILS)
+    passed = program.finished(COMPLETE)
+    assert report_of(program, passed, point).verdict == "ok"
+
+    refused_commit = RefusedRequest(
+        client_id="app", api="OffsetCommit", version=1, error="", topic="", description="commit v1"
+    )
+    point.refused_requests = {refused_commit}
+    assert report_of(program, passed, point).verdict == "incomplete"
 
 
 def test_a_trial_has_not_passed_if_a_loss_elsewhere_has_cut_off_its_fault_points():
