@@ -22,7 +22,12 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.cluster_file import ClusterFile
 from kcluster.supervisor_client.sasl_mechanisms import parse_mechanisms
-from tests.support.processes.stopped_clusters import own_directories, stopped_cluster
+from kcluster.wire.security import Security
+from tests.support.processes.stopped_clusters import (
+    own_directories,
+    running_cluster,
+    stopped_cluster,
+)
 
 __all__ = ["own_directories"]
 
@@ -140,6 +145,25 @@ def test_a_fresh_start_deletes_nothing_if_the_file_does_not_fit(project_file: Pa
     supervisor.write.assert_not_called()
 
 
+@pytest.mark.parametrize(
+    ("last_lines", "error"),
+    [
+        ([], "exited before the cluster was up"),
+        (
+            [b'{"type": "Refused", "exit_code": 2, "what": "in use", "why": "", "hint": ""}'],
+            "in use",
+        ),
+    ],
+    ids=["exit", "refusal"],
+)
+def test_a_start_fails_if_the_supervisor_gives_up_after_some_progress(
+    last_lines: list[bytes], error: str
+) -> None:
+    lines = [b'{"type": "Progress", "event": "starting"}', *last_lines]
+    with pytest.raises(UsageError, match=error):
+        starting.start(spec_of(), Mock(read_lines=lambda: lines), print)
+
+
 def test_a_start_records_which_project_has_filled_the_cluster(
     project_file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -161,6 +185,18 @@ def test_users_and_acls_in_the_file_keep_other_clients_out(project_file: Path) -
     )
     request = spec_of(file=project_file).up_request()
     assert (request["mechanisms"], request["has_acls"]) == (parse_mechanisms("scram"), True)
+
+
+def test_a_fresh_start_does_not_rely_on_the_authentication_of_the_cluster_that_it_deletes(
+    project_file: Path,
+) -> None:
+    workdir = running_cluster()
+    workdir.cluster.security = Security(mechanisms=parse_mechanisms("plain"))
+    workdir.release()
+    project_file.write_text("[users.alice]")
+    assert spec_of(file=project_file).up_request()["mechanisms"] is None
+    request = spec_of(file=project_file, fresh=True).up_request()
+    assert request["mechanisms"] == parse_mechanisms("scram")
 
 
 @pytest.mark.parametrize(

@@ -81,6 +81,21 @@ def test_a_file_that_does_not_fit_is_refused_before_a_reset_deletes_anything(
         reset.plan_content(connection, None, None, file)
 
 
+def test_a_reset_creates_the_denials_of_the_start_again(connection: Mock, tmp_path: Path) -> None:
+    (tmp_path / "logs").mkdir()
+    file = tmp_path / "kcluster.toml"
+    file.write_text(
+        '[[acls]]\nuser = "alice"\noperations = ["read"]\ntopic = "orders"\ndeny = true'
+    )
+    connection.read_cluster_file.return_value.security = Security(has_acls=True)
+    started_with = InitialContent.for_start(
+        "dev", ClusterOrigin(), file, [], None, is_file_named=True
+    )
+    reset.refill(connection, reset.plan_content(connection, started_with, None, None), print)
+    denial = acl_for("alice", "read", Permission.DENY, Resource.TOPIC, "orders")
+    connection.admin.create_acls.assert_called_once_with([denial])
+
+
 def test_a_program_that_has_only_attached_cannot_reset_the_cluster(connection: Mock) -> None:
     connection.addresses.return_value = Addresses("", "", 0)
     cluster = Cluster(_source=Attachment(connection=connection, allows_reset=False))

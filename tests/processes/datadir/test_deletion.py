@@ -188,6 +188,22 @@ def test_the_second_of_two_starts_with_one_name_leaves_the_first_its_name(tmp_pa
     assert has_records(first.directory)
 
 
+@pytest.mark.parametrize("leftover", ["directory", "link"])
+def test_what_a_failed_start_has_left_does_not_keep_the_name_from_a_new_cluster(
+    tmp_path: Path, leftover: str
+) -> None:
+    """The next start would find no records under that name, and begin empty."""
+    entry = tmp_path / "home" / "dev"
+    entry.parent.mkdir()
+    if leftover == "directory":
+        entry.mkdir()
+    else:
+        create_files(tmp_path / "refused", "lock")
+        entry.symlink_to(tmp_path / "refused")
+    stopped_cluster("dev", tmp_path / "data")
+    assert has_records(cluster_directory("dev"))
+
+
 # --- ephemeral clusters ---------------------------------------------------------------------
 
 

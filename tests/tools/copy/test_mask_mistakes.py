@@ -11,7 +11,7 @@ from kcluster.registry import values
 from kcluster.registry.client import RegistryRefused, SchemaEntry
 from kcluster.registry.errors import RegistryError
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.tools.copy.masks import sampling
+from kcluster.tools.copy.masks import sampling, schema_versions
 from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
 from kcluster.tools.copy.task import RecordSelection, TopicCopyTask
 from kcluster.wire.records.batches import Record
@@ -381,6 +381,29 @@ def test_a_version_whose_fields_cannot_be_read_is_a_doubt(
     monkeypatch.setattr(registry, "version", lambda subject, number, deleted: stored)
     [warning] = mask_warnings(read('[t]\nvalue.email = "email"', registry), {"email": ANN})
     assert "a renamed field would not be noticed" in warning.text
+
+
+def test_a_renamed_field_is_a_mistake_although_its_version_has_an_invalid_default(
+    read: Read, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Other registries have accepted such schemas, and records still use them."""
+    old = record("Order", to="string")
+    old["fields"][0]["default"] = None
+    stored = {1: SchemaEntry(json.dumps(old)), 2: avro(email="string")}
+    registry = registry_with(avro(to="string"), stored[2])
+    monkeypatch.setattr(registry, "version", lambda subject, number, deleted: stored[number])
+    assert mistaken_paths(read('[t]\nvalue.email = "email"', registry)) == ["value.to"]
+
+
+def test_only_the_outermost_fields_of_a_recursive_type_are_read(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Their number multiplies with each level, so a plan that read them all would not end."""
+    monkeypatch.setattr(schema_versions, "FIELDS_MAX", 6)
+    tree = avro(left=["null", "Order"], right=["null", "Order"])
+    [version] = schema_versions.read_version_fields(registry_with(tree), "t-value", "value")
+    children = {"left": None, "right": None}
+    assert version.skeleton_value(("value",)) == {"left": children, "right": children}
 
 
 def test_a_registry_that_fails_stops_the_plan(read: Read) -> None:

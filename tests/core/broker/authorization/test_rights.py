@@ -786,6 +786,17 @@ def test_responses_say_what_the_client_may_do(stage: Stage, broker: Member) -> N
     assert broker.answer().topics[0].topic_authorized_operations == bits([WRITE, DESCRIBE])
 
 
+def test_a_missing_topic_does_not_make_the_others_show_all_rights(
+    stage: Stage, broker: Member
+) -> None:
+    allow(stage, acl(DESCRIBE, "*"))
+    topics = [md.MetadataRequestTopic(name=None, topic_id=id) for id in (TOPIC_ID, b"?" * 16)]
+    broker.asks(md.MetadataRequest(topics=topics, include_topic_authorized_operations=True), 12)
+    orders, missing = broker.answer().topics
+    assert missing.error_code == ErrorCode.UNKNOWN_TOPIC_ID
+    assert orders.topic_authorized_operations == bits([DESCRIBE])
+
+
 def test_configs_are_refused_with_the_error_of_their_resource(stage: Stage, broker: Member) -> None:
     resources = [
         DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=None)
