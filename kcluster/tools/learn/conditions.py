@@ -272,8 +272,9 @@ class GroupCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _is_lag_known(group: Group) -> bool:
-    """Whether the group has committed offsets, and all their partitions have a leader."""
-    lags = [part.lag for part in group.partitions if part.committed is not None]
+    """Whether the group has committed offsets, also for each of its partitions that has records,
+    and all these partitions have a leader."""
+    lags = [part.lag for part in group.partitions if part.committed is not None or part.log_end]
     return bool(lags) and None not in lags
 
 

@@ -269,6 +269,23 @@ def test_states_of_groups_count_when_they_are_known(tmp_path: Path) -> None:
     )
 
 
+def test_a_group_has_not_caught_up_while_a_partition_with_records_has_no_commit(
+    tmp_path: Path,
+) -> None:
+    lesson_course = course(tmp_path, 'until = [{ group = "learn-slow", lag_at_most = 0 }]')
+    [caught_up] = group(0).partitions
+
+    def with_uncommitted_partition(log_end: int) -> Group:
+        uncommitted = msgspec.structs.replace(
+            caught_up, partition=1, committed=None, log_end=log_end, lag=None
+        )
+        return msgspec.structs.replace(group(0), partitions=[caught_up, uncommitted])
+
+    assert lesson_course.update_groups([group(5)], 2 * MS) is None
+    assert lesson_course.update_groups([with_uncommitted_partition(log_end=9)], 3 * MS) is None
+    assert lesson_course.update_groups([with_uncommitted_partition(log_end=0)], 4 * MS)
+
+
 def test_commands_count_by_their_first_words_and_their_output(tmp_path: Path) -> None:
     lesson_course = course(
         tmp_path,
