@@ -117,6 +117,18 @@ def test_the_reset_of_a_lasting_cluster_has_to_be_confirmed(
     attached_cluster.reset.assert_called_once()
 
 
+@pytest.mark.parametrize(
+    ("text", "is_applied"), [('cluster = "shop"', True), ('cluster = "other"', False), ("", False)]
+)
+def test_a_reset_applies_a_new_file_only_if_it_is_meant_for_the_cluster(
+    run: Run, tmp_path: Path, attached_cluster: MagicMock, text: str, is_applied: bool
+) -> None:
+    stopped_cluster("shop")
+    file = write_file(tmp_path / "kcluster.toml", text)
+    run("reset -c shop --confirm shop")
+    attached_cluster.reset.assert_called_once_with(file=file if is_applied else None)
+
+
 def test_an_ephemeral_cluster_is_not_reset_if_another_name_is_confirmed(
     run: Run, attached_cluster: MagicMock
 ) -> None:

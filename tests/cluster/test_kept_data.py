@@ -100,6 +100,14 @@ def test_the_file_of_a_project_does_not_lower_the_retention(
     assert configs == {"log.retention.ms": "-1", **(config or {})}
 
 
+def test_a_cluster_without_data_takes_the_retention_of_the_file(project_file: Path) -> None:
+    project_file.write_text("[brokers.config]\nlog.retention.ms = 1000")
+    assert merge_configs(Project(project_file), None, None, {}) == (
+        {"log.retention.ms": "1000"},
+        [],
+    )
+
+
 def test_a_retention_of_the_file_that_is_left_out_is_reported(project_file: Path) -> None:
     project_file.write_text("[brokers.config]\nlog.retention.ms = 1000")
     stored = {"log.retention.ms": "-1", "num.partitions": "2"}
