@@ -65,6 +65,7 @@ def test_a_reassignment_is_started_listed_and_cancelled(cluster: LiveCluster, ad
     with pytest.raises(ApiError, match=f"^{tp}: ") as refused:
         admin.alter_partition_reassignments({tp: None})
     assert refused.value.code.name == "NO_REASSIGNMENT_IN_PROGRESS"
+    admin.delete_topics(tp.topic)
 
 
 def test_a_broker_that_runs_or_does_not_exist_is_not_unregistered(admin: Admin) -> None:

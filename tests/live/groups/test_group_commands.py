@@ -479,6 +479,7 @@ def test_a_group_is_not_reset_while_one_of_its_partitions_is_offline(cluster: Li
     cluster.start(leader)
     cluster.wait_healthy()
     assert sum(p["committed"] for p in described(group)["partitions"]) == 30  # type: ignore[attr-defined]
+    ok("topic", "delete", topic, "-c", "live")
 
 
 @pytest.mark.extended
