@@ -124,7 +124,10 @@ def _constant_conditions(node: ast.AST) -> Iterator[tuple[ast.expr, bool]]:
 
 
 def _is_covered_by_its_operands(condition: ast.expr, value: bool) -> bool:
-    """A test that notices `a and True` for `a and b` also notices `True`."""
+    """Return whether the mistakes in the operands make this mistake needless.
+
+    A test that notices `a and True` in place of `a and b` also notices `True`.
+    """
     return isinstance(condition, ast.BoolOp) and isinstance(condition.op, ast.And) == value
 
 
@@ -143,7 +146,10 @@ def _similar_expressions(node: ast.expr) -> Iterator[ast.expr]:
 
 
 def _can_be_left_out(statement: ast.stmt, function: Function) -> bool:
-    """Without the first assignment to a variable or an attribute, any use of it would fail."""
+    """Return whether the statement is a call, or changes something that already exists.
+
+    The first assignment to a variable or an attribute stays, because any use would fail without it.
+    """
     match statement:
         case ast.Expr(value=ast.Call() as call):
             return not _is_trace(call)

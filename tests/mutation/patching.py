@@ -23,6 +23,7 @@ class LoadedFunctions:
     """The function objects of some source files, whoever refers to them."""
 
     def __init__(self, files: list[SourceFile]) -> None:
+        self.files = files
         path_by_filename = {}
         for file in files:
             module = importlib.import_module(".".join(file.path.with_suffix("").parts))

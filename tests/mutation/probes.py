@@ -32,7 +32,7 @@ class Probes:
         by_node: dict[ast.AST, list[tuple[int, Mistake]]] = defaultdict(list)
         for number, mistake in enumerate(mistakes):
             by_node[mistake.original].append((number, mistake))
-        for file in {mistake.file.path: mistake.file for mistake in mistakes}.values():
+        for file in functions.files:
             last_operands = {
                 node.values[-1] for node in ast.walk(file.tree) if isinstance(node, ast.BoolOp)
             }

@@ -272,8 +272,8 @@ class GroupCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _is_lag_known(group: Group) -> bool:
-    """Whether the group has committed offsets, also for each of its partitions that has records,
-    and all these partitions have a leader."""
+    """Whether the group has committed offsets, and each partition with an offset or with records
+    has a lag. A partition has no lag while it lacks a committed offset or a leader."""
     lags = [part.lag for part in group.partitions if part.committed is not None or part.log_end]
     return bool(lags) and None not in lags
 
