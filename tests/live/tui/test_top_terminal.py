@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import pty
+import re
 import subprocess
 from collections.abc import Callable
 from contextlib import closing
@@ -18,7 +19,8 @@ from kcluster.supervisor_client.directories import cluster_directory
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
-from tests.support.live.terminals import COMMAND, Terminal, terminal
+from tests.support.live.terminals import COMMAND, SEEN_S, Terminal, terminal
+from tests.support.waiting import wait_until
 
 __all__ = ["terminal"]
 
@@ -98,10 +100,17 @@ def test_a_tui_that_is_opened_after_a_kill_shows_the_dead_broker_and_copies_the_
         ok("produce", topic, "after", "-p", "0", "-c", "live")
     screen = terminal("top", "-c", "live", size=(80, 24), TERM="xterm-256color")
     screen.run("set", "-g", "set-clipboard", "on")
-    text = screen.until_seen("2   ✗ KILLED", f"{topic}-0")
-    row = next(line for line in text.splitlines() if f"{topic}-0" in line)
-    letter, bar, lag = row.split("│")[3].split()
-    assert (letter, "▁" in bar, lag) == ("x", True, "3")
+    screen.until_seen("2   ✗ KILLED", "? help")
+    # The topics of other tests can take the room for the bars, with long names and a small ISR.
+    screen.press("/")
+    screen.press("-l", f"{topic}-0")
+    screen.press("Enter")
+    row = re.compile(rf"{topic}-0 [^│]*│[^│]*│ x +\S*▁ +3 *│")
+    wait_until(
+        lambda: row.search(screen.text),
+        lambda: f"a bar and a lag of 3 for broker 2 in\n{screen.text}",
+        SEEN_S,
+    )
     screen.press("b")
     screen.until_seen("copied")
     assert screen.run("show-buffer") == cluster.status().bootstrap
