@@ -128,13 +128,18 @@ def _with_variables(dependency: Dependency, names: Collection[str]) -> Dependenc
             what = f"the variable {name} of --dependency is not set"
             hint = f"export {name}={_example_value(dependency, name)}"
             raise InvalidInput(what, "it has to have the real address", hint)
-    pair = [dependency.variable, dependency.port_variable]
-    common = os.path.commonprefix(pair)  # noqa: RUF071 - these are no paths
-    if prefix := common or dependency.variable[: dependency.variable.rfind("_") + 1]:
+    before_last_word = dependency.variable[: dependency.variable.rfind("_") + 1]
+    if prefix := _common_prefix(dependency) or before_last_word:
         for name, value in os.environ.items():
             if name.startswith(prefix) and name not in names and RUN_NUMBER.search(value):
                 variables[name] = value
     return msgspec.structs.replace(dependency, variables=variables)
+
+
+def _common_prefix(dependency: Dependency) -> str:
+    """Return how the variables of the host and the port both begin, or "" for a single variable."""
+    pair = [dependency.variable, dependency.port_variable]
+    return os.path.commonprefix(pair)  # noqa: RUF071 - these are no paths
 
 
 def _example_value(dependency: Dependency, name: str) -> str:
@@ -183,10 +188,10 @@ def _sharing_variable(dependency: Dependency, address: DependencyAddress) -> str
     Beside DB_HOST:DB_PORT, such a variable is DB_READ_HOST without a port of its own, or
     DB_READ_PORT without a host of its own.
     """
-    pair = [dependency.variable, dependency.port_variable]
-    prefix = os.path.commonprefix(pair)  # noqa: RUF071 - these are no paths
+    prefix = _common_prefix(dependency)
     if not prefix:
         return ""
+    pair = [dependency.variable, dependency.port_variable]
     for name, value in os.environ.items():
         host, _, port = _pair_with(name).partition(":")
         if name in pair or not (host and name.startswith(prefix)):
