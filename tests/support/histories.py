@@ -73,6 +73,7 @@ class At:
     exits: int | None = None
     prints: str = ""
     ends_transactions: bool = False
+    opens_transaction: bool = False
 
 
 def finishes(results: Results, seconds: float = 1) -> list[At]:
@@ -124,6 +125,7 @@ class SimulatedRun:
         self._steps: list[tuple[float, At]] = []
         self._outputs: Results = {}
         self._printed: list[str] = []
+        self._has_open_transaction = False
 
     def record(self, kind, text="", **fields) -> None:
         event = kind(at_s=self.now_s, text=text, **fields)
@@ -181,7 +183,11 @@ class SimulatedRun:
             if step.commits is not None:
                 self.record(events.Committed, extent=step.commits)
             if step.ends_transactions:
-                self.record(events.TransactionsEnded)
+                self._has_open_transaction = False
+                if self.progress.has_open_transactions:
+                    self.record(events.TransactionsEnded)
+            if step.opens_transaction:
+                self._has_open_transaction = True
             if step.prints:
                 self._printed = [step.prints]
             if step.exits is not None:
@@ -189,6 +195,10 @@ class SimulatedRun:
                 self.record(
                     events.Exited, code=step.exits, is_orderly=is_orderly, printed=self._printed
                 )
+
+    def watch_open_transactions(self) -> None:
+        if self._has_open_transaction:
+            self.record(events.TransactionsLeftOpen)
 
     def read_results(self, output: str) -> list[ResultRecord]:
         return self._outputs.get(output, [])

@@ -16,7 +16,7 @@ scenario_steps/   which fault each scenario triggers, and at which moment
 finishing         lets the program finish after a fault, as the rule for waiting says
 run               one cluster with the program: starts it, waits for it, and reads its results
 failed_start      explains why a program does not work without a fault
-open_transactions aborts the transactions that the program has left open and will not finish
+open_transactions watches or aborts the transactions that the program has left open
 recorder          writes the history of a run
 program_instance  one instance of the program, with its directory and its output
 feeders           give the program its input, through topics or a command, and see what it has

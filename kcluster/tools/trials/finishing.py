@@ -28,6 +28,7 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
     """Wait for the program, restart it when the rule says so, and complete the history."""
     reader = _ResultReader(run, profile, references)
     reported = set()
+    was_overdue = False
     status = Status.PENDING
     for _ in run.poll_ticks():
         run.observe()
@@ -42,6 +43,10 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
             break
         if status is Status.DOWN:
             run.restart()
+        elif status is Status.OVERDUE and not was_overdue:
+            # The rule waits for these transactions, but not for the ones that begin later.
+            was_overdue = True
+            run.watch_open_transactions()
         elif status in (Status.STALLED, Status.OVERDUE):
             _stop_program(run, reader, is_stalled=status is Status.STALLED)
         elif status not in reported and run.progress.quiet_s(run.recorder.now_s) > 2 * READ_S:

@@ -1,8 +1,9 @@
-"""The transactions that a program has left open when it ended.
+"""The transactions that a program has left open. They hide the results behind them.
 
 A cluster aborts them only after `transaction.timeout.ms`. Until then, a program with two-phase
 commit, such as Flink, may finish them after its restart. kcluster aborts them as soon as the
-program shows that it will not.
+restarted program shows that it will not. The transactions of a program that has not ended are only
+watched, because an abort would fence a producer that may still be at work.
 """
 
 from __future__ import annotations
@@ -15,12 +16,13 @@ from kcluster.client_core.results import Transaction
 
 
 class OpenTransactions:
-    def __init__(self, admin: Admin, timeout_s: float) -> None:
+    def __init__(self, admin: Admin, timeout_s: float, *, has_program_ended: bool) -> None:
         """Note the transactions that are open now.
 
-        They are aborted after `timeout_s` at the latest.
+        If the program has ended, they are aborted after `timeout_s` at the latest.
         """
         self._admin = admin
+        self._has_program_ended = has_program_ended
         self._deadline_s = time.monotonic() + timeout_s
         self._before = {
             transaction.transactional_id: transaction
@@ -42,6 +44,8 @@ class OpenTransactions:
             for transaction in self._admin.describe_transactions()
         }
         self._open = [old for old in self._open if _is_same(now.get(old.transactional_id), old)]
+        if not self._has_program_ended:
+            return False
         has_offsets = any(tp.topic == OFFSETS_TOPIC for old in self._open for tp in old.partitions)
         is_late = time.monotonic() >= self._deadline_s
         if is_late or (needs_offsets and has_offsets) or any(map(self._is_new, now.values())):

@@ -319,9 +319,24 @@ class ProgramRun:
         for group in admin.groups():
             with contextlib.suppress(ApiError):  # the member has just left
                 admin.remove_members(group.group)
-        self._left_open = OpenTransactions(admin, self.plan.timeout)
+        self._left_open = OpenTransactions(admin, self.plan.timeout, has_program_ended=True)
         if self._left_open:
             self.record(TransactionsLeftOpen)
+        elif self.progress.has_open_transactions:
+            self.record(TransactionsEnded)
+
+    def watch_open_transactions(self) -> None:
+        """Record whether the running program has open transactions, and later when they end.
+
+        After a fatal error, Spring Kafka goes on with another transactional id. Its results then
+        stay hidden until the old transaction has reached `transaction.timeout.ms`.
+        """
+        if self._left_open:
+            return
+        admin = self.cluster._own_admin
+        self._left_open = OpenTransactions(admin, self.plan.timeout, has_program_ended=False)
+        if self._left_open:
+            self.record(TransactionsLeftOpen, "the program has a transaction that is still open")
 
     def abort_open_transactions(self) -> None:
         """Abort at once the transactions that were open at `expire_client_sessions`."""

@@ -52,6 +52,13 @@ AT_EACH_POINT = [
     loses_at("AddOffsetsToTxn", "transaction exit records ignores-offsets"),
     loses_at("EndTxn", "transaction exit records ignores-end"),
     Entry("transaction exit records", HELD, "refuse", options=f"{ONCE} {BRIEFLY}"),
+    # An abandoned transaction hides the later results for a minute, but the service is not stuck.
+    Entry(
+        "transaction exit records abandons-transaction",
+        HELD,
+        "refuse",
+        options=f"{ONCE} {BRIEFLY} --fail-on stuck",
+    ),
     # The service does not commit a failed record, but the commit of the next one covers it.
     loses_at(
         "of 3 requests",

@@ -84,6 +84,7 @@ class Service:
         self.database = database()
         if self.new_store:
             self.store_of_thread()  # It imports its driver, which takes a while.
+        self.transactional_id = f"service-{os.getpid()}"
         self.new_producer()
         self.has_failed_write = False
         if "needs-all-brokers" in habits:
@@ -105,7 +106,7 @@ class Service:
         if "no-retries" in self.habits:
             settings = {"retries": 0, "max.in.flight": 1}
         if self.commit.startswith("transaction"):
-            settings = {"transactional.id": f"service-{os.getpid()}"}
+            settings = {"transactional.id": self.transactional_id}
         self.producer = Producer(self.brokers | settings | {"linger.ms": 1})
         if self.commit.startswith("transaction"):
             self.producer.init_transactions()
@@ -386,7 +387,7 @@ class Service:
         offsets = [(record.partition(), record.offset() + 1) for record in records]
         self.database.executemany("insert or replace into offsets values (?, ?)", offsets)
 
-    def in_transaction(self, records):
+    def in_transaction(self, records, *, is_repeated=False):
         from confluent_kafka import KafkaException
 
         member = self.consumer.consumer_group_metadata()
@@ -401,12 +402,22 @@ class Service:
             try:
                 step()
             except KafkaException:
+                may_repeat = "abandons-transaction" in self.habits and not is_repeated
+                if habit == "ignores-end" and may_repeat:
+                    self.repeat_with_new_id(records)
+                    return
                 if habit not in self.habits:
                     raise
                 # The error may be fatal. A new producer aborts the transaction in any case.
                 self.new_producer()
                 self.commit_offsets()
                 return
+
+    def repeat_with_new_id(self, records):
+        """Leave the failed transaction open until it times out, as Spring Kafka does."""
+        self.transactional_id += "-again"
+        self.new_producer()
+        self.in_transaction(records, is_repeated=True)
 
     def commit_after_transaction(self, records):
         self.producer.begin_transaction()

@@ -44,6 +44,7 @@ HABITS = {
     "ignores-last-503": "It takes the status 503 for a success, but only in the third request.",
     "ignores-offsets": "When it cannot add the offsets to a transaction, it skips the records.",
     "ignores-end": "When it cannot commit a transaction, it skips the records.",
+    "abandons-transaction": "When it cannot commit a transaction, it tries once with a new id.",
     "finishes-transaction": "At its start, it commits the transaction of its last checkpoint.",
     "needs-all-brokers": "It hangs as long as a broker is missing that was there at its start.",
     "no-rebootstrap": "Its clients keep the brokers that they know when all of them are down.",

@@ -52,7 +52,7 @@ class Admin:
 )
 def test_only_a_new_transaction_shows_that_the_old_one_is_abandoned(other, is_aborted):
     admin = Admin(OPEN, OTHER_OPEN, IDLE)
-    left_open = OpenTransactions(admin, timeout_s=600)
+    left_open = OpenTransactions(admin, timeout_s=600, has_program_ended=True)
     admin.transactions = [OPEN, other]
     assert left_open.abort_if_abandoned(needs_offsets=True) is is_aborted
     assert (admin.fenced, bool(left_open)) == (["a"] * is_aborted, not is_aborted)
@@ -60,13 +60,26 @@ def test_only_a_new_transaction_shows_that_the_old_one_is_abandoned(other, is_ab
 
 @pytest.mark.parametrize("needs_offsets", [True, False])
 def test_a_program_that_waits_for_the_offsets_in_it_has_abandoned_it(needs_offsets):
-    left_open = OpenTransactions(Admin(WITH_OFFSETS), timeout_s=600)
+    left_open = OpenTransactions(Admin(WITH_OFFSETS), timeout_s=600, has_program_ended=True)
     assert left_open.abort_if_abandoned(needs_offsets=needs_offsets) is needs_offsets
 
 
 def test_it_is_aborted_at_the_timeout_unless_the_program_has_finished_it():
     admin = Admin(OPEN, OTHER_OPEN)
-    left_open = OpenTransactions(admin, timeout_s=0)
+    left_open = OpenTransactions(admin, timeout_s=0, has_program_ended=True)
     admin.transactions = [OPEN, replace(OTHER_OPEN, state="CompleteCommit", started_ms=None)]
     assert left_open.abort_if_abandoned(needs_offsets=False)
     assert admin.fenced == ["a"]
+
+
+def test_the_transaction_of_a_running_program_is_watched_and_never_aborted():
+    admin = Admin(WITH_OFFSETS)
+    left_open = OpenTransactions(admin, timeout_s=0, has_program_ended=False)
+    admin.transactions = [WITH_OFFSETS, OTHER_OPEN]
+    assert not left_open.abort_if_abandoned(needs_offsets=True)
+    assert left_open
+
+    admin.transactions = [replace(OPEN, state="CompleteAbort", started_ms=None), OTHER_OPEN]
+    assert not left_open.abort_if_abandoned(needs_offsets=True)
+    assert not left_open
+    assert admin.fenced == []

@@ -145,11 +145,11 @@ class Rebalanced(_Event, frozen=True, kw_only=True):
 
 
 class TransactionsLeftOpen(_Event, frozen=True, kw_only=True):
-    """The program has ended with open transactions, which it may finish after its restart."""
+    """The program has open transactions when it ends, or when its results are overdue."""
 
 
 class TransactionsEnded(_Event, frozen=True, kw_only=True):
-    """The program has finished these transactions, or kcluster has aborted them."""
+    """The program has finished these transactions, or they were aborted."""
 
 
 class Ended(_Event, frozen=True, kw_only=True):

@@ -1,8 +1,8 @@
 """The one rule for waiting. A run asks it what to do next, and the checker how a history has ended.
 
 Input is *pending* until it is committed. If the program is fed, or leaves input uncommitted even
-without faults, its input is pending until the results are there. All times count from the last
-start, commit or new result:
+without faults, or has left a transaction open, its input is pending until the results are there.
+All times count from the last start, commit or new result:
 
     pending input      gets --timeout plus the commit interval
     missing results    get LATE_S or --settle, whichever is longer
@@ -126,7 +126,7 @@ class Progress(msgspec.Struct, kw_only=True):
     """Set once the program has been stopped because it had used up its time."""
     is_stopped: bool = False
     has_open_transactions: bool = False
-    """Whether transactions of an earlier start are open. They hide the results behind them."""
+    """Whether the program has left transactions open. They hide the results behind them."""
     is_fault_over: bool = False
     has_later_input: bool = False
     """Whether input was given after the fault."""

@@ -34,6 +34,7 @@ from tests.support.histories import (
     COMMIT_S,
     COUNT,
     ORDERS,
+    RUN_S_MAX,
     SETTLE_S,
     TIMEOUT_S,
     At,
@@ -269,6 +270,20 @@ def test_a_history_that_ends_too_early_proves_nothing():
 def test_results_behind_an_open_transaction_get_the_timeout_and_no_finding():
     lifetime = [*finishes(LACKING), At(TIMEOUT_S, ends_transactions=True), At(80, results=COMPLETE)]
     assert Program().outcome(lifetime, further_events=[(TransactionsLeftOpen, {})]) == set()
+
+
+def test_a_running_program_is_not_stuck_while_its_abandoned_transaction_hides_results():
+    abandons = [At(0, opens_transaction=True), *finishes(LACKING)]
+    times_out = At(70, ends_transactions=True, results=COMPLETE)
+    assert Program().outcome([*abandons, times_out]) == set()
+
+
+def test_a_program_that_always_has_an_open_transaction_still_gets_its_verdict():
+    transactions = [
+        At(seconds, ends_transactions=True, opens_transaction=True)
+        for seconds in range(2, RUN_S_MAX, 10)
+    ]
+    assert Program().outcome([*finishes(LACKING), *transactions]) == {"lost"}
 
 
 # --- exits ----------------------------------------------------------------------------------
