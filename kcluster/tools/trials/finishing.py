@@ -44,7 +44,8 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
         if status is Status.DOWN:
             run.restart()
         elif status is Status.OVERDUE and not was_overdue:
-            # The rule waits for these transactions, but not for the ones that begin later.
+            # An open transaction may hide the results. The run looks for one only once, because a
+            # program that keeps opening transactions would otherwise never get its verdict.
             was_overdue = True
             run.watch_open_transactions()
         elif status in (Status.STALLED, Status.OVERDUE):
