@@ -24,8 +24,8 @@ from kcluster.processes.network.ports import PortReservations
 from kcluster.processes.network.socket_directory import find_legacy_sockets
 from kcluster.supervisor_client.cluster_file import (
     ClusterFile,
+    await_cluster_file,
     lock_holder_pid,
-    read_cluster,
     security_dir,
 )
 from kcluster.supervisor_client.control import BusClient
@@ -43,7 +43,7 @@ def check_cluster(name: str) -> Iterator[DoctorFinding]:
     pid = None
     directory = cluster_directory(name)
     try:
-        stored = read_cluster(directory)
+        stored = await_cluster_file(name, directory)
     except UsageError as error:
         yield DoctorFinding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return

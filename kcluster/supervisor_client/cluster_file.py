@@ -1,10 +1,14 @@
 """Reads what the directory of a cluster says about it: cluster.json, and who holds its lock.
 
 `directories.py` finds the directory, and `processes/datadir/workdir.py` writes its files.
+
+A user or a cleaner of old files may delete or replace any of these files while the cluster runs. So
+the supervisor also locks the directory itself, and writes the files again after a moment.
 """
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import shlex
@@ -13,12 +17,16 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics import clock
 from kcluster.basics.addresses import format_address
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.listener_options import ExtraListener, connectable_host
 from kcluster.wire.security import Security
+
+REWRITE_S: Final = 4.0
+"""How long a command waits for the supervisor to write a lost cluster.json again."""
 
 
 class BrokerEntry(msgspec.Struct):
@@ -135,12 +143,28 @@ def read_cluster(directory: Path) -> ClusterFile | None:
         raise UsageError(f"{path} is damaged", str(error), hint) from error
 
 
+def await_cluster_file(name: str, directory: Path) -> ClusterFile | None:
+    """Read cluster.json as `read_cluster` does, but wait for the supervisor of a running cluster to
+    write a missing or damaged file again. Raises UsageError when the supervisor does not."""
+    for _ in clock.attempts_within(REWRITE_S, pause_s=0.02):
+        with contextlib.suppress(UsageError):
+            if (cluster := read_cluster(directory)) is not None:
+                return cluster
+        if lock_holder_pid(directory) is None:
+            return read_cluster(directory)
+    raise UsageError(
+        f"cluster {name} is running, but {directory / 'cluster.json'} is missing or damaged",
+        "its supervisor has not written the file again",
+        f"kcluster down --force -c {name}",
+    )
+
+
 def has_cluster(directory: Path) -> bool:
-    """Whether the directory has the files of a cluster.
+    """Whether the directory has the files of a cluster, or a supervisor has locked it.
 
     False also when it cannot be read, for example because a disk has failed."""
     try:
-        return (directory / "cluster.json").exists()
+        return (directory / "cluster.json").exists() or lock_holder_pid(directory) is not None
     except OSError:
         return False
 
@@ -151,18 +175,47 @@ def security_dir(directory: Path) -> Path:
 
 
 def lock_holder_pid(directory: Path) -> int | None:
-    """Return the pid of the process that has locked the file `lock` in this directory, or None.
+    """Return the pid of the process that has locked this directory, 0 if no file tells its pid, or
+    None if the directory is not locked.
 
-    The supervisor locks the directory of a cluster, and a server locks its data directory."""
+    The supervisor locks the directory of a cluster, and a server locks its data directory. Each
+    also locks the file `lock` in it, which has its pid."""
+    if (content := read_if_locked(directory / "lock")) is not None:
+        return int(content) if content.isdigit() else 0
+    pid = recorded_supervisor_pid(directory)
+    if read_if_locked(directory) is not None:
+        return pid
+    if not pid:
+        return None
+    # The supervisor of an earlier release has only a shared lock on the directory. A test for such
+    # a lock would need an exclusive one, which other commands would take for a supervisor's.
+    from kcluster.world import process_table  # noqa: PLC0415 - rarely needed
+
+    return pid if process_table.has_file_open(pid, directory) else None
+
+
+def recorded_supervisor_pid(directory: Path) -> int:
+    """Return the pid in cluster.json, or 0. That process may have exited long ago."""
     try:
-        fd = os.open(directory / "lock", os.O_RDWR | os.O_CLOEXEC)
+        cluster = read_cluster(directory)
+    except UsageError:
+        return 0
+    return 0 if cluster is None else cluster.supervisor_pid
+
+
+def read_if_locked(path: Path) -> bytes | None:
+    """Return the first bytes of a file on which a process has an exclusive lock, and otherwise
+    None. A locked directory has no bytes."""
+    try:
+        fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:
         return None
     try:
         fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
-        pid = os.pread(fd, 32, 0).strip()
-        return int(pid) if pid.isdigit() else 0
+        with contextlib.suppress(OSError):
+            return os.pread(fd, 32, 0).strip()
+        return b""
     finally:
         os.close(fd)
     return None

@@ -224,12 +224,14 @@ def remove_orphaned_cluster(name: str) -> bool:
 
     A copy of an ephemeral cluster is kept. Returns whether the name is free again."""
     directory = cluster_directory(name)
+    if lock_holder_pid(directory) is not None:
+        return False
     stored = read_cluster(directory)
     if stored is None and is_ephemeral_directory(directory):
         # The start of another cluster deletes it, or has done so: see `remove_left_over_data`.
         remove_link(name)
         return True
-    if stored is None or not stored.is_ephemeral or lock_holder_pid(directory) is not None:
+    if stored is None or not stored.is_ephemeral:
         return False
     if stored.directory and not is_same_directory(Path(stored.directory), directory):
         return False

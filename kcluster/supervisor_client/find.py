@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcluster.errors import InvalidInput, NotRunning
-from kcluster.supervisor_client.cluster_file import ClusterFile, lock_holder_pid, read_cluster
+from kcluster.supervisor_client.cluster_file import ClusterFile, await_cluster_file, lock_holder_pid
 from kcluster.supervisor_client.directories import (
     check_cluster_name,
     cluster_directory,
@@ -53,7 +53,7 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
 
     Raises NotRunning when there is no cluster with this name."""
     directory = cluster_directory(name)
-    if (cluster := read_cluster(directory)) is not None:
+    if (cluster := await_cluster_file(name, directory)) is not None:
         return directory, cluster
     if is_data_missing(name):
         raise data_missing_error(name)

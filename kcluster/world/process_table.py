@@ -206,8 +206,8 @@ def cpu_ms(pid: int, *, portable: bool = False) -> int:
 def has_file_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
     """Whether the process has the file open.
 
-    For a directory, this works only on Linux. Returns False when the process has exited, or belongs
-    to another user."""
+    Other systems than Linux do not list open directories, so there a directory counts if it is the
+    working directory. Returns False when the process has exited, or belongs to another user."""
     if not portable:
         with contextlib.suppress(OSError):
             wanted = os.stat(path)  # noqa: PTH116
@@ -221,7 +221,10 @@ def has_file_open(pid: int, path: str | Path, *, portable: bool = False) -> bool
 
     wanted_path = os.path.realpath(path)  # on macOS, /tmp is a link
     try:
-        return any(file.path == wanted_path for file in psutil.Process(pid).open_files())
+        process = psutil.Process(pid)
+        if Path(wanted_path).is_dir():
+            return bool(process.cwd() == wanted_path)
+        return any(file.path == wanted_path for file in process.open_files())
     except psutil.Error:
         return False
 

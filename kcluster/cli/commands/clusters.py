@@ -22,9 +22,13 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import traits
-from kcluster.errors import NotRunning, UsageError
+from kcluster.errors import TimedOut, UsageError
 from kcluster.processes.datadir.workdir import Workdir, process_name
-from kcluster.supervisor_client.cluster_file import lock_holder_pid, read_cluster
+from kcluster.supervisor_client.cluster_file import (
+    await_cluster_file,
+    lock_holder_pid,
+    recorded_supervisor_pid,
+)
 from kcluster.supervisor_client.directories import (
     cluster_directory,
     data_home,
@@ -45,6 +49,9 @@ from kcluster.wire.bus import control as c
 from kcluster.world import process_table
 
 app = typer.Typer()
+
+RELEASE_S = 30
+"""How long a supervisor may take to exit after its servers. It deletes an ephemeral cluster."""
 
 
 @app.command()
@@ -95,32 +102,36 @@ def stop_cluster(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False
     pid = lock_holder_pid(directory)
     try:
         with connect(name) as control:
+            pid = recorded_supervisor_pid(directory)  # the file `lock` may be lost
             control.run_command(c.Down(0 if is_forced else timeout_ms, is_forced))
     except UsageError as refused:
         if not is_forced:
             raise
         from kcluster.processes.force_kill import kill_cluster
 
-        if not kill_cluster(name, directory) and isinstance(refused, NotRunning):
+        if not kill_cluster(name, directory) and not isinstance(refused, TimedOut):
             raise
-    _wait_for_lock_release(directory, pid)
+    _wait_for_lock_release(name, directory, pid)
 
 
-def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
+def _wait_for_lock_release(name: str, directory: Path, pid: int | None) -> None:
     """Wait until the supervisor `pid` has released its directory lock and closed its log.
 
     Only then can the disk be unmounted. The supervisor does both after it has responded to the
-    request to stop.
+    request to stop. Raises TimedOut when it goes on running.
     """
 
     log = directory / "logs" / f"{process_name(SUPERVISOR)}.log"
 
     def is_released() -> bool:
-        return lock_holder_pid(directory) is None and not (
-            pid and process_table.has_file_open(pid, log)
-        )
+        holder = lock_holder_pid(directory)
+        # Another pid belongs to the supervisor of a start that has waited for this stop.
+        is_unlocked = holder is None or holder not in (pid, 0)
+        return is_unlocked and not (pid and process_table.has_file_open(pid, log))
 
-    clock.wait_until(is_released, 5)
+    if not clock.wait_until(is_released, RELEASE_S):
+        what = f"the supervisor of cluster {name} has not exited"
+        raise TimedOut(what, f"it still uses {directory}", f"kcluster down --force -c {name}")
 
 
 @app.command()
@@ -211,7 +222,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
         state = "away"
         cluster_file = None
         try:
-            cluster_file = read_cluster(directory)
+            cluster_file = await_cluster_file(name, directory)
             if cluster_file is not None:
                 pid = lock_holder_pid(directory)
                 state = "stopped" if pid is None else "running"

@@ -2,11 +2,15 @@
 
     <data home>/kcluster/<name>      the directory, or a link to another one (`--dir`)
       cluster.json                   settings, brokers and addresses; replaced atomically
-      lock                           locked (flock(2)) by the supervisor as long as it runs
+      lock                           pid of the supervisor
       coordinator/  broker-<id>/     data; each directory is locked by its process
       logs/                          log files of the processes
       snapshots/                     see `snapshot_files.py`
       security/                      certificates, keys and passwords; only its owner may read it
+
+As long as it runs, the supervisor locks (flock(2)) both the file `lock` and the directory. Earlier
+releases test only the file. The lock on the directory stays when that file is deleted, and keeps
+systemd-tmpfiles from deleting old files of an ephemeral cluster.
 
 `supervisor_client/directories.py` decides which directory a cluster uses. `processes/network/` has
 its sockets.
@@ -19,7 +23,7 @@ import fcntl
 import os
 import re
 import shutil
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 import msgspec
@@ -53,6 +57,7 @@ from kcluster.supervisor_client.cluster_file import (
     ClusterFile,
     lock_holder_pid,
     read_cluster,
+    read_if_locked,
     security_dir,
 )
 from kcluster.supervisor_client.directories import (
@@ -80,6 +85,10 @@ SERVERS_END_S = 5
 REGISTRY_END_S = 0.5
 """How much later than the servers the schema registry may exit."""
 
+PROBES_END_S = 0.5
+"""How long a start tries to get a lock that no supervisor has. Commands take it for a moment, to
+find out whether the cluster runs."""
+
 
 class Workdir:
     """A cluster directory that this process has locked. Create it with `lock_and_load`.
@@ -89,19 +98,16 @@ class Workdir:
       '------ start refused: abort_start <-----'
     """
 
-    def __init__(self, directory: Path, cluster: ClusterFile, lock_fd: int) -> None:
+    def __init__(self, directory: Path, cluster: ClusterFile) -> None:
         self.directory = directory
         self.cluster = cluster
         self.original: Path | None = None
         """The original directory, if this directory is a copy."""
         self.notes: list[str] = []
         """What the user should know about the directory when the cluster has started."""
-        self._lock_fd = lock_fd
-        self._directory_fd = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
-        with contextlib.suppress(OSError):
-            # An ephemeral cluster is in the temporary directory. systemd-tmpfiles deletes old files
-            # there, except below a locked directory.
-            fcntl.flock(self._directory_fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        self._lock_fd, self._directory_fd = _create_and_lock(cluster.name, directory)
+        self._saved_json = b""
+        """What this process has last written to cluster.json."""
         self._created_dirs: list[Path] = []
         """Directories that were created for a new cluster, the innermost first."""
         self._is_new = False
@@ -140,8 +146,7 @@ class Workdir:
             refuse_other_clusters_dir(name, directory, stored)
         begins_anew = is_data_missing(name)
         created = [path for path in (directory, *directory.parents) if not path.exists()]
-        lock_fd = _create_and_lock(name, directory)
-        self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral), lock_fd)
+        self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral))
         self._created_dirs = [directory] if is_ephemeral else created
         if begins_anew:
             self.notes.append(f"the data of cluster {name} was deleted, so it starts empty")
@@ -215,6 +220,30 @@ class Workdir:
     def restore_socket_dir(self) -> bool:
         """Create the socket directory again if it was deleted. False when that is not possible."""
         return self._sockets is not None and self._sockets.recreate_if_deleted()
+
+    def lost_files(self) -> set[str]:
+        """Return the names of the files that lead commands to this supervisor, and that another
+        program has deleted, replaced or changed."""
+        lost = {"lock", "cluster.json"}
+        with contextlib.suppress(OSError):
+            if read_if_locked(self.directory / "lock") == str(os.getpid()).encode():
+                lost.remove("lock")
+        with contextlib.suppress(OSError):
+            if (self.directory / "cluster.json").read_bytes() == self._saved_json:
+                lost.remove("cluster.json")
+        return lost
+
+    def restore_files(self, names: Collection[str]) -> None:
+        """Write these `lost_files` again. Raises OSError."""
+        if "cluster.json" in names:
+            replace_file(self.directory / "cluster.json", self._saved_json, durable=True)
+        if "lock" in names:
+            path = self.directory / "lock"
+            path.unlink(missing_ok=True)
+            if (lock_fd := _try_lock_file(path)) is not None:
+                os.close(self._lock_fd)
+                self._lock_fd = lock_fd
+                _write_pid(lock_fd)
 
     def is_at_original_path(self) -> bool:
         """Whether the directory still has the path at which it was locked."""
@@ -312,6 +341,7 @@ class Workdir:
     def save_cluster_file(self, *, durable: bool = False) -> None:
         data = msgspec.json.format(msgspec.json.encode(self.cluster), indent=2)
         replace_file(self.directory / "cluster.json", data, durable=durable)
+        self._saved_json = data
 
     def next_incarnation(self) -> int:
         """Return the incarnation number for a starting process.
@@ -425,30 +455,47 @@ def is_locked(data_dir: Path) -> bool:
     return fd is None
 
 
-def _create_and_lock(name: str, directory: Path) -> int:
-    """Create the directory if necessary, lock it, and return the descriptor of the lock file."""
-    path = directory / "lock"
-    while True:
+def _create_and_lock(name: str, directory: Path) -> tuple[int, int]:
+    """Create the directory if necessary, and lock its file `lock` and the directory itself.
+
+    Returns their descriptors in this order. Raises ClusterInUse when another process has a lock."""
+    pid = None
+    for _ in clock.attempts_within(PROBES_END_S, pause_s=0.001):
         try:
             directory.mkdir(parents=True, exist_ok=True)
-            fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+            lock_fd = _try_lock_file(directory / "lock")
         except OSError as error:
             hint = start_hint(directory="PATH")
             raise UsageError(f"cannot use {directory}", error.strerror or "", hint) from error
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            os.close(fd)
-            if (pid := lock_holder_pid(directory)) is None:
-                continue  # Another process has only probed the lock, as `lock_holder_pid` does.
-            why = f"a supervisor of cluster {name} uses it"
-            hint = f"kcluster status -c {name}"
-            raise ClusterInUse(f"{directory} is in use (pid {pid})", why, hint) from None
+        if lock_fd is not None:
+            if (directory_fd := platform.lock_directory(directory)) is not None:
+                _write_pid(lock_fd)
+                return lock_fd, directory_fd
+            os.close(lock_fd)
+        if (pid := lock_holder_pid(directory)) is not None:
+            break
+    what = f"{directory} is in use (pid {pid})" if pid else f"{directory} is in use"
+    raise ClusterInUse(
+        what, f"a supervisor of cluster {name} uses it", f"kcluster status -c {name}"
+    )
+
+
+def _try_lock_file(path: Path) -> int | None:
+    """Create the file if necessary, lock it, and return its descriptor.
+
+    Returns None when another process has the lock, or has deleted the file meanwhile."""
+    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+    with contextlib.suppress(BlockingIOError):
+        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         if os.fstat(fd).st_nlink:
-            os.ftruncate(fd, 0)
-            os.pwrite(fd, str(os.getpid()).encode(), 0)
             return fd
-        os.close(fd)  # the previous owner of the lock has deleted the file: try again
+    os.close(fd)
+    return None
+
+
+def _write_pid(lock_fd: int) -> None:
+    os.ftruncate(lock_fd, 0)
+    os.pwrite(lock_fd, str(os.getpid()).encode(), 0)
 
 
 def _delete_cluster_files(directory: Path, *, is_fresh_start: bool = False) -> None:

@@ -106,7 +106,7 @@ def test_incarnations_rise_over_restarts(home: Path) -> None:
     first = claimed()
     used = [first.next_incarnation() for _ in range(INCARNATION_BLOCK + 5)]
     assert used == sorted(set(used))
-    os.close(first._lock_fd)  # as if the process was killed
+    first._unlock()  # as if the process was killed
     assert Workdir.lock_and_load("dev").next_incarnation() > used[-1]
 
 
