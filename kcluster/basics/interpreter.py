@@ -2,6 +2,7 @@
 
     python_command      the command line: this Python, with an explicit module search path
     child_environment   the environment variables that such a process inherits
+    child_descriptors   the descriptors that it has to inherit from a process of a cluster
 
 `python -m` would put the working directory before the standard library, and PYTHONPATH does the
 same with any other directory. A file such as `queue.py` in a project would then replace the module
@@ -19,6 +20,7 @@ import os
 import sys
 
 import kcluster
+from kcluster.basics.code_copy import installed_copy
 
 KEPT = frozenset({
     "HOME", "PATH", "TZ", "LANG", "TMPDIR", "TEMP", "TMP",
@@ -38,13 +40,23 @@ supervisor changes its working directory."""
 
 
 def python_command(module: str, *arguments: str) -> list[str]:
-    """Return the command line that runs this module, as `python -m` would."""
+    """Return the command line that runs this module, as `python -m` would.
+
+    A process of a cluster passes on its copy of the code, so it must pass `child_descriptors`."""
     # -P: without the working directory; -s, -S: without `site`
     run = (
         f"import runpy, sys; sys.path += {_module_search_path()!r}; del sys.argv[0];"
         f" runpy.run_module({module!r}, run_name='__main__', alter_sys=True)"
     )
+    if (copy := installed_copy()) is not None:
+        run = f"{copy.bootstrap()}; {run}"
     return [sys.executable, "-PsS", "-c", run, module, *arguments]
+
+
+def child_descriptors() -> list[int]:
+    """Return the descriptors that the process of a `python_command` needs, for `pass_fds`."""
+    copy = installed_copy()
+    return [] if copy is None else [copy.fd]
 
 
 def child_environment() -> dict[str, str]:

@@ -26,7 +26,7 @@ from kcluster.core.metadata.image import (
 )
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import UsageError
-from kcluster.observe.health_problems import PartitionProblemCounts, describe_problems
+from kcluster.observe.health_problems import PartitionProblemCounts, describe_problems, restart_hint
 from kcluster.observe.held_back import (
     TransactionsByProducer,
     find_blocking_transaction,
@@ -111,7 +111,7 @@ def build_snapshot(
         raise UsageError(
             f"cluster {name} was started by an older version of kcluster",
             "this version can stop it and use its data, but not show its state",
-            f"kcluster down -c {name} && kcluster up -c {name}",
+            restart_hint(name),
         )
     now_ms = clock.time_ns() // 1_000_000
     partitions = partitions or PartitionStatusCache()
@@ -173,6 +173,8 @@ def build_snapshot(
         security=description.security,
         schema_registry=description.registry,
         like_kafka=description.like_kafka or None,
+        changed_packages=description.packages.changed,
+        missing_packages=description.packages.missing,
     )
 
 

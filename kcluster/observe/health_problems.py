@@ -57,7 +57,25 @@ def describe_problems(
         texts.append(f"the schema registry is {how}")
     if image is None:
         texts.append("leaders and ISRs are unknown: no process has sent the metadata")
+    if missing := description.packages.missing:
+        texts.append(
+            f"the files of {', '.join(missing)} were deleted since the cluster started, and a"
+            " server fails when it needs them: install kcluster again, and restart the cluster"
+        )
     return texts
+
+
+def describe_changed_packages(names: Iterable[str]) -> str:
+    """Tell the user that the cluster does not run the code that is installed now."""
+    return (
+        f"the files of {', '.join(names)} have changed since the cluster started;"
+        " restart it to use them"
+    )
+
+
+def restart_hint(name: str) -> str:
+    """Return the commands that restart all processes of this cluster, including its supervisor."""
+    return f"kcluster down -c {name} && kcluster up -c {name}"
 
 
 def partition_problems(partitions: PartitionProblemCounts, of_brokers: list[str]) -> list[str]:

@@ -247,6 +247,12 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     """None when kcluster runs no schema registry for this cluster."""
     like_kafka: str | None = None
     """The release of Apache Kafka that the cluster is like (`--like-kafka`), such as "3.9"."""
+    changed_packages: list[str] = []
+    """The Python packages, such as kcluster, whose files have changed since the cluster started.
+    The cluster goes on with the code of kcluster that it has started with."""
+    missing_packages: list[str] = []
+    """The Python packages that servers may need, and that were deleted since the cluster started.
+    They are among the `problems`."""
 
     @property
     def is_healthy(self) -> bool:

@@ -11,6 +11,7 @@ from pathlib import Path
 from kcluster.basics.wording import pluralize
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
+from kcluster.observe.health_problems import describe_changed_packages, restart_hint
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir import certificates
@@ -102,11 +103,16 @@ def _check_running_cluster(name: str, pid: int) -> Iterator[DoctorFinding]:
     else:
         problems = "; ".join(snapshot.problems)
         yield DoctorFinding(what, WRONG, f"{text}: {problems}", _repair_hint(name, snapshot))
+    if snapshot.changed_packages:
+        text = describe_changed_packages(snapshot.changed_packages)
+        yield DoctorFinding(what, WARNING, text, restart_hint(name))
     for notice in snapshot.notices:
         yield DoctorFinding(what, WARNING, notice, f"kcluster verify -c {name}")
 
 
 def _repair_hint(name: str, snapshot: ClusterSnapshot) -> str:
+    if snapshot.missing_packages:
+        return restart_hint(name)
     paused = [str(broker.id) for broker in snapshot.brokers if broker.state == "paused"]
     if paused:
         return f"kcluster resume-broker {' '.join(paused)} -c {name}"

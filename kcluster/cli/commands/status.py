@@ -31,6 +31,7 @@ from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
 from kcluster.observe.build_status import request_snapshot
+from kcluster.observe.health_problems import describe_changed_packages, restart_hint
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.recovery_deadline import STALLED_S, RecoveryDeadline, distances_from_healthy
 from kcluster.observe.snapshot import (
@@ -200,6 +201,9 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     parts += [styled_line(f"! {problem}", "yellow") for problem in snapshot.problems]
     for fault in snapshot.faults:
         parts.append(styled_line(f"fault {_format_fault(fault, snapshot.at_ms)}", "yellow"))
+    if snapshot.changed_packages:
+        text = describe_changed_packages(snapshot.changed_packages)
+        parts.append(styled_line(make_hints_runnable(f"· {text}: {restart_hint(snapshot.name)}")))
     notices = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
     parts += [styled_line(f"· {notice}", "dim") for notice in notices]
     if more := len(snapshot.notices) - len(notices):

@@ -128,6 +128,7 @@ def ensure_certificate(
     result = subprocess.run(
         interpreter.python_command(ISSUER, str(directory), " ".join(addresses), *hosts),
         env=interpreter.child_environment(),
+        pass_fds=interpreter.child_descriptors(),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

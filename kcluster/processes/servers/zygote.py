@@ -248,7 +248,7 @@ def _become_server(request: Start) -> NoReturn:
     try:
         gc.enable()
         _redirect_to_log(request.arguments.log_path, 1, 2)
-        os.closerange(3, 256)
+        _close_zygote_files()
         code = run_server(importlib.import_module(request.entry).run, request.arguments)
         sys.stdout.flush()
         sys.stderr.flush()
@@ -256,6 +256,14 @@ def _become_server(request: Start) -> NoReturn:
         traceback.print_exc()
     finally:
         os._exit(code)
+
+
+def _close_zygote_files() -> None:
+    """Close the inherited descriptors, except the standard streams and the copy of the code."""
+    first = 3
+    for kept in (*interpreter.child_descriptors(), 256):
+        os.closerange(first, kept)
+        first = kept + 1
 
 
 def start_interpreter(entry: str, arguments: ServerArguments) -> int:
@@ -272,11 +280,16 @@ def spawn_zygote(channel: socket.socket, entries: Sequence[str]) -> int:
 
     This is used when the supervisor may not fork."""
     command = interpreter.python_command(__name__, str(channel.fileno()), *entries)
-    return _start_process(command, pass_fds=[channel.fileno()])
+    return _start_process(command, channel.fileno())
 
 
-def _start_process(command: Sequence[str], **options: Any) -> int:
-    process = subprocess.Popen(command, env=interpreter.child_environment(), **options)
+def _start_process(command: Sequence[str], *descriptors: int, **options: Any) -> int:
+    process = subprocess.Popen(
+        command,
+        env=interpreter.child_environment(),
+        pass_fds=[*descriptors, *interpreter.child_descriptors()],
+        **options,
+    )
     process.returncode = 0  # `Popen` must not collect it
     return process.pid
 

@@ -15,5 +15,6 @@ power_failure      drops unsynced data of a process that has exited
 advance_clock      moves the clock of the cluster forward
 snapshots          saves and restores the state of the cluster
 event_recorder     turns traces and the supervisor's own actions into events
+installation       notices when the installed Python packages change
 deletion_watch     notices when sockets, or the cluster's directory or files, are deleted
 """

@@ -23,6 +23,7 @@ from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.server import FAULT_INJECTION, allows_disk_faults
 from kcluster.processes.supervisor.advance_clock import ClockCommands
 from kcluster.processes.supervisor.event_recorder import Fields
+from kcluster.processes.supervisor.installation import InstallationWatch
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.snapshots import SnapshotCommands
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
@@ -50,6 +51,7 @@ class CommandHandler:
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
         self._snapshots = SnapshotCommands(supervisor)
         self._clock = ClockCommands(supervisor, self.events_after)
+        self._installation = InstallationWatch(has_registry=supervisor.registry is not None)
         self.ended = asyncio.Event()
         supervisor.on_events = self._add_events
         supervisor.faults.on_over = lambda number: supervisor.start_task(
@@ -173,6 +175,7 @@ class CommandHandler:
             faults=supervisor.faults.active_faults,
             security=cluster.security,
             registry=supervisor.registry.status() if supervisor.registry is not None else None,
+            packages=self._installation.changes(),
         )
 
     # --- commands -------------------------------------------------------------------------

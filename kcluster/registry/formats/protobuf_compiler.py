@@ -377,6 +377,7 @@ def _run_protoc(directory: Path) -> None:
         interpreter.python_command("kcluster.registry.formats.protoc", *arguments),
         cwd=directory,
         env=interpreter.child_environment(),
+        pass_fds=interpreter.child_descriptors(),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,

@@ -338,6 +338,16 @@ class RegistryStatus(msgspec.Struct, frozen=True):
     last_end: str = ""
 
 
+class PackageChanges(msgspec.Struct, frozen=True):
+    """The Python packages whose files are no longer as they were at the start of the cluster."""
+
+    changed: list[str] = []
+    """The packages with other files. They include kcluster when its files were deleted, because the
+    cluster has a copy of them."""
+    missing: list[str] = []
+    """The deleted packages of which the cluster has no copy."""
+
+
 class Description(msgspec.Struct, frozen=True, tag=True):
     """The state of the cluster and its processes, as the supervisor returns it for `Describe` and
     `Watch`."""
@@ -361,6 +371,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     faults: list[ActiveFault] = []
     security: Security = Security()
     registry: RegistryStatus | None = None
+    packages: PackageChanges = PackageChanges()
 
     @property
     def like_kafka(self) -> str:
