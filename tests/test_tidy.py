@@ -35,6 +35,7 @@ NAMES_REFUSED = {"utils", "util", "common", "helpers", "helper", "manager", "ser
 
 KNOW_EACH_OTHER = {
     ("kcluster.core.log.fsyncs", "kcluster.core.log.log_state"),
+    ("kcluster.core.log.manifest", "kcluster.core.log.log_state"),
     ("kcluster.core.log.segment_indexes", "kcluster.core.log.segment"),
     ("kcluster.core.replication.push_stream", "kcluster.core.replication.leader"),
     ("kcluster.core.replication.push_stream", "kcluster.core.replication.follower_progress"),

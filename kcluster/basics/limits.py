@@ -124,6 +124,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     such as `__consumer_offsets`."""
     metadata_tail_records: int = 10_000
     """Committed metadata records kept in memory to bring brokers up to date."""
+    deleted_topics: int = 4096
+    """How many ids of deleted topics the metadata keeps. A broker that was down for more deletions
+    sets the replicas of the earlier ones aside, instead of deleting them."""
     metadata_snapshot_records: int = 20_000
     """A new metadata snapshot is written after this many records."""
     producers_per_partition: int = 10_000

@@ -47,6 +47,18 @@ class TopicPartition(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
 
+class LogHistory(NamedTuple):
+    """Names the course of events in which a log was written.
+
+    A copy of a cluster and a restored snapshot each begin another one. Logs of two histories can
+    have different records with the same topic id, offsets and leader epochs, so they cannot be
+    compared (INV-23)."""
+
+    cluster_id: str
+    last_restore: int
+    """A number that changes with each restore of a snapshot."""
+
+
 def partitions_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     """Group the partition indexes by topic, with topics and indexes in ascending order."""
     topics: dict[str, list[int]] = {}

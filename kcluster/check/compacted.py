@@ -76,14 +76,13 @@ class CommittedRecords:
                 raise InvariantViolated(rule, name, f"{where}: {record}, committed is {committed}")
 
     def check_last_values(
-        self, remaining: Iterable[ObservedRecord], where: str, *, is_strict: bool, start: int = 0
+        self, remaining: Iterable[ObservedRecord], where: str, *, start: int = 0
     ) -> None:
         """Check that a replica holds the last value of each key.
 
         `remaining` are all records that the replica has from offset `start` on. Its high watermark
-        must be the end of all committed records. Unless `is_strict`, the replica may still hold
-        older values of a deleted key: as in Kafka, a follower that was down for longer than
-        `delete.retention.ms` may never receive the tombstone."""
+        must be the end of all committed records. A deleted key has its tombstone or no record, also
+        on a follower that was down for longer than `delete.retention.ms` (REP-15)."""
         latest = {record.key: record for record in remaining if record.offset not in self.hidden}
         name = "a compacted log is the last value per key"
         for key, offset in self.last.items():
@@ -94,5 +93,5 @@ class CommittedRecords:
             if not committed.is_tombstone:
                 detail = f"{where}: {stored}, committed is {committed}"
                 require(stored == committed, "INV-3", name, detail)
-            elif is_strict and stored is not None:
+            elif stored is not None:
                 require(stored == committed, "INV-3", name, f"{where}: {key!r} is back: {stored}")

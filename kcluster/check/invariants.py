@@ -13,7 +13,8 @@ names are those of Jack Vanlightly's `kafka-tlaplus` and KIP-966:
     INV-3   LogMatching
     INV-4   ReplicationQuorumSuperset: the maximal ISR of the newest leader contains the
             controller's ISR, as long as that has at least min.insync.replicas members
-    INV-5, INV-6, INV-7, INV-8, INV-9, INV-10, INV-13, INV-15, INV-16, INV-17, INV-18
+    INV-5, INV-6, INV-7, INV-8, INV-9, INV-10, INV-13, INV-15, INV-16, INV-17, INV-18,
+    INV-22
 
 `elections` checks INV-11 and INV-12, `producers` INV-14, `deletions` INV-20, and
 `transaction_rules` the rules of transactions. `sim.checks` checks the invariants that need
@@ -171,6 +172,15 @@ class InvariantChecker:
                 "synced records are not lost",
                 f"{observed} was synced up to {before.flushed_end}, and ends at "
                 f"{observed.log_end_offset}",
+            )
+            require(
+                observed.log_start_offset >= before.log_start_offset
+                or not before.is_settled
+                or observed.damaged_files > 1,
+                "INV-22",
+                "deleted records do not come back after a restart",
+                f"{observed} began at {before.log_start_offset}, and begins at "
+                f"{observed.log_start_offset}",
             )
             return
         if observed.log_end_offset < before.log_end_offset:
@@ -467,6 +477,9 @@ class InvariantChecker:
                 continue
             if self.registered.get(broker) != replica.last_observed.incarnation:
                 # The broker has restarted, and has not registered with the controller yet.
+                continue
+            if broker in self.damaged and not self._running_leader(partition, state.leader_epoch):
+                # The controller compares the logs before a leader runs again (INV-23).
                 continue
             if replica.last_observed.log_end_offset < partition.committed_end:
                 raise InvariantViolated(

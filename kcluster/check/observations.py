@@ -109,6 +109,8 @@ class ObservedReplica:
     is_settled: bool = field(default=True, compare=False)
     """Whether the broker finished handling its last events. False if its process was killed
     meanwhile."""
+    damaged_files: int = field(default=0, compare=False)
+    """How many files with a log start offset may have been damaged before this start."""
 
     def __str__(self) -> str:
         return f"{self.tp} on broker {self.broker}"

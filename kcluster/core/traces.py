@@ -26,6 +26,10 @@ class ControllerCause:
     SHUTTING_DOWN: Final = "shutting down"
     FELL_BEHIND: Final = "lag"
     RECORDS_LOST: Final = "lossy"
+    OLD_FILES: Final = "old files"
+    """The clean-shutdown marker of the broker is from an earlier run than its last one."""
+    LOG_BEHIND: Final = "log behind"
+    """A comparison with other replicas has shown that the log is behind: see `LogBehind`."""
     LOG_FAILED: Final = "log dir failed"
     REASSIGNED: Final = "reassigned"
     CONFIG_CHANGED: Final = "config"
@@ -54,6 +58,10 @@ class WarningKind:
     RECORDS_REFUSED: Final = "records refused"
     """A follower has refused damaged records from its leader."""
     COMMITTED_TRUNCATED: Final = "committed records truncated"
+    COMMITTED_KEPT: Final = "committed records kept"
+    """A follower has refused to truncate committed records that its leader lacked."""
+    OLD_FILES: Final = "old files"
+    """The files of a broker are from an earlier run than its last one."""
 
 
 class Trace(msgspec.Struct, frozen=True, tag=True):
@@ -103,6 +111,19 @@ class FellBehind(PartitionTrace, frozen=True):
     behind_ms: int
     """Time since the follower last had all records of the leader; -1 when it has never had them in
     this epoch."""
+
+
+class LogBehind(PartitionTrace, frozen=True):
+    """The coordinator no longer trusts a replica, because its log is behind that of another one.
+    The replica leaves the ISR and the ELR until it has caught up."""
+
+    broker_id: int
+    log_end_offset: int
+    other_broker_id: int
+    other_end_offset: int
+    """The log end offset of the other replica, or its high watermark if `is_committed`."""
+    is_committed: bool
+    """Whether the missing records are known to be committed."""
 
 
 class IsrShrunk(PartitionTrace, frozen=True):
@@ -194,13 +215,15 @@ class Truncated(PartitionTrace, frozen=True):
 class LogReset(PartitionTrace, frozen=True):
     """A follower has emptied its log, and copies its leader's log from the start.
 
-    Either the leader has deleted the records up to the follower's log end, or it has earlier
-    records than the follower. This does not show that the logs differed."""
+    This does not show that the logs differed."""
 
     from_offset: int
     """The follower's log end offset before."""
     to_offset: int
     """The leader's log start offset."""
+    cause: str = ""
+    """Why the follower starts over although its leader has all its offsets: "lacks start", "missed
+    removals" of tombstones or markers, or "damaged files". Otherwise it is empty."""
 
 
 class SegmentRolled(PartitionTrace, frozen=True):
@@ -638,6 +661,7 @@ AnyTrace = (
     | DeadLettersWritten
     | LogReset
     | RequestRefused
+    | LogBehind
 )
 """All trace classes, for decoding."""
 

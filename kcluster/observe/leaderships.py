@@ -34,6 +34,9 @@ class Leadership(msgspec.Struct, frozen=True, kw_only=True):
     leadership was unclean or lossy, the field has the source of that election."""
     causes: Sequence[str]
     """Why the previous leadership ended, with the nearest cause first."""
+    has_restarted: bool = False
+    """Whether the leader may have restarted since it last caught up. Its election then relied on
+    files that anybody could change while the broker was down."""
 
 
 class LeadershipTracker:
@@ -51,7 +54,9 @@ class LeadershipTracker:
     def on_elected(self, leader_epoch: int, source: str, causes: Sequence[str]) -> None:
         self._elections[leader_epoch] = source, causes
 
-    def on_became_leader(self, event: ClusterEvent, trace: BecameLeader) -> None:
+    def on_became_leader(
+        self, event: ClusterEvent, trace: BecameLeader, *, has_restarted: bool
+    ) -> None:
         """Record that the broker that reported the event has become the leader."""
         epoch = trace.leader_epoch
         if epoch <= self._epoch:
@@ -71,6 +76,7 @@ class LeadershipTracker:
             log_end_offset=trace.log_end_offset,
             source=source,
             causes=causes,
+            has_restarted=has_restarted,
         )
         self.entries.append(leadership)
         self._leader = event.process

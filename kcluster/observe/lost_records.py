@@ -63,9 +63,14 @@ def describe_lost_records(offsets: range, leaderships: Sequence[Leadership]) -> 
     # A leadership without causes had no election. If a leadership has no source, its election is
     # not in the journal.
     sources = [led.source for led in leaderships if led.causes]
-    if sources and all(source not in ("", *UNSAFE_SOURCES) for source in sources):
-        return what, f"a producer with acks=1 {acknowledgement_text}; one with acks=all was not"
-    return what, f"even a producer with acks=all {acknowledgement_text}"
+    if not sources or any(source in ("", *UNSAFE_SOURCES) for source in sources):
+        return what, f"even a producer with acks=all {acknowledgement_text}"
+    acks_1 = f"a producer with acks=1 {acknowledgement_text}"
+    restarted = [led.leader for led in leaderships if led.has_restarted]
+    if restarted:
+        lost_files = f"broker {restarted[0]} lost a part of its files while it was down"
+        return what, f"{acks_1}; one with acks=all only if {lost_files}"
+    return what, f"{acks_1}; one with acks=all was not"
 
 
 def _subtract_ranges(whole: range, others: Iterable[range]) -> list[range]:

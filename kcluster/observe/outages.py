@@ -68,6 +68,8 @@ REMOVALS: Final = (
     ControllerCause.BROKER_RESTARTED,
     ControllerCause.SHUTTING_DOWN,
     ControllerCause.RECORDS_LOST,
+    ControllerCause.OLD_FILES,
+    ControllerCause.LOG_BEHIND,
     ControllerCause.NOT_BACK_IN_TIME,
 )
 """Causes for which a broker loses a leadership or its place in an ISR, against the user's will."""

@@ -32,6 +32,7 @@ from kcluster.observe.process_history import (
 )
 from kcluster.wire.bus.events import (
     ClusterEvent,
+    describe_log_behind,
     first_event_after_gap,
     format_isr,
     format_leader,
@@ -255,6 +256,11 @@ class _HistoryBuilder:
         """The replicas after the last reassignment event."""
         self._added: dict[int, ClusterEvent] = {}
         self._behind: dict[int, t.FellBehind] = {}
+        self._short_log: t.LogBehind | None = None
+        """The last finding that a log is behind."""
+        self._created_seq = 0
+        self._caught_up_seqs: dict[int, int] = {}
+        """The event at which each replica last joined the ISR by catching up."""
         self._offline: dict[int, ClusterEvent] = {}
         self._left: dict[int, ClusterEvent] = {}
         self._joined: dict[int, ClusterEvent] = {}
@@ -275,6 +281,7 @@ class _HistoryBuilder:
                 self.is_known = True
                 self.is_whole |= not self.changes
                 self._reset_state()
+                self._created_seq = event.seq
                 count = pluralize(partitions, "partition")
                 self._add_change(event, "created", f"created: {count}, replication factor {factor}")
             case t.TopicDeleted() if self.is_known:
@@ -288,6 +295,13 @@ class _HistoryBuilder:
                 self._on_isr_changed(event, before, isr)
             case t.FellBehind():
                 self._behind[event.broker] = trace
+            case t.LogBehind():
+                self._short_log = trace
+                if trace.broker_id not in (
+                    self._isr if self._isr is not None else [trace.broker_id]
+                ):
+                    text = f"broker {trace.broker_id} left the ELR"
+                    self._add_change(event, "isr", text, *self._short_log_causes(trace.broker_id))
             case t.BecameLeader():
                 self._lost.on_new_role(event.process, trace.leader_epoch)
                 self._on_became_leader(event, trace)
@@ -356,10 +370,9 @@ class _HistoryBuilder:
         end = trace.from_offset
         start = trace.to_offset
         text = f"broker {id} emptied its log, which ended at offset {end}, and starts at {start}"
-        self._add_change(
-            event, "reset", text, log_reset_cause(end, start, self._name_leader_of(id))
-        )
-        if start < end:
+        cause = log_reset_cause(end, start, self._name_leader_of(id), trace.cause)
+        self._add_change(event, "reset", text, cause)
+        if start < end and not trace.cause:
             # The log may also have had records that a new leader never got.
             offsets = self._lost.unreplicated_offsets(id, end, self.leaderships.entries)
             self._add_lost_records(event, offsets)
@@ -419,7 +432,10 @@ class _HistoryBuilder:
         if self._high_watermark >= 0:
             text += f", high watermark {self._high_watermark}"
         self._add_change(event, "leads", text)
-        self.leaderships.on_became_leader(event, trace)
+        registered = self._processes.last_event(event.process, t.BrokerRegistered)
+        caught_up_seq = self._caught_up_seqs.get(event.process, self._created_seq)
+        has_restarted = registered is not None and registered.seq > caught_up_seq
+        self.leaderships.on_became_leader(event, trace, has_restarted=has_restarted)
 
     def _add_missing_election(self, event: ClusterEvent, leader: int, epoch: int) -> None:
         """Adds a change of the leader whose election is not in the journal."""
@@ -492,6 +508,8 @@ class _HistoryBuilder:
         causes += [self._isr_join_causes(event, id) for id in joined_brokers]
         self._left |= dict.fromkeys(gone, event)
         self._joined |= dict.fromkeys(joined_brokers, event)
+        if loop_iteration_key(event) not in self._elections:
+            self._caught_up_seqs |= dict.fromkeys(joined_brokers, event.seq)
         # When several replicas change at once, their chains become one text.
         chain = causes[0] if len(causes) == 1 else ["; ".join(": ".join(cause) for cause in causes)]
         self._add_change(event, "isr", f"ISR {format_isr(before)} → {format_isr(isr)}", *chain)
@@ -509,6 +527,10 @@ class _HistoryBuilder:
                 return self._lag_causes(event, id)
             case ControllerCause.RECORDS_LOST:
                 return processes.record_loss_causes(id)
+            case ControllerCause.OLD_FILES:
+                return [f"broker {id} registered with files from an earlier run than its last one"]
+            case ControllerCause.LOG_BEHIND:
+                return self._short_log_causes(id)
             case ControllerCause.REASSIGNED if id not in self._replicas:
                 # Whatever completes a reassignment gets this cause, also for replicas that stay.
                 return [f"broker {id} no longer has a replica", self._moved]
@@ -522,6 +544,19 @@ class _HistoryBuilder:
                 why = convert_event(offline, t.LogOffline).cause
                 return [first, why, *processes.faults.describe_disk_fault(id, offline)]
         return [UNKNOWN]
+
+    def _short_log_causes(self, id: int) -> list[str]:
+        found = self._short_log
+        if found is None:
+            return [f"the log of broker {id} was behind", UNKNOWN]
+        how = describe_log_behind(
+            found.log_end_offset,
+            found.other_broker_id,
+            found.other_end_offset,
+            is_committed=found.is_committed,
+        )
+        chain = [f"the log of broker {found.broker_id} was behind", how]
+        return chain if found.broker_id == id else [f"broker {id} was not trusted either", *chain]
 
     def _lag_causes(self, event: ClusterEvent, id: int) -> list[str]:
         first = f"broker {id} fell behind"

@@ -13,9 +13,9 @@ What happens in it
     random_options              draws the cluster, its load and its faults from the seed
     clients/                    producers, consumers, members of groups, and an administrator
     admin_changes               changes of topics, settings, partitions and quotas
-    faults, disk_faults, leader_faults
-                                inject general faults, disk faults, and faults aimed at leaders and
-                                followers
+    faults, disk_faults, file_faults, leader_faults
+                                inject general faults, disk faults, deleted and old files, and
+                                faults aimed at leaders and followers
     checks/                     what is checked during a run, and at its end
 
 Runs

@@ -24,6 +24,7 @@ from random import Random
 from typing import Any, Protocol
 
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.core.metadata.offset_files import read_applied_offset
 from kcluster.core.turn import ConnectionClosed, Event, Files, StateMachine
 from kcluster.sim.compactors import SimCompactorPool
 from kcluster.sim.disk import SimDisk
@@ -52,6 +53,8 @@ class StateMachineArguments:
     brokers: int
     endpoint: str
     follows_silent_end: bool = False
+    applied_offset: int = 0
+    """How far any broker has applied the metadata, according to its files."""
 
 
 CoreFactory = Callable[[StateMachineArguments], StateMachine]
@@ -207,6 +210,7 @@ class SimCluster:
         )
         world.sync_us = process.sync_us or self.sync_us
         world.wall_skew_ms = process.wall_skew_ms
+        brokers = [self.processes[broker_id] for broker_id in self.broker_ids]
         arguments = StateMachineArguments(
             id=id,
             incarnation=incarnation,
@@ -217,6 +221,7 @@ class SimCluster:
             brokers=len(self.broker_ids),
             endpoint=_bus_endpoint(id, incarnation),
             follows_silent_end=id in self.silent,
+            applied_offset=max(read_applied_offset(other.disk) for other in brokers),
         )
         process.begin_incarnation(incarnation, world, self.make[id](arguments))
         for hook in self.starting_hooks:

@@ -14,7 +14,7 @@ are partly written in sectors of 512 bytes, new names, deletions, and the first 
 from __future__ import annotations
 
 import errno as errnos
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import Literal
@@ -298,6 +298,20 @@ class SimDisk:
         """Delete a file permanently, without an operation of the process."""
         self.files.pop(path, None)
         self.durable.pop(path, None)
+
+    def write_durably(self, path: str, data: bytes) -> None:
+        """Create or replace a file permanently, without an operation of the process."""
+        self.files[path] = self.durable[path] = SimFile(bytearray(data), data, len(data))
+        self.deleted.discard(path)
+
+    def replace_all_durably(self, contents: Mapping[str, bytes]) -> None:
+        """Let the disk have exactly these files, by path, as if they were copied onto it."""
+        self.files.clear()
+        self.durable.clear()
+        self.deleted.clear()
+        self.moves.clear()
+        for path, data in contents.items():
+            self.write_durably(path, data)
 
 
 def _is_within_any(path: str, names: Sequence[str]) -> bool:

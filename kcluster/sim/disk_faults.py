@@ -86,7 +86,7 @@ def corrupt_random_file(cluster: SimCluster, id: int, random: Random) -> None:
         cluster.log_fault(f"corrupt {id} {path}: {damage} at {at} is what nobody can tell")
         file.data = original_data
         return
-    cluster.processes[id].was_damaged = True
+    cluster.processes[id].record_damage()
     cluster.log_fault(f"corrupt {id} {path}: {damage} at {at}")
     if damage == "remove":
         disk.remove_durably(path)

@@ -22,6 +22,7 @@ from kcluster.sim import disk_faults
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.disk import Operation
 from kcluster.sim.disk_faults import ON_DISKS
+from kcluster.sim.file_faults import ON_FILES, FileFaultInjector
 from kcluster.sim.leader_faults import ON_ROLES, LeaderFaultInjector
 from kcluster.sim.network import NetworkConditions
 from kcluster.sim.scheduler import MS
@@ -44,6 +45,7 @@ KINDS: Final = {
     "clock jump": "the wall clock of a process jumps forward or back",
     **ON_DISKS,
     **ON_ROLES,
+    **ON_FILES,
 }
 """All kinds of faults, with a description."""
 
@@ -102,14 +104,21 @@ class SimFaultInjector:
         self._failed_disks: set[int] = set()
         """The processes whose disk has to be repaired."""
         self.is_over = False
+        self._heals = 0
+        """How often all running faults were ended. That cancels their remaining steps."""
         self._leader_faults = LeaderFaultInjector(cluster, self._schedule)
+        self._file_faults = FileFaultInjector(cluster, self.victims, self._schedule, self._stopping)
 
     def start_injecting(self) -> None:
+        if not ON_FILES.keys().isdisjoint(self.kinds):
+            self._file_faults.start_copying()
         self._schedule(self.random.randint(*self.pause_ms), self._inject_next)
 
     def _schedule(self, delay_ms: int, action: Callable[[], None]) -> None:
+        heals = self._heals
+
         def run_unless_healed() -> None:
-            if not self.is_over:
+            if not self.is_over and heals == self._heals:
                 action()
 
         self.cluster.scheduler.call_later(delay_ms * MS, run_unless_healed)
@@ -117,7 +126,7 @@ class SimFaultInjector:
     def _inject_next(self) -> None:
         fault = ScheduledFault(self._drawn, self.cluster.now_ms, self.random.choice(self.kinds))
         self._drawn += 1
-        if fault.number not in self.skipped:
+        if fault.number not in self.skipped and not self._file_faults.is_restarting_cluster:
             self.done.append(fault)
             self.cluster.log_line(f"strike {fault.number}: {fault.kind}")
             self._inject_fault(fault)
@@ -242,6 +251,18 @@ class SimFaultInjector:
         disk_faults.corrupt_random_file(self.cluster, id, random)
         self._restart_later(duration_ms, id)
 
+    def do_side_files(self, random: Random, id: int, duration_ms: int) -> None:
+        self._file_faults.change_side_files(random, duration_ms)
+
+    def do_long_absence(self, random: Random, id: int, duration_ms: int) -> None:
+        self._file_faults.keep_away(random)
+
+    def do_old_copy(self, random: Random, id: int, duration_ms: int) -> None:
+        self._end_running_faults()
+        self._leader_faults = LeaderFaultInjector(self.cluster, self._schedule)
+        self.cluster.network.conditions = self._normal_conditions
+        self._file_faults.restart_with_old_files(random)
+
     def do_full_disk(self, random: Random, id: int, duration_ms: int) -> None:
         disk_faults.fill_disk(self.cluster, id, random)
         self._repair_later(duration_ms, id)
@@ -297,12 +318,17 @@ class SimFaultInjector:
     # --- the end --------------------------------------------------------------------------
 
     def heal(self) -> None:
-        cluster = self.cluster
         self.is_over = True
+        self._end_running_faults()
+
+    def _end_running_faults(self) -> None:
+        cluster = self.cluster
+        self._heals += 1
         cluster.heal_network()
         cluster.network.losses.clear()
         for id in sorted(self._stopping):
             cluster.kill(id)
+        self._stopping.clear()
         for id in sorted(self._failed_disks):
             self._repair_disk(id)
         for id, process in cluster.processes.items():

@@ -36,6 +36,9 @@ from kcluster.sim.world import WALL_START_MS, KilledInTurn, SimWorld
 WAKE_UP_US = (10, 200)
 """The time from the first arrival to the turn that handles it."""
 
+REPAIR_MS = 1500
+"""After this time, a running broker has written the files again that it found damaged."""
+
 STARTING = "starting"
 RUNNING = "running"
 PAUSED = "paused"
@@ -104,6 +107,9 @@ class SimProcess:
     wall_skew_ms: int = 0
     was_damaged: bool = False
     """Whether files were damaged while the process did not run."""
+    damaged_files: int = 0
+    """How many files with a log start offset may have been damaged since the process last had the
+    time to repair them."""
     inbox: list[Arrival] = field(default_factory=list)
     turns: int = 0
     died_in_turn: bool = False
@@ -112,6 +118,7 @@ class SimProcess:
     """The requests that arrived since the last pause longer than a session."""
     paused_us: int = 0
     """When the last pause began."""
+    _started_us: int = 0
     _turn: Turn = field(default_factory=Turn)
     _is_armed: bool = False
     _is_first: bool = True
@@ -131,6 +138,7 @@ class SimProcess:
         self.world = world
         self.core = core
         self.state = STARTING
+        self._started_us = self.scheduler.now_us
         self.asked_since_gap.clear()
         self.inbox.clear()
         self._turn = Turn()
@@ -229,10 +237,18 @@ class SimProcess:
         `restart` tells its next start how it ended: "clean", "crash" or "lossy"."""
         if self.world is not None:
             self.world.is_alive = False
+        if self.state == RUNNING and self.scheduler.now_us - self._started_us >= REPAIR_MS * MS:
+            self.damaged_files = 0
         self.state = state
         self.restart = restart
         self.core = None
         self.inbox.clear()
+
+    def record_damage(self, files: int = 1) -> None:
+        """Record that a fault has damaged files of the process, which does not run. `files` is how
+        many of them may have a log start offset."""
+        self.was_damaged = True
+        self.damaged_files += files
 
     @property
     def logs_with_failed_append(self) -> list[Any]:

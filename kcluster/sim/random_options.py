@@ -18,6 +18,7 @@ from kcluster.sim.clients.group_members import GROUP_SETTINGS
 from kcluster.sim.cluster import seeded_random
 from kcluster.sim.disk_faults import CORRUPT, POWER
 from kcluster.sim.faults import KILL_COMPACTOR, KINDS
+from kcluster.sim.file_faults import ON_FILES
 from kcluster.sim.leader_faults import ON_ROLES
 from kcluster.sim.network import NetworkConditions
 from kcluster.sim.state_machines import SELECTOR
@@ -71,11 +72,12 @@ SMALL_CREDIT_BYTES: Final = 500
 RISKY_CANCEL_SEEDS: Final = 0.3
 """The fraction of seeds with risky cancellations, among those with five brokers. These
 cancellations need two brokers without a replica."""
+FILE_FAULT_SEEDS: Final = 0.3
+"""The fraction of seeds with deleted and old files, among those in which a broker may lose data."""
 COMPACTED_SEEDS: Final = 0.3
 RETENTION_SEEDS: Final = 0.2
 KEEPS_TOMBSTONES_MS: Final = 24 * 3_600_000
-"""Longer than all jumps of the clocks together. A replica that is down while a tombstone expires
-keeps the deleted key, which the checks of seeds with `keeps_tombstones` do not allow."""
+"""Longer than all jumps of the clocks together, so that no tombstone expires."""
 SHORT_PAUSES_MS: Final = (10, 300)
 
 
@@ -144,7 +146,7 @@ class SimOptions:
         parts = [
             f"{self.brokers} brokers, {self.partitions} partitions, min ISR {self.min_isr}",
             f"a fault every {self.pause_ms[0]}-{self.pause_ms[1]} ms: {', '.join(faults)}",
-            f"{self.victims} victims" if {POWER, CORRUPT} & set(self.faults) else "",
+            f"{self.victims} victims" if {POWER, CORRUPT, *ON_FILES} & set(self.faults) else "",
             f"weather {_format_network_conditions(conditions)}" if conditions != calm else "",
             f"fsync {self.sync_us[0]}-{self.sync_us[1]} us",
             f"supervisor {self.supervisor_us[0]}-{self.supervisor_us[1]} us",
@@ -219,6 +221,8 @@ def draw_options(seed: int) -> SimOptions:
     garble = 0.02 if seeded_random(seed, "noise").random() < GARBLED_SEEDS else 0.0
     faults = _draw_fault_kinds(seeded_random(seed, "kinds"), min_isr, flushes, is_compacted)
     faults = _mix_in_leader_faults(seeded_random(seed, "kinds of roles"), faults)
+    if min_isr > 1:
+        faults = _mix_in_file_faults(seeded_random(seed, "kinds of files"), faults)
     brokers = choice.choice([3, 3, 3, 4, 5])
     if "reassign" in changes:
         # Reassignments need brokers without a replica.
@@ -293,7 +297,7 @@ def _draw_fault_kinds(
     allowed = [
         kind
         for kind in KINDS
-        if kind not in ON_ROLES
+        if kind not in (*ON_ROLES, *ON_FILES)
         and not (kind == POWER and min_isr == 1 and not flushes)
         and not (kind == CORRUPT and min_isr == 1)
         and not (kind == KILL_COMPACTOR and not is_compacted)
@@ -316,12 +320,21 @@ def _mix_in_leader_faults(random: Random, faults: dict[str, int]) -> dict[str, i
     if mode == "none":
         return faults
     rate = random.choice([0.2, 0.4, 0.9])
-    if len(faults) > (len(KINDS) - len(ON_ROLES)) / 2:
+    if len(faults) > (len(KINDS) - len(ON_ROLES) - len(ON_FILES)) / 2:
         # This seed has nearly all other faults, so let it have nearly all leader faults too.
         mode = "beside"
         rate = 0.9
     drawn_kinds = _draw_weighted_kinds(random, list(ON_ROLES), rate)
     return drawn_kinds if mode == "instead" else {**faults, **drawn_kinds}
+
+
+def _mix_in_file_faults(random: Random, faults: dict[str, int]) -> dict[str, int]:
+    """Decide at random whether deleted and old files (`file_faults`) are added to `faults`. A seed
+    with a single kind of fault keeps that, and one with nearly all kinds gets these too."""
+    is_drawn = random.random() < FILE_FAULT_SEEDS and len(faults) > 1
+    if is_drawn or len(faults) > len(KINDS) / 2:
+        return faults | _draw_weighted_kinds(random, list(ON_FILES), 0.6)
+    return faults
 
 
 def _draw_network_conditions(random: Random, garble: float) -> NetworkConditions:

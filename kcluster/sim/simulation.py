@@ -52,6 +52,7 @@ from kcluster.sim.clients.transactions import (
 from kcluster.sim.clients.writer import SimTopicWriter
 from kcluster.sim.cluster import SimCluster, StateMachineArguments, seeded_random
 from kcluster.sim.faults import SimFaultInjector
+from kcluster.sim.file_faults import ON_FILES
 from kcluster.sim.random_options import SimOptions
 from kcluster.sim.scheduler import MS
 from kcluster.sim.state_machines import RACKS, SELECTOR, make_broker, make_controller
@@ -118,14 +119,19 @@ class Simulation:
         """Set up the cluster, clients, faults and checks of a seed. Arguments that are None are
         drawn from the seed. If only `groups` or only `consumer_groups` is given, there are no
         groups of the other protocol. `skipped` has the numbers of faults that are left out. With
-        `is_for_mutant`, there are no silent kills, small credits or risky cancellations, because
-        the seeds that are known to notice mutants were found without them."""
+        `is_for_mutant`, the seed adds no silent kills, small credits, risky cancellations or old
+        files, because the seeds that are known to notice mutants were found without them."""
         self.seed = seed
         self.fault_ms = fault_ms
         options = drawing.draw_options(seed)
         if is_for_mutant:
+            faults = {kind: n for kind, n in options.faults.items() if kind not in ON_FILES}
             options = replace(
-                options, silent_share=0, has_small_credit=False, has_risky_cancellations=False
+                options,
+                faults=faults,
+                silent_share=0,
+                has_small_credit=False,
+                has_risky_cancellations=False,
             )
         self.options = options
         self._choice = seeded_random(seed, "load")
@@ -506,9 +512,7 @@ class Simulation:
         labels = {tp: tp for tp in self._permanent_partitions()}
         if self.changes.brief is not None:
             labels[TopicPartition(BRIEF, 0)] = self.changes.brief
-        options = self.options
-        keeps = options.keeps_tombstones or not options.is_compacted
-        self.final_checks.record_final_logs(labels, keeps_tombstones=keeps)
+        self.final_checks.record_final_logs(labels)
         check_processed_once(self.history, self.transactions.partitions)
         for label, topic_id in self.changes.labels.items():
             self.final_checks.record_removed_offsets(label, topic_id)

@@ -46,6 +46,11 @@ def make_broker(arguments: StateMachineArguments) -> StateMachine:
 
 
 def make_controller(arguments: StateMachineArguments) -> StateMachine:
-    settings = Settings(arguments.settings)
-    ids = range(1, arguments.brokers + 1)
-    return ControllerCore(arguments.incarnation, arguments.files, settings, arguments.random, ids)
+    return ControllerCore(
+        incarnation=arguments.incarnation,
+        files=arguments.files,
+        settings=Settings(arguments.settings),
+        random=arguments.random,
+        expected_brokers=range(1, arguments.brokers + 1),
+        applied_offset=arguments.applied_offset,
+    )

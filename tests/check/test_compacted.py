@@ -72,13 +72,12 @@ def test_a_batch_is_committed_with_all_its_records() -> None:
 
 
 def test_a_replica_keeps_the_last_value_of_each_key(committed: CommittedRecords) -> None:
-    committed.check_last_values([A2, B3], "here", is_strict=True)
-    committed.check_last_values([A0, A2], "here", is_strict=True)
-    committed.check_last_values([B1, A2], "here", is_strict=False)
+    committed.check_last_values([A2, B3], "here")
+    committed.check_last_values([A0, A2], "here")
     with pytest.raises(InvariantViolated):
-        committed.check_last_values([B1, A2], "here", is_strict=True)
+        committed.check_last_values([B1, A2], "here")
     with pytest.raises(InvariantViolated):
-        committed.check_last_values([A0, B3], "here", is_strict=False)
+        committed.check_last_values([A0, B3], "here")
 
 
 def test_a_missing_record_is_lost_only_without_a_later_one_of_its_key() -> None:

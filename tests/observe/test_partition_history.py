@@ -13,6 +13,7 @@ from kcluster.core import traces as t
 from kcluster.observe.partition_history import explain_partition
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.wire.bus.faults import DiskFault
+from kcluster.wire.bus.servers import CopyCause
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 from tests.support.observe.histories import ORDERS, history
 
@@ -108,6 +109,45 @@ def test_records_that_several_replicas_cut_off_are_gone_once() -> None:
     journal.by(2_000, 1, t.Truncated("orders", 0, 100, 95))
     gone = [change.text for change in history(journal).changes if change.kind == "lost"]
     assert gone == ["4 records are gone, offsets 95 to 98", "1 record is gone, offset 99"]
+
+
+def test_a_leader_that_has_restarted_proves_nothing_about_acks_all() -> None:
+    journal = FakeJournal()
+    created(journal)
+    journal.started(900, 1)
+    journal.coordinator(
+        1_000,
+        t.BrokerRegistered(1, 20, "crash"),
+        t.Elected("orders", 0, 1, -1, 1, "none", "new incarnation"),
+        t.Elected("orders", 0, -1, 1, 2, "isr", "did not come back"),
+    )
+    journal.by(1_010, 1, t.BecameLeader("orders", 0, 2, 5, 5))
+    journal.by(2_000, 2, t.Truncated("orders", 0, 10, 5))
+    assert str(history(journal).changes[-1]) == (
+        "5 records are gone, offsets 5 to 9: a producer with acks=1 may have been told that they "
+        "were written; one with acks=all only if broker 1 lost a part of its files while it was "
+        "down"
+    )
+
+
+def test_a_deposed_leader_and_a_follower_that_copies_again_are_explained() -> None:
+    journal = FakeJournal()
+    created(journal)
+    journal.coordinator(
+        1_000,
+        t.LogBehind("orders", 0, 1, 5, 3, 10, is_committed=True),
+        t.IsrShrunk("orders", 0, [1, 3], [3], t.ControllerCause.LOG_BEHIND),
+    )
+    journal.coordinator(2_000, t.LogBehind("orders", 0, 2, 7, 3, 10, is_committed=False))
+    journal.by(3_000, 2, t.LogReset("orders", 0, 7, 0, CopyCause.MISSED_REMOVALS))
+    tells(
+        journal,
+        """
+        12:00:01.000  ISR {1,3} → {3}: the log of broker 1 was behind: it had the records up to offset 5, but broker 3 knew that they were committed up to 10
+        12:00:02.000  broker 2 left the ELR: the log of broker 2 was behind: it ended at offset 7, and the log of broker 3 at 10
+        12:00:03.000  broker 2 emptied its log, which ended at offset 7, and starts at 0: compaction on leader 1 had removed tombstones or markers that it may have missed
+        """,  # noqa: E501
+    )
 
 
 def test_after_an_unclean_election_even_acks_all_may_have_lost_records() -> None:

@@ -58,6 +58,7 @@ STORIES = {
     "completes-before-in-sync": "kip-455-replicas-move-when-the-new-ones-are-in-sync",
     "followers-keep-the-active-segment": "bug-followers-kept-deleted-records",
     "fenced-replica-joins": "bug-a-fenced-replica-joined-the-isr",
+    "deletes-what-it-does-not-know": "inv-17-only-a-recorded-deletion-deletes",
     "names-the-dead": "rep-09-metadata-waits-for-an-election",
 }
 """The story that fails with each of these mutants."""

@@ -43,6 +43,13 @@ def row_of(lines: list[str], text: str) -> str:
     return next(line for line in lines if text in line)
 
 
+def test_the_header_of_a_healthy_cluster_counts_what_brokers_have_found_on_disk() -> None:
+    snapshot = replace(
+        examples.snapshot(is_third_down=False), notices=["broker 1: a file was rebuilt"]
+    )
+    assert "1 finding on disk" in row_of(lines_of(view_of(snapshot)), "HEALTHY")
+
+
 def with_broker(snapshot, id: int, **changes):
     brokers = [
         replace(broker, **changes) if broker.id == id else broker for broker in snapshot.brokers

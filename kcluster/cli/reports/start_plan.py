@@ -11,6 +11,8 @@ from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.project.plan import ProjectPlan
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.cluster.starting import check_same_options
+from kcluster.processes.datadir.directory_contents import adjust_for_move_or_copy
+from kcluster.processes.datadir.metadata_check import require_current_metadata
 from kcluster.processes.network.broker_ports import refuse_fewer_brokers
 from kcluster.processes.supervisor.startup import describe_if_running, normalize_request
 from kcluster.supervisor_client.cluster_file import lock_holder_pid, read_cluster
@@ -49,6 +51,8 @@ def print_plan(spec: ClusterSpec) -> None:
         elif recorded:
             require_same_release(recorded, request.like_kafka)
             refuse_fewer_brokers(recorded, len(expected.brokers))
+            _, original = adjust_for_move_or_copy(name, place, recorded)
+            require_current_metadata(name, place, is_copy=original is not None)
         brokers = pluralize(len(expected.brokers), "broker")
         output.print_line(f"would start cluster {name} with {brokers}")
         changed = expected.options.items() - spec.previous_cluster_file.options.items()

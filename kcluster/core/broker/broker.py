@@ -25,7 +25,7 @@ from kcluster.config import LONG_MAX, RACK_AWARE_SELECTOR, Settings
 from kcluster.core import traces
 from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.admission import LargeRequestDue, RequestAdmission
-from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN, Checkpoints
+from kcluster.core.broker.checkpoints import Checkpoints
 from kcluster.core.broker.compactions import Compactions
 from kcluster.core.broker.connections import ClientConnections
 from kcluster.core.broker.context import BrokerContext
@@ -56,6 +56,7 @@ from kcluster.core.broker.traffic import TrafficCounts
 from kcluster.core.broker.transactional_requests import TransactionalRequests, TransactionalRetryDue
 from kcluster.core.broker.transactions import TransactionCoordinator
 from kcluster.core.coordinators.groups.sessions import SessionExpiryDue
+from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN
 from kcluster.core.log.partition_log import RestartKind
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines, DeadlinesDue
@@ -130,6 +131,7 @@ class BrokerCore:
             settings.int("replica.fetch.backoff.ms"),
             pending_work.mark_dirty,
             _warn_refused_records,
+            self._on_leader_lacks_records,
             state.first_number,
         )
         session_ms = settings.int("broker.session.timeout.ms")
@@ -332,8 +334,9 @@ class BrokerCore:
         # If the process exits without a controlled shutdown from here on, the marker is missing.
         turn.disk.append(Delete(CLEAN_SHUTDOWN))
         self.checkpoints.load()
+        previous_broker_epoch = self.checkpoints.read_previous_broker_epoch()
         self.replica_set.recover(turn, self._restart)
-        self.channel.begin(turn)
+        self.channel.begin(turn, previous_broker_epoch)
         self.periodic_tasks.start_timers(turn)
 
     def handle(self, event: Event, turn: Turn) -> None:
@@ -628,6 +631,9 @@ class BrokerCore:
         self.transactions.on_role_change(replica, turn)
         if self.context.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:
             self.context.shares.on_role_change(replica, turn)
+
+    def _on_leader_lacks_records(self, replica: Replica, turn: Turn, leader_end: int) -> None:
+        self.roles.on_leader_lacks_records(replica, turn, leader_end)
 
     def _on_follower_ack(self, message: bus.Ack, received: MessageReceived, turn: Turn) -> None:
         moved = self.outgoing.on_ack(received.source, received.source_epoch, message.entries, turn)

@@ -15,7 +15,8 @@ The log start matters more, for two reasons. DeleteRecords gets a response after
 written, so that the deleted records do not come back when the broker is killed. And the log start
 is the only way to notice that the first segment of a log is missing. So this file is synced to disk
 at every write: if a power failure destroyed it, a log that has lost its first segment would look
-like one whose records were deleted. A checkpointed offset beyond the end of its log is ignored.
+like one whose records were deleted. The log's own files correct a log start that is missing or old
+(`core/log/recovery/confirmation.py`).
 
 A write that lowers an offset is also more than a saving; it happens when a log is truncated or
 created anew. If such a write fails, the file still has the old offset, which could be taken for an
@@ -35,9 +36,6 @@ from kcluster.core.log.retention import delete_dropped_files
 from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Files, Replace, Turn
 from kcluster.errors import CorruptLogError
-
-CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
-"""Kafka's marker file. It exists after a clean shutdown, until the next broker starts."""
 
 ALL: Final = (files.RECOVERY_POINTS, files.HIGH_WATERMARKS, files.LOG_STARTS, files.FIRST_DIRTY)
 
@@ -62,6 +60,14 @@ class Checkpoints:
         self.problems = []
         for path in ALL:
             self._written[path] = self._read_offsets(path)
+
+    def read_previous_broker_epoch(self) -> int:
+        """Return the broker epoch in the clean-shutdown marker, or -1 if there is none."""
+        try:
+            return files.read_previous_broker_epoch(self._disk)
+        except CorruptLogError as error:
+            self.problems.append(f"{files.CLEAN_SHUTDOWN} is not used: {error}")
+            return -1
 
     def _checkpointed_offset(self, path: str, tp: TopicPartition) -> int:
         return self._written.get(path, {}).get(tp, 0)
@@ -92,8 +98,11 @@ class Checkpoints:
             recovery_point=0 if repair else self._checkpointed_offset(files.RECOVERY_POINTS, tp),
             log_start_offset=self._written[files.LOG_STARTS].get(tp, -1),
             high_watermark=high_watermark,
+            first_dirty_offset=self._checkpointed_offset(files.FIRST_DIRTY, tp),
             repair=repair,
         )
+        if log.log_start_offset != self._checkpointed_offset(files.LOG_STARTS, tp):
+            self.mark_log_start_dirty(log)
         if repair:
             self.lower_recovery_point(turn, log, log.log_end_offset)
         # Other records may be written beyond the end of the log, so the high watermark must not lie
@@ -103,9 +112,6 @@ class Checkpoints:
         self._lower_checkpoint(turn, files.HIGH_WATERMARKS, tp, sure_end)
         high_watermark = 0 if repair else min(high_watermark, sure_end)
         log.set_high_watermark(max(high_watermark, log.log_start_offset))
-        first_dirty = self._checkpointed_offset(files.FIRST_DIRTY, tp)
-        # An offset beyond the end belongs to an earlier log of this name.
-        log.first_dirty_offset = first_dirty if first_dirty <= log.log_end_offset else 0
 
     def write_high_watermarks(self, turn: Turn, replicas: Iterable[Replica]) -> None:
         marks = {r.tp: r.log.high_watermark for r in replicas if not r.offline}

@@ -186,12 +186,25 @@ class Compactions:
         self._number += 1
         self._running = RunningCompaction(self._number, replica, chosen, replica.log.losses)
         map_bytes = self._state.settings.int("log.cleaner.dedupe.buffer.size")
-        job = chosen.make_job(self._number, turn.wall_ms, map_bytes)
+        keeps_expired = self._has_copying_follower(replica, chosen.segments[-1].end_offset)
+        job = chosen.make_job(self._number, turn.wall_ms, map_bytes, keeps_expired=keeps_expired)
         # The compactor writes the outcome file. Delete the previous outcome file, which this
         # process may still have open.
         turn.disk.append(Delete(files.OUTCOME_FILE))
         turn.disk.append(Replace(files.JOB_FILE, files.encode_job_or_result(job)))
         self._request_compactor(turn, self._number)
+
+    def _has_copying_follower(self, replica: Replica, end_offset: int) -> bool:
+        """Whether a follower is still copying the records below `end_offset`. It has to start over
+        if tombstones or markers are removed there (REP-15), so a slow one would never finish."""
+        if replica.leader is None:
+            return False
+        return any(
+            follower.stream is not None
+            and follower.log_end < end_offset
+            and self._state.image.is_alive(id)
+            for id, follower in replica.leader.followers.items()
+        )
 
     def _request_compactor(self, turn: Turn, number: int) -> None:
         state = self._state

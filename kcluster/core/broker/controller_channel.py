@@ -31,6 +31,7 @@ from kcluster.wire.bus.servers import (
     LogDirFailed,
     LogEnd,
     PartitionAltered,
+    RecordsMissing,
     Register,
 )
 
@@ -80,7 +81,10 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
 
     # --- registration ---------------------------------------------------------------------
 
-    def begin(self, turn: Turn) -> None:
+    def begin(self, turn: Turn, previous_broker_epoch: int) -> None:
+        self._identity = msgspec.structs.replace(
+            self._identity, previous_broker_epoch=previous_broker_epoch
+        )
         self.register(turn)
         turn.set_aligned_timer(self._heartbeat_ms, HeartbeatDue())
 
@@ -186,6 +190,24 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             elif outcome.error:
                 turn.trace(traces.IsrRefused(*replica.tp, error_name(outcome.error)))
         return changed
+
+    def report_missing_records(
+        self, turn: Turn, replica: Replica, broker_id: int, log_end_offset: int, committed_end: int
+    ) -> None:
+        """Tell the controller that the broker `broker_id` has the records of this replica's
+        partition only up to `log_end_offset`, although they are committed up to `committed_end`."""
+        if self._state.broker_epoch < 0 or replica.state is None:
+            return
+        report = RecordsMissing(
+            broker_epoch=self._state.broker_epoch,
+            topic_id=replica.topic_id,
+            partition=replica.tp.partition,
+            partition_epoch=replica.state.partition_epoch,
+            broker_id=broker_id,
+            log_end_offset=log_end_offset,
+            committed_end=committed_end,
+        )
+        turn.send(COORDINATOR, report)
 
     # --- offline partitions ---------------------------------------------------------------
 

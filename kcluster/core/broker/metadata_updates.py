@@ -20,6 +20,7 @@ from kcluster.core.metadata.image import (
     ClusterImage,
     ImageDelta,
 )
+from kcluster.core.metadata.offset_files import save_applied_offset
 
 if TYPE_CHECKING:
     from kcluster.config import LogConfig
@@ -59,12 +60,15 @@ class MetadataUpdates(msgspec.Struct, eq=False):
             delta = ImageDelta()
             delta.replay(image, records.decode_all(received.payload[0]))
             image.next_offset = message.metadata_offset
+            is_first_image = not state.has_image
             state.image = image
             state.has_image = True
             turn.set_clock(image.clock)
             self._apply_settings(delta, is_full_image=True)
             for replica in self._replica_set.remove_stray_replicas(turn, image):
                 self._roles.end_role(replica, turn)
+            if is_first_image:
+                self._replica_set.distrust_old_logs(turn, has_old_files=message.has_old_files)
             self._apply_changes(delta, turn)
         self._channel.send_heartbeat(turn)
         return True
@@ -137,6 +141,7 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         brokers."""
         state = self._state
         context = self._context
+        save_applied_offset(turn, state.image.next_offset)
         self._roles.queue_changes(delta, turn)
         names = state.image.topic_names
         changed = {names[id] for id, _ in delta.partitions if id in names}

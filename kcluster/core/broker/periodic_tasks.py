@@ -152,6 +152,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True, kw_only=True):
         self._context.producer_ids.retry_block_request(turn)
         self._context.transactions.ended.report_totals(turn)
         self._channel.report_offline_logs(turn, self._roles.is_leader_or_in_isr)
+        self._replica_set.write_due_manifests(turn)
         for replica in self._state.replicas.values():
             if replica.log.config.flush_ms < LONG_MAX and not replica.offline:
                 self.schedule_flush(replica, turn)

@@ -3,13 +3,14 @@
     <topic>-<partition>                     a replica; partition.metadata has the topic's id
     <topic>-<partition>.<hex>-delete        its topic was deleted, or it moved to another broker;
                                             its files are being deleted
-    <topic>-<partition>.<hex>-stray         the metadata does not know it: set aside, never deleted
+    <topic>-<partition>.<hex>-stray         the metadata does not know it, so it is set aside; it is
+                                            deleted only when the deletion of its topic is on record
 
 When a log is found damaged, its valid part is kept, and the rest is fetched from the leader. A file
 marks the log as damaged until the controller knows about it (see `core/log/damage.py`).
 
-A replica is deleted only because of a metadata record that this broker has replayed: TopicDeleted,
-or a PartitionChanged without this broker. When the broker receives complete metadata in which a
+A replica is deleted only because of a metadata record: the TopicDeleted with its topic id, or a
+PartitionChanged without this broker. When the broker receives complete metadata in which a
 replica is merely missing, the replica is set aside, so that damaged or lost metadata does not cost
 data (INV-17, KAFKA-10533). There is one exception: the metadata has the partition on other brokers,
 in a higher leader epoch than any in this log. Then the metadata is newer than the log, and the
@@ -32,6 +33,7 @@ from kcluster.core import traces
 from kcluster.core.broker.checkpoints import Checkpoints
 from kcluster.core.broker.state import BrokerState
 from kcluster.core.log import damage
+from kcluster.core.log.manifest import read_manifest
 from kcluster.core.log.partition_log import PartitionLog, RestartKind
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata, parse_metadata
 from kcluster.core.log.producers import GAPS_FILE
@@ -48,6 +50,9 @@ _DIRECTORY: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d+)")
 _METADATA_LOG: Final = "__cluster_metadata"
 _NAME_BYTES: Final = 255
 """The longest file name that common file systems allow."""
+
+MANIFESTS_PER_TURN: Final = 20
+"""How many manifests a periodic task writes at once. After a failover, thousands may be due."""
 
 NOTICES: Final = 1000
 """How many notices are kept for status requests. The broker's log file has all of them."""
@@ -72,6 +77,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
     is to be deleted."""
     _discarded: list[str] = []
     """Renamed directories that are still to be deleted."""
+    _set_aside: dict[str, bytes] = {}
+    """The topic id of each directory that is set aside, if it is known."""
     moved: set[str] = set()
     """Directories that this turn renames.
 
@@ -91,11 +98,13 @@ class LocalReplicas(msgspec.Struct, eq=False):
             if name.endswith("-delete"):
                 turn.disk.append(Delete(name, is_unhurried=True))
                 continue
+            if name.endswith("-stray") and (topic_id := self._read_undisputed_topic_id(name)):
+                self._set_aside[name] = topic_id
             match = _DIRECTORY.fullmatch(name)
             if match is None or match["topic"] == _METADATA_LOG:
                 continue
             tp = TopicPartition(match["topic"], int(match["partition"]))
-            topic_id = self._read_topic_id(name)
+            topic_id = self._read_topic_id(name) or self._restore_topic_id(turn, name)
             if topic_id is None:
                 self._rename_as_stray(turn, name, "its topic id cannot be read")
                 continue
@@ -108,7 +117,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
         self, turn: Turn, restart: RestartKind, directory: str, tp: TopicPartition, topic_id: bytes
     ) -> None:
         def new_log() -> PartitionLog:
-            log = self._new_log(tp, directory)
+            log = self._new_log(tp, topic_id, directory)
             if restart is not RestartKind.CLEAN:
                 # A crash may have come before the sync of this file. That also holds for a start
                 # after a power failure, which is repeated if its process crashes early.
@@ -138,6 +147,11 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 turn.trace(traces.LogOffline(tp.topic, tp.partition, offline))
         for repair in log.repairs:
             self.report_disk_problem(turn, repair, traces.WarningKind.LOG_REPAIRED)
+        if log.needs_copy:
+            self.damaged.add(tp)
+        if log.needs_copy and log.repairs:
+            text = f"{tp} is damaged, so it is copied again if another replica can lead"
+            self.report_disk_problem(turn, text, traces.WarningKind.LOG_DAMAGED)
         replica = Replica(tp, topic_id, log)
         replica.offline = offline
         self._add(replica, directory)
@@ -159,6 +173,36 @@ class LocalReplicas(msgspec.Struct, eq=False):
             if stale:
                 replica.log.save_indexes_and_epochs(turn)
 
+    def write_due_manifests(self, turn: Turn) -> None:
+        """Write some of the manifests that lag behind their logs. A log that the metadata has not
+        confirmed yet keeps its file, which may show that its topic id is wrong."""
+        replicas = self._state.replicas.values()
+        logs = (replica.log for replica in replicas if replica.state and not replica.offline)
+        for log in islice((log for log in logs if log.manifest.is_due), MANIFESTS_PER_TURN):
+            log.manifest.write(turn)
+
+    def distrust_old_logs(self, turn: Turn, *, has_old_files: bool) -> None:
+        """Have those logs copied again that may have records which the cluster has since given up
+        (INV-23): all of them if the broker's files are from an earlier run, and otherwise those of
+        another history. Call this when the broker has got its first metadata."""
+        image = self._state.image
+        if has_old_files:
+            text = "its files were from an earlier run, so its replicas had to catch up"
+            self.report_disk_problem(turn, text, traces.WarningKind.OLD_FILES)
+        for replica in self._state.replicas.values():
+            log = replica.log
+            is_other_history = image.is_other_history(log.history)
+            if is_other_history and not has_old_files:
+                text = (
+                    f"{replica.tp} is from another cluster or from before a snapshot was restored, "
+                    "so it is copied again if another replica can lead"
+                )
+                self.report_disk_problem(turn, text, traces.WarningKind.OLD_FILES)
+            log.history = image.history
+            if (has_old_files or is_other_history) and not replica.offline:
+                log.needs_copy = True
+                log.manifest.write(turn)
+
     def clear_damage_markers(self, turn: Turn) -> None:
         """Remove the files that mark logs as damaged. Call this when the controller knows about the
         damage."""
@@ -172,12 +216,13 @@ class LocalReplicas(msgspec.Struct, eq=False):
         state = self._state
         return state.settings.log_config(state.image.config_overrides(TOPIC_RESOURCE, topic))
 
-    def _new_log(self, tp: TopicPartition, directory: str) -> PartitionLog:
+    def _new_log(self, tp: TopicPartition, topic_id: bytes, directory: str) -> PartitionLog:
         return PartitionLog(
             tp,
             directory,
             self._state.files,
             self.log_config(tp.topic),
+            topic_id=topic_id,
             lower_recovery_point=self._checkpoints.lower_recovery_point,
             note_log_start=self._checkpoints.mark_log_start_dirty,
             sync_tokens=self._sync_tokens,
@@ -189,6 +234,30 @@ class LocalReplicas(msgspec.Struct, eq=False):
             return parse_metadata(self._state.files.read(f"{directory}/{FILE_NAME}", 0, 4096))
         except CorruptLogError:
             return None
+
+    def _read_listed_topic_id(self, directory: str) -> bytes | None:
+        try:
+            return read_manifest(self._state.files, directory).topic_id
+        except CorruptLogError:
+            return None
+
+    def _read_undisputed_topic_id(self, directory: str) -> bytes | None:
+        """Return the topic id of a directory, unless its manifest has another one. Either file may
+        then be that of an earlier topic, so neither justifies a deletion."""
+        topic_id = self._read_topic_id(directory)
+        return topic_id if self._read_listed_topic_id(directory) in (None, topic_id) else None
+
+    def _restore_topic_id(self, turn: Turn, directory: str) -> bytes | None:
+        """Write a missing or unreadable `partition.metadata` again, with the topic id in the log's
+        manifest. Returns the id, or None if the manifest lacks it too."""
+        topic_id = self._read_listed_topic_id(directory)
+        if topic_id is None:
+            return None
+        path = f"{directory}/{FILE_NAME}"
+        turn.disk.append(Replace(path, format_metadata(topic_id), durable=True))
+        text = f"{path} was rebuilt: it was missing or damaged"
+        self.report_disk_problem(turn, text, traces.WarningKind.LOG_REPAIRED)
+        return topic_id
 
     def log_ends(self) -> list[LogEnd]:
         """The end of each log that could be opened, for the registration."""
@@ -202,6 +271,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
                 topic=replica.tp.topic,
                 is_offline=bool(replica.log.failure),
                 has_lost_start=replica.log.has_lost_start,
+                log_start_offset=replica.log.log_start_offset,
+                history=replica.log.history,
             )
             for replica in self._state.replicas.values()
             if replica.log.failure or not replica.offline
@@ -210,8 +281,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
     def remove_stray_replicas(self, turn: Turn, image: ClusterImage) -> list[Replica]:
         """Remove the replicas that this broker should not have according to complete metadata.
 
-        `purge_removed_dirs` then deletes the replicas that have evidently moved, and sets the
-        others aside. Returns the removed replicas."""
+        `purge_removed_dirs` then deletes the replicas that have evidently moved or whose topics are
+        deleted, and sets the others aside. Returns the removed replicas."""
         strays = []
         for replica in list(self._state.replicas.values()):
             topic = image.topic_by_id(replica.topic_id)
@@ -223,13 +294,30 @@ class LocalReplicas(msgspec.Struct, eq=False):
                     turn.trace(traces.ReplicaMovedAway(*replica.tp, replica.log.log_end_offset))
                     self.delete(replica)
                     continue
+                topic_id = self._read_undisputed_topic_id(replica.log.directory)
+                if topic_id in image.deleted_topic_ids:
+                    self.delete(replica)
+                    continue
                 self._remove(replica)
-                cause = "according to the metadata, this broker has no such replica"
+                cause = (
+                    "according to the metadata, this broker has no such replica with its topic id"
+                )
                 self._leaving[replica.log.directory] = cause
         return strays
 
+    def delete_strays_of_deleted_topics(self) -> None:
+        """Remove the directories that were set aside and whose topics are deleted according to the
+        metadata. `purge_removed_dirs` deletes their files later."""
+        for directory, topic_id in list(self._set_aside.items()):
+            if topic_id in self._state.image.deleted_topic_ids:
+                del self._set_aside[directory]
+                self._leaving[directory] = ""
+
     def _rename_as_stray(self, turn: Turn, directory: str, cause: str) -> None:
-        self._rename_with_suffix(turn, directory, "stray")
+        topic_id = self._read_undisputed_topic_id(directory)
+        target = self._rename_with_suffix(turn, directory, "stray")
+        if topic_id is not None:
+            self._set_aside[target] = topic_id
         text = f"{directory} is set aside as stray: {cause}"
         self.report_disk_problem(turn, text, traces.WarningKind.REPLICA_SET_ASIDE)
 
@@ -270,10 +358,11 @@ class LocalReplicas(msgspec.Struct, eq=False):
         directory = str(tp)
         assert tp not in self._state.replicas, "INV-17: a new replica replaces no other one"
         assert directory not in self._leaving, "INV-17: a new replica has no old directory"
-        log = self._new_log(tp, directory)
+        log = self._new_log(tp, topic_id, directory)
         self._checkpoints.reset_partition(turn, tp)
         replica = Replica(tp, topic_id, log)
         log.open(turn, RestartKind.CLEAN)
+        log.history = self._state.image.history
         # The file is synced together with the first records. Otherwise, creating a thousand
         # partitions would wait for a thousand syncs.
         log.syncs.unsynced_path = f"{directory}/{FILE_NAME}"

@@ -108,6 +108,7 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
             for replica in [r for r in self._state.replicas.values() if r.topic_id in deleted]:
                 self.end_role(replica, turn)
                 self._replica_set.delete(replica)
+        self._replica_set.delete_strays_of_deleted_topics()
         # The newest changes come first, so that they do not wait for the rest of an earlier change.
         newest = sorted(delta.partitions, key=self._nonempty_first_key)
         self._changed = dict.fromkeys([*newest, *self._changed])
@@ -255,6 +256,11 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
             # The follower's log begins too late. It must not be emptied and filled again while the
             # controller may be adding it to the ISR. The follower will repeat its request.
             return ErrorCode.REPLICA_NOT_AVAILABLE
+        committed_end = replica.log.high_watermark
+        if entry.log_end_offset < committed_end and replica.is_in_isr_or_elr(source):
+            self._channel.report_missing_records(
+                turn, replica, source, entry.log_end_offset, committed_end
+            )
         self._outgoing.open(source, incarnation, entry, replica, turn)
         self._pending_work.mark_dirty(replica)
         return ErrorCode.NONE
@@ -275,6 +281,23 @@ class ReplicaRoles(msgspec.Struct, eq=False, kw_only=True):
         for key, opens in list(self._early.items()):
             if all(turn.now_ms >= open.until_ms for open in opens.values()):
                 del self._early[key]
+
+    def on_leader_lacks_records(self, replica: Replica, turn: Turn, leader_end: int) -> None:
+        """Report that this follower has committed records from `leader_end` on, which its leader
+        lacks. The controller then deposes the leader (INV-23)."""
+        follower = replica.follower
+        assert follower is not None
+        committed_end = replica.log.high_watermark
+        self._channel.report_missing_records(
+            turn, replica, follower.leader, leader_end, committed_end
+        )
+        if not follower.has_kept_records:
+            follower.has_kept_records = True
+            text = (
+                f"{replica.tp}: kept the committed records from offset {leader_end} to "
+                f"{committed_end - 1}, which leader {follower.leader} lacked"
+            )
+            self._replica_set.report_disk_problem(turn, text, traces.WarningKind.COMMITTED_KEPT)
 
     # --- the ISR --------------------------------------------------------------------------
 

@@ -11,7 +11,8 @@
                                   complete: the process may exit
 
 The marker means that the next start may trust all logs as they are. So it is written after
-everything else is on disk, and not at all when a log has failed (INV-18).
+everything else is on disk, and not at all when a log has failed (INV-18). Its broker epoch lets the
+controller notice files that are from an earlier run (KIP-966).
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.core import traces
-from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN
+from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN, format_shutdown_marker
 from kcluster.core.turn import Replace, Sync, SyncCompleted, Timer, Turn
 
 if TYPE_CHECKING:
@@ -126,7 +127,7 @@ class Shutdown(msgspec.Struct, eq=False):
                 self._checkpoints.write_high_watermarks(turn, self._state.replicas.values())
                 self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
                 if self._is_clean and not any(r.offline for r in self._state.replicas.values()):
-                    text = f'{{"version":0,"brokerEpoch":{self._state.broker_epoch}}}'
-                    turn.disk.append(Replace(CLEAN_SHUTDOWN, text.encode(), durable=True))
+                    marker = format_shutdown_marker(self._state.broker_epoch)
+                    turn.disk.append(Replace(CLEAN_SHUTDOWN, marker, durable=True))
         elif self.stage is ShutdownStage.MARKED:
             self.stage = ShutdownStage.COMPLETE

@@ -4,6 +4,8 @@ Begin with `controller.py`: `ControllerCore` receives all events and passes them
 
     brokers                             registration, heartbeats, fencing, controlled shutdown
     partitions, election                which partitions a change affects; ISR and leader of one
+    partition_traces                    the traces that report a change of a partition
+    log_comparison                      finds the logs that are behind after a restart
     unclean_recovery                    chooses a leader when all replicas have lost data
     topics, placement, reassignment     new topics, and which brokers hold their partitions
     configs, apis/                      settings, and one file for each API

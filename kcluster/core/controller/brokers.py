@@ -63,6 +63,8 @@ class BrokerSession(msgspec.Struct, kw_only=True):
     shutdown_offset: int = -1
     """The end offset of the metadata records that moved the broker's leaderships away; -1 if the
     broker has not asked to shut down."""
+    has_old_files: bool = False
+    """Whether the broker has registered with files from an earlier run than its last one."""
     was_told_to_stop: bool = False
     nonce: int = 0
     """The number of its last heartbeat."""
@@ -100,6 +102,7 @@ class BrokerSessions:
         self._outages_ms: dict[int, int] = {}
         """The duration of each broker's last outage."""
         partitions.is_expected = self._is_running_or_starting
+        partitions.comparison.is_process_starting = self._is_process_starting
 
     # --- start ----------------------------------------------------------------------------
 
@@ -143,6 +146,10 @@ class BrokerSessions:
         session = self.sessions.get(id)
         has_session = session is not None and not session.is_silent
         return has_session or (process is not None and process.state in RUNNING_STATES)
+
+    def _is_process_starting(self, id: int) -> bool:
+        process = self._announced.get(id)
+        return process is not None and process.state == "starting"
 
     def finish_startup(self, decision: MetadataDecision) -> None:
         """End the start of the cluster: elect leaders, then move leaderships away from brokers that
@@ -199,7 +206,18 @@ class BrokerSessions:
         decision.add(r.BrokerRegistered(id, broker_epoch, message.incarnation, *location))
         decision.add_trace(BrokerRegistered(id, broker_epoch, message.restart))
         self.partitions.on_broker_registered(id, message.logs)
-        self.partitions.on_data_lost(decision, id, all_partitions=message.restart == "lossy")
+        # KIP-966: a clean shutdown counts only if it has ended the broker's last registration.
+        has_old_files = (
+            registration is not None
+            and message.restart == "clean"
+            and message.previous_broker_epoch not in (-1, registration.broker_epoch)
+        )
+        self.partitions.on_data_lost(
+            decision,
+            id,
+            all_partitions=message.restart == "lossy" or has_old_files,
+            cause=ControllerCause.OLD_FILES if has_old_files else ControllerCause.RECORDS_LOST,
+        )
         self.sessions[id] = BrokerSession(
             broker_id=id,
             incarnation=message.incarnation,
@@ -207,6 +225,7 @@ class BrokerSessions:
             deadline_ms=decision.now_ms + self.session_timeout_ms,
             unfence_offset=decision.next_offset,
             is_confirmed=True,
+            has_old_files=has_old_files,
         )
 
     # --- heartbeat ------------------------------------------------------------------------
@@ -236,6 +255,7 @@ class BrokerSessions:
             fenced_ms = self._fenced_ms.get(broker.id, self._loaded_ms)
             self._outages_ms[broker.id] = decision.now_ms - fenced_ms
             self.partitions.elect_missing_leaders(decision)
+        self.partitions.end_overdue_waits(decision)
 
     def last_outage_ms(self, broker_id: int) -> int:
         """Return how long the broker was down before it was last unfenced. Time before the start of

@@ -92,7 +92,9 @@ class ControllerCore:
 
     `expected_brokers` are the ids of the brokers that a start waits for, for at most
     `START_WAIT_MS`. `cluster_id` replaces the id of the cluster; when it is empty, the cluster
-    keeps its id. `ignores_case` says whether the file system of the brokers ignores case."""
+    keeps its id. `ignores_case` says whether the file system of the brokers ignores case.
+    `applied_offset` is how far any broker has applied the metadata; the controller refuses to start
+    with less."""
 
     def __init__(
         self,
@@ -104,6 +106,7 @@ class ControllerCore:
         cluster_id: str = "",
         *,
         ignores_case: bool = False,
+        applied_offset: int = 0,
     ) -> None:
         self.incarnation = incarnation
         self.settings = Settings(settings.static)
@@ -116,6 +119,7 @@ class ControllerCore:
         self.expected_brokers = tuple(expected_brokers)
         self._wanted_id = cluster_id
         self._ignores_case = ignores_case
+        self._applied_offset = applied_offset
         self.first_users: Callable[[ClusterImage], list[r.Record]] | None = None
         """Returns the records of users that the cluster needs and does not have yet."""
         self.is_frozen = False
@@ -186,7 +190,7 @@ class ControllerCore:
         if self._is_loaded:
             return
         self._is_loaded = True
-        self.image = self.log.load(turn)
+        self.image = self.log.load(turn, self._applied_offset)
         if self._ignores_case:
             check_case_collisions(self.image)
         self.settings.dynamic = dict(self.image.config_overrides(BROKER_RESOURCE, ""))
@@ -241,6 +245,8 @@ class ControllerCore:
                 self._handle_forwarded(event, message, turn)
             case bus.LogDirFailed():
                 self._on_log_dir_failed(event, message, turn)
+            case bus.RecordsMissing():
+                self._on_records_missing(event, message, turn)
             case bus.Died() if message.id != COORDINATOR:
                 self._on_broker_died(message, turn)
             case bus.Announce():
@@ -418,6 +424,15 @@ class ControllerCore:
         with self._decision_scope(turn) as decision:
             self.partitions.on_log_dir_failed(decision, event.source, message.partitions)
 
+    def _on_records_missing(
+        self, event: MessageReceived, message: bus.RecordsMissing, turn: Turn
+    ) -> None:
+        session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
+        if session is None or self.is_frozen:
+            return
+        with self._decision_scope(turn) as decision:
+            self.partitions.on_records_missing(decision, event.source, message)
+
     def _on_broker_died(self, message: bus.Died, turn: Turn) -> None:
         if self.is_frozen:
             return
@@ -461,6 +476,10 @@ class ControllerCore:
         if self.partitions.is_starting and not self.is_frozen:
             with self._decision_scope(turn) as decision:
                 self.brokers.finish_startup(decision)
+            # An election waits for these log ends, so they are requested before the next heartbeat.
+            for id in sorted(self.partitions.comparison.unreported()):
+                if id in self.brokers.sessions:
+                    self._reply_to_heartbeat(self.brokers.sessions[id], needs_log_ends=True)
 
     def _expire_sessions(self, turn: Turn) -> None:
         if self.is_frozen:

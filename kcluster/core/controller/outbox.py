@@ -140,7 +140,12 @@ class ControllerOutbox:
 
     def _send_image(self, session: BrokerSession, turn: Turn) -> None:
         committed = self.log.committed_offset
-        message = bus.Registered(session.incarnation, session.broker_epoch, committed)
+        message = bus.Registered(
+            incarnation=session.incarnation,
+            broker_epoch=session.broker_epoch,
+            metadata_offset=committed,
+            has_old_files=session.has_old_files,
+        )
         turn.send(session.broker_id, message, [r.encode_all(self.log.image.records())])
         session.sent = committed
         session.sent_ms = turn.now_ms

@@ -3,7 +3,8 @@
     fenced            The broker leaves the ISRs, and its partitions get new leaders. It stays in
                       the ELR while an ISR is smaller than min.insync.replicas.
     lossy restart     The broker leaves ISR and ELR until it has caught up (INV-11).
-    unfenced          Partitions without a leader may get one.
+    records missing   A replica that lacks committed records leaves ISR and ELR (INV-23).
+    unfenced          Partitions without a leader may get one, after a comparison of their logs.
     shutting down     Its leaderships move to other brokers, then it leaves the ISRs (KIP-67).
     log dir failed    Like fenced, for the named partitions only.
     AlterPartition    A leader changes its ISR by compare-and-set (KIP-497, KIP-841, KIP-903).
@@ -15,14 +16,16 @@ each. For each event, all partitions are scanned in the order of topic names. Th
 because a cluster has at most thousands of partitions.
 
 At the start of the cluster, no leader is elected until the brokers have registered (REP-8). A
-broker that returns with complete logs gives up its leaderships, but stays in the ISRs, because it
-still has all records that it acknowledged. Brokers that do not return leave the ISRs at the end of
-the start, all in one step. So all of them are eligible, and not only the last one.
+broker that returns with complete logs gives up its leaderships, but stays in the ISRs, unless
+`log_comparison.py` finds a log behind. Brokers that do not return leave the ISRs at the end of the
+start, all in one step. So all of them are eligible, and not only the last one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
+
+import msgspec
 
 from kcluster.basics.partitions import NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.config import Settings
@@ -30,26 +33,14 @@ from kcluster.config.topics import MIN_ISR
 from kcluster.core.controller import unclean_recovery
 from kcluster.core.controller.decision import MetadataDecision
 from kcluster.core.controller.election import ElectionResult, ElectionRules, next_partition_state
+from kcluster.core.controller.log_comparison import LogComparison, PartitionKey
+from kcluster.core.controller.partition_traces import partition_traces
 from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
 from kcluster.core.metadata.records import PartitionChanged
-from kcluster.core.traces import (
-    ControllerCause,
-    Elected,
-    IsrExpanded,
-    IsrRefused,
-    IsrShrunk,
-    ReassignmentCancelled,
-    ReassignmentCompleted,
-    ReassignmentStarted,
-    Trace,
-    Warned,
-)
+from kcluster.core.traces import ControllerCause, IsrRefused, LogBehind
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.bus.servers import IsrChange, IsrOutcome, LogEnd
-
-PartitionKey = tuple[bytes, int]
-"""(topic id, partition)."""
+from kcluster.wire.bus.servers import IsrChange, IsrOutcome, LogEnd, RecordsMissing
 
 
 class PartitionControl:
@@ -62,6 +53,7 @@ class PartitionControl:
         """For each broker, the partitions whose logs have failed since it registered."""
         self._reports: dict[int, dict[PartitionKey, LogEnd]] = {}
         """For each broker, the ends of its logs, as it reported them when it registered."""
+        self.comparison = LogComparison(image, self._reports, self.can_lead)
         self.is_expected: Callable[[int], bool] = lambda _: False
         """Whether a broker is running or starting, so that unclean recovery waits for it."""
         states = [state for _, state in self._partition_states()]
@@ -80,7 +72,13 @@ class PartitionControl:
         self.record_log_ends(broker_id, logs)
 
     def record_log_ends(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
-        logs = [log for log in logs if not self._has_wrong_topic_name(log)]
+        logs = [
+            msgspec.structs.replace(log, is_damaged=True)
+            if self.image.is_other_history(log.history)
+            else log
+            for log in logs
+            if not self._has_wrong_topic_name(log)
+        ]
         reports = self._reports[broker_id] = {(log.topic_id, log.partition): log for log in logs}
         offline = [key for key, log in reports.items() if log.is_offline]
         self._offline.setdefault(broker_id, set()).update(offline)
@@ -122,9 +120,9 @@ class PartitionControl:
         )
 
     def brokers_without_log_ends(self) -> set[int]:
-        """Return the brokers that have to report the ends of their logs, which unclean recovery
-        needs."""
-        unreported: set[int] = set()
+        """Return the brokers that have to report the ends of their logs, because a comparison or
+        unclean recovery needs them."""
+        unreported = self.comparison.unreported()
         for topic_id, partition in sorted(self._lost):
             topic = self.image.topic_by_id(topic_id)
             state = topic.partitions.get(partition) if topic is not None else None
@@ -153,34 +151,75 @@ class PartitionControl:
                 self._update_partition(decision, topic, state, isr, cause)
 
     def on_data_lost(
-        self, decision: MetadataDecision, broker_id: int, *, all_partitions: bool
+        self, decision: MetadataDecision, broker_id: int, *, all_partitions: bool, cause: str
     ) -> None:
         """Remove a broker from the ISR and the ELR of partitions whose records it may have lost:
-        all of them after a lossy restart (`all_partitions`, KIP-966), and otherwise the partitions
-        whose logs it reports as damaged or does not report."""
+        all of them after a lossy restart or with old files (`all_partitions`, KIP-966), and
+        otherwise the partitions whose logs it reports as damaged or does not report."""
         reports = {} if all_partitions else self._reports[broker_id]
         undamaged = {key for key, log in reports.items() if not log.is_damaged}
         for topic, state in self._partition_states():
             if broker_id in (*state.isr, *state.elr) and _partition_key(state) not in undamaged:
                 self._update_partition(
-                    decision,
-                    topic,
-                    state,
-                    state.isr,
-                    ControllerCause.RECORDS_LOST,
-                    untrusted=(broker_id,),
+                    decision, topic, state, state.isr, cause, untrusted=(broker_id,)
                 )
 
+    def on_records_missing(
+        self, decision: MetadataDecision, reporter: int, report: RecordsMissing
+    ) -> None:
+        """Remove a replica that lacks committed records from the ISR and the ELR (INV-23).
+
+        If it is the leader, the other members of the ISR leave too, except for the `reporter`. They
+        may have joined by copying the leader's log."""
+        topic = self.image.topic_by_id(report.topic_id)
+        state = topic.partitions.get(report.partition) if topic is not None else None
+        if topic is None or state is None or state.partition_epoch != report.partition_epoch:
+            return
+        if report.broker_id == state.leader:
+            untrusted = [id for id in state.isr if id != reporter]
+        elif reporter == state.leader and report.broker_id in (*state.isr, *state.elr):
+            untrusted = [report.broker_id]
+        else:
+            return
+        trace = LogBehind(
+            topic=topic.name,
+            partition=state.partition,
+            broker_id=report.broker_id,
+            log_end_offset=report.log_end_offset,
+            other_broker_id=reporter,
+            other_end_offset=report.committed_end,
+            is_committed=True,
+        )
+        decision.add_trace(trace)
+        state = self._distrust_logs(decision, topic, state, untrusted)
+        self._update_partition(
+            decision, topic, state, state.isr, ControllerCause.CANDIDATE_RETURNED
+        )
+
     def finish_startup(self, decision: MetadataDecision) -> None:
-        """Finish the cluster's startup: remove brokers that have not returned from the ISRs, and
-        elect leaders."""
+        """Finish the cluster's startup: elect leaders, and remove brokers that have not returned
+        from the ISRs. Where the leader has kept running, no logs are compared, so the followers
+        that have restarted leave the ISR too, as they do at any other time."""
         self.is_starting = False
         for topic, state in self._partition_states():
-            isr = [id for id in state.isr if self.image.is_alive(id)]
-            if len(isr) < len(state.isr) or state.leader == NO_LEADER or state.is_reassigning:
-                self._update_partition(
-                    decision, topic, state, isr, ControllerCause.NOT_BACK_IN_TIME
-                )
+            cause = ControllerCause.NOT_BACK_IN_TIME
+            if state.leader == NO_LEADER:
+                self._update_partition(decision, topic, state, state.isr, cause)
+                continue
+            running = [id for id in state.isr if self.image.is_alive(id)]
+            isr = [id for id in running if id == state.leader or id not in self._reports]
+            if running == state.isr:
+                cause = ControllerCause.BROKER_RESTARTED
+            if isr != state.isr or state.is_reassigning:
+                self._update_partition(decision, topic, state, isr, cause)
+
+    def end_overdue_waits(self, decision: MetadataDecision) -> None:
+        """Hold the elections that have waited long enough for the logs of their candidates."""
+        for topic_id, partition in self.comparison.overdue(decision.now_ms):
+            topic = self.image.topics[self.image.topic_names[topic_id]]
+            state = topic.partitions[partition]
+            cause = ControllerCause.NOT_BACK_IN_TIME
+            self._update_partition(decision, topic, state, state.isr, cause)
 
     def elect_missing_leaders(self, decision: MetadataDecision) -> None:
         """Elect leaders for partitions without one, and complete the reassignments that can be
@@ -405,6 +444,7 @@ class PartitionControl:
         *,
         is_unclean: bool,
         leader_min_isr: int | None,
+        elects: bool,
     ) -> ElectionRules:
         key = (topic.id, state.partition)
         min_isr = self.min_isr(topic)
@@ -419,7 +459,7 @@ class PartitionControl:
             recover_unclean=lambda replicas, distrusted: self._choose_unclean_leader(
                 topic, state, replicas, distrusted
             ),
-            elects=not self.is_starting,
+            elects=elects,
         )
 
     def _update_partition(
@@ -437,31 +477,81 @@ class PartitionControl:
         leader_min_isr: int | None = None,
         assignment: ReplicaAssignment | None = None,
     ) -> None:
+        """Give a partition the ISR `isr`, and elect a leader if it needs one. Unless a follower in
+        the ISR takes over from the leader, the logs of the candidates are compared first."""
+        key = _partition_key(state)
+        can_elr_lead = any(self.can_lead(id, key) for id in state.elr)
+        passes_to_elr = state.leader != NO_LEADER and not isr and can_elr_lead
+        elects = not self.is_starting and not passes_to_elr
+        if elects and state.leader == NO_LEADER:
+            candidates = [id for id in (*isr, *state.elr) if id not in untrusted]
+            elects = is_unclean or not self.comparison.must_wait(state, candidates, decision.now_ms)
+            if elects:
+                behind = self.comparison.find_logs_behind(
+                    topic, state, candidates, self.min_isr(topic)
+                )
+                decision.traces += behind
+                state = self._distrust_logs(decision, topic, state, [t.broker_id for t in behind])
+                isr = [id for id in isr if id in state.isr and self.image.is_alive(id)]
+        rules = self._election_rules(
+            topic, state, is_unclean=is_unclean, leader_min_isr=leader_min_isr, elects=elects
+        )
         outcome = next_partition_state(
             state,
             isr,
-            self._election_rules(
-                topic, state, is_unclean=is_unclean, leader_min_isr=leader_min_isr
-            ),
+            rules,
             untrusted=untrusted,
             resigned=resigned,
-            preferred=preferred,
+            preferred=preferred if elects else NO_LEADER,
             assignment=assignment,
         )
-        if outcome is not None:
-            decision.add(outcome.state)
-            for id in set(state.replicas).difference(outcome.state.replicas):
-                self._forget_replica_log(id, _partition_key(state))
-            if outcome.elected_from == "none" and not self.is_starting:
-                # Running replicas have followed the leader since they reported their log ends, so
-                # unclean recovery has to ask them again (INV-12). During a start, they have only
-                # just reported.
-                for id in filter(self.image.is_alive, state.replicas):
-                    self.forget_log_ends(id)
-            if _needs_unclean_recovery(outcome.state):
-                self._lost.add(_partition_key(outcome.state))
-            tp = TopicPartition(topic.name, state.partition)
-            decision.traces += _partition_traces(tp, state, outcome, cause)
+        self._record_outcome(decision, topic, state, outcome, cause)
+        if passes_to_elr:
+            state = topic.partitions[state.partition]
+            cause = ControllerCause.CANDIDATE_RETURNED
+            self._update_partition(decision, topic, state, state.isr, cause)
+
+    def _distrust_logs(
+        self,
+        decision: MetadataDecision,
+        topic: TopicImage,
+        state: PartitionChanged,
+        untrusted: list[int],
+    ) -> PartitionChanged:
+        """Remove replicas whose logs are behind from the ISR and the ELR, without an election.
+        Returns the partition's state after that."""
+        if not untrusted:
+            return state
+        rules = self._election_rules(
+            topic, state, is_unclean=False, leader_min_isr=None, elects=False
+        )
+        outcome = next_partition_state(state, state.isr, rules, untrusted=untrusted)
+        self._record_outcome(decision, topic, state, outcome, ControllerCause.LOG_BEHIND)
+        return topic.partitions[state.partition]
+
+    def _record_outcome(
+        self,
+        decision: MetadataDecision,
+        topic: TopicImage,
+        state: PartitionChanged,
+        outcome: ElectionResult | None,
+        cause: str,
+    ) -> None:
+        if outcome is None:
+            return
+        decision.add(outcome.state)
+        for id in set(state.replicas).difference(outcome.state.replicas):
+            self._forget_replica_log(id, _partition_key(state))
+        if outcome.elected_from == "none" and not self.is_starting:
+            # Running replicas have followed the leader since they reported their log ends, so the
+            # next election has to ask them again (INV-12). During a start, they have only just
+            # reported.
+            for id in filter(self.image.is_alive, state.replicas):
+                self.forget_log_ends(id)
+        if _needs_unclean_recovery(outcome.state):
+            self._lost.add(_partition_key(outcome.state))
+        tp = TopicPartition(topic.name, state.partition)
+        decision.traces += partition_traces(tp, state, outcome, cause)
 
     def _forget_replica_log(self, broker_id: int, key: PartitionKey) -> None:
         """Forget the log of a removed replica. If the broker gets a replica again, the log is
@@ -518,30 +608,3 @@ def _partition_key(state: PartitionChanged) -> PartitionKey:
 
 def _needs_unclean_recovery(state: PartitionChanged) -> bool:
     return not state.isr and not state.elr
-
-
-def _partition_traces(
-    tp: TopicPartition, before: PartitionChanged, outcome: ElectionResult, cause: str
-) -> Iterator[Trace]:
-    """Yield the events that report a change of a partition's replicas, ISR and leader."""
-    after = outcome.state
-    leader = after.leader
-    leader_epoch = after.leader_epoch
-    if outcome.has_completed:
-        cause = ControllerCause.REASSIGNED
-        removed_replicas = sorted(set(before.replicas) - set(after.replicas))
-        yield ReassignmentCompleted(*tp, after.replicas, removed_replicas, leader, leader_epoch)
-    elif after.is_reassigning and (before.target != after.target or not before.is_reassigning):
-        yield ReassignmentStarted(*tp, before.replicas, after.target, after.adding, after.removing)
-    elif before.is_reassigning and not after.is_reassigning:
-        yield ReassignmentCancelled(*tp, after.replicas, before.adding, leader, leader_epoch)
-
-    if not set(before.isr) <= set(after.isr):
-        yield IsrShrunk(*tp, before.isr, after.isr, cause)
-    elif len(after.isr) > len(before.isr):
-        yield IsrExpanded(*tp, before.isr, after.isr)
-
-    if outcome.elected_from:
-        yield Elected(*tp, before.leader, leader, leader_epoch, outcome.elected_from, cause)
-    if outcome.elected_from in ("unclean", "lossy"):
-        yield Warned(f"{tp}: broker {leader} leads although records may be missing")

@@ -17,6 +17,7 @@ files:
     write_times                         when records were written, by the cluster's clock
     compaction/                         keep the last record of each key
     recovery/                           open a log after a restart, and repair it
+    manifest                            what the other files have to contain
     restart_kind, damage                how the last process ended; marks of damaged logs
     checkpoints, partition_metadata     Kafka's small files beside the segments
 """

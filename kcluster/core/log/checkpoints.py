@@ -26,11 +26,14 @@ Source: Kafka's OffsetCheckpointFile.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Annotated
 
+import msgspec
 from fastcrc import crc32
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.config import INT_MAX, LONG_MAX
+from kcluster.core.turn import Files
 from kcluster.errors import CorruptLogError
 
 RECOVERY_POINTS = "recovery-point-offset-checkpoint"
@@ -38,8 +41,35 @@ HIGH_WATERMARKS = "replication-offset-checkpoint"
 LOG_STARTS = "log-start-offset-checkpoint"
 FIRST_DIRTY = "cleaner-offset-checkpoint"
 
+CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
+"""Kafka's marker file. It exists after a clean shutdown, until the next broker starts."""
+_MARKER_BYTES = 4096
+
 CRC_NAME = "#crc32c"
 """The name in the checksum line, in place of a topic. No topic can have this name."""
+
+
+class _ShutdownMarker(msgspec.Struct, frozen=True, rename="camel"):
+    """The content of the marker file, as in Kafka's `CleanShutdownFileHandler`."""
+
+    version: int
+    broker_epoch: Annotated[int, msgspec.Meta(ge=-1, le=LONG_MAX)]
+
+
+def format_shutdown_marker(broker_epoch: int) -> bytes:
+    return msgspec.json.encode(_ShutdownMarker(version=0, broker_epoch=broker_epoch))
+
+
+def read_previous_broker_epoch(files: Files) -> int:
+    """Return the broker epoch in the clean-shutdown marker, or -1 if there is no marker or its
+    broker was not registered. Raises CorruptLogError."""
+    if files.size(CLEAN_SHUTDOWN) < 0:
+        return -1
+    data = files.read(CLEAN_SHUTDOWN, 0, _MARKER_BYTES)
+    try:
+        return msgspec.json.decode(data, type=_ShutdownMarker).broker_epoch
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise CorruptLogError(str(error)) from None
 
 
 def format_offsets(offsets: Mapping[TopicPartition, int]) -> bytes:

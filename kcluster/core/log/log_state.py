@@ -11,16 +11,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from itertools import count
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import LogHistory, TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.log.fsyncs import FsyncTracker
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.leader_epochs import LeaderEpochs
+from kcluster.core.log.manifest import ManifestWriter
 from kcluster.core.log.producer_snapshots import ProducerSnapshots
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
@@ -29,6 +30,9 @@ from kcluster.core.turn import Append, Buffer, Files, Replace, SyncCompleted, Tu
 from kcluster.wire.records.batch_header import Field, Header
 from kcluster.wire.records.batches import CONTROL
 from kcluster.wire.records.markers import read_marker
+
+if TYPE_CHECKING:
+    from kcluster.core.log.compaction.job_files import CompactionResult
 
 
 class StagedAppend(msgspec.Struct):
@@ -44,6 +48,8 @@ class StagedAppend(msgspec.Struct):
 class UnfinishedSwap(Protocol):
     """The replacement of segments by compacted ones, while it is in progress: see
     `compaction/swap.py`."""
+
+    outcome: CompactionResult
 
     def cancel(self, turn: Turn) -> None: ...
 
@@ -65,6 +71,7 @@ class LogState:
         files: Files,
         config: LogConfig,
         *,
+        topic_id: bytes = b"",
         lower_recovery_point: Callable[[Turn, LogState, int], None] = lambda *_: None,
         note_log_start: Callable[[LogState], None] = lambda *_: None,
         sync_tokens: Iterator[int] | None = None,
@@ -78,6 +85,9 @@ class LogState:
         may have changed. `sync_tokens` must be shared by all logs that may ever have the same path.
         With `is_like_kafka`, each record of a produced batch is validated (`validation.py`)."""
         self.tp = tp
+        self.topic_id = topic_id
+        self.history: LogHistory | None = None
+        """It is None until the broker has metadata, unless the manifest has it."""
         self.directory = directory
         self.files = files
         self.config = config
@@ -98,12 +108,19 @@ class LogState:
         """Why the log accepts no more appends; empty while it does."""
         self.is_damaged = False  # it has lost records, so the next start checks every batch
         self.has_lost_start = False  # the first segments are missing, and the reason is unknown
+        self.needs_copy = False
+        """Whether a file is wrong that only another replica can replace. The log keeps its records
+        until it follows a leader that has them all, and is then copied again."""
         self.repairs: list[str] = []  # what recovery has repaired, for the user
         self.epochs = LeaderEpochs()
         self.producers = ProducerStates()
         self.chain = Segments(Segment(files, directory, 0, config, 0))
         self.snapshots = ProducerSnapshots(files, directory)
         self.first_dirty_offset = 0  # below it, there is one record for each key
+        self.removed_end = 0
+        """Below this offset, compaction may have removed tombstones and markers, here or in the log
+        from which this one was copied. The records that they have deleted or ended are gone too. A
+        replica that has those records and ends below this offset has to start over (REP-15)."""
         self.swap: UnfinishedSwap | None = None
         self.dropped_files: list[str] = []  # deleted once the new log start is on disk
         self.compactions = 0
@@ -112,6 +129,7 @@ class LogState:
         """How often segments were removed or truncated. It invalidates a running compaction."""
         self._staged: list[StagedAppend] = []  # unfinished appends of this turn, in order
         self.syncs = FsyncTracker(self, sync_tokens or count(1))
+        self.manifest = ManifestWriter(self)
 
     def __repr__(self) -> str:
         return f"PartitionLog({self.tp}, {self.log_start_offset}..{self.log_end_offset})"

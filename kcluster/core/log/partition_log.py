@@ -55,6 +55,7 @@ class PartitionLog(LogState):
         recovery_point: int = 0,
         log_start_offset: int = -1,
         high_watermark: int = 0,
+        first_dirty_offset: int = 0,
         repair: bool = False,
     ) -> None:
         """Recover the log from its files. Called once, before anything else.
@@ -63,17 +64,18 @@ class PartitionLog(LogState):
         CorruptLogError when the log is damaged, and leaves the turn unchanged. With `repair`, the
         records before the damage are kept instead."""
         recovery = LogRecovery(self, turn, restart, recovery_point, repair)
-        recovery.run(log_start_offset, high_watermark)
+        recovery.run(log_start_offset, high_watermark, first_dirty_offset)
 
     def close(self, turn: Turn) -> None:
-        """Prepare a clean shutdown: write indexes, producers and epochs, and flush. When all syncs
-        have ended, `flushed_end` is the recovery point for the checkpoint."""
+        """Prepare a clean shutdown: write indexes, producers, epochs and the manifest, and flush.
+        When all syncs have ended, `flushed_end` is the recovery point for the checkpoint."""
         if self.failure:
             return
         self.save_indexes_and_epochs(turn)
         self.chain.active.aborted.write(turn)
         if self.log_end_offset not in self.snapshots.offsets and len(self.producers):
             self.snapshot_producers(turn)
+        self.manifest.write(turn)
         self.syncs.flush(turn)
 
     def save_indexes_and_epochs(self, turn: Turn) -> None:

@@ -5,12 +5,11 @@ With the newest readable snapshot, only the batches after it have to be read.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from kcluster.config import LONG_MAX
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.turn import Buffer
+from kcluster.core.turn import Buffer, Turn
 from kcluster.wire.records.batch_header import Field, Header, size_of
 from kcluster.wire.records.batches import CONTROL, HEADER
 from kcluster.wire.records.markers import read_marker
@@ -19,17 +18,28 @@ if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
 
 
-def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
-    """Compute the producers' state from the newest readable snapshot and the batches after it.
+def recover_producers(log: LogState, turn: Turn, upto: int, lost_snapshots: Iterable[int]) -> None:
+    """Compute the producers' state of a log that has just been opened.
 
-    Aborted transactions are added to the indexes of their segments. If the segments from offset
-    `upto` on lack their transaction indexes, only snapshots up to `upto` are used."""
+    Aborted transactions are added to the indexes of their segments. The segments from offset `upto`
+    on lack their transaction indexes, so only snapshots up to `upto` are used. The snapshots at the
+    ascending offsets `lost_snapshots` are written again if the batches before them are read."""
     log.producers = _load_newest_snapshot(log, min(log.log_end_offset, upto))
     offset = log.producers.end_offset
-    for header, batch in _written_producer_batches(
-        log, offset, min(log.written_end, log.log_end_offset)
-    ):
-        log.replay_producer(header, batch)
+    for snapshot_offset in lost_snapshots:
+        if snapshot_offset > offset:
+            _replay_written_batches(log, offset, snapshot_offset)
+            log.snapshots.write(turn, snapshot_offset, log.producers)
+            offset = snapshot_offset
+    _replay_written_batches(log, offset, log.log_end_offset)
+
+
+def rebuild_producers(log: LogState) -> None:
+    """Compute the producers' state of a truncated log, from the newest readable snapshot and the
+    batches after it."""
+    log.producers = _load_newest_snapshot(log, log.log_end_offset)
+    offset = log.producers.end_offset
+    _replay_written_batches(log, offset, min(log.written_end, log.log_end_offset))
     for header, staged in _staged_batches(log):
         has_producer = header[Field.PRODUCER_ID] >= 0
         if has_producer and offset <= header[Field.BASE_OFFSET] < log.log_end_offset:
@@ -65,6 +75,11 @@ def _load_newest_snapshot(log: LogState, upto: int) -> ProducerStates:
             break
     producers.end_offset = offset
     return producers
+
+
+def _replay_written_batches(log: LogState, offset: int, end_offset: int) -> None:
+    for header, batch in _written_producer_batches(log, offset, end_offset):
+        log.replay_producer(header, batch)
 
 
 def _written_producer_batches(

@@ -52,6 +52,7 @@ def advance_log_start(log: LogState, turn: Turn, offset: int) -> None:
         _set_log_start(log, turn, offset)
         _drop_below_start(log, turn)
         _roll_if_below_start(log, turn)
+        log.manifest.write(turn)
 
 
 def accept_missing_first_segments(log: LogState) -> None:
@@ -74,7 +75,10 @@ def apply_retention(log: LogState, turn: Turn, *, may_advance_start: bool = True
         end_offset = log.chain.items[len(causes) - 1].end_offset
         _set_log_start(log, turn, max(log.log_start_offset, end_offset))
     _roll_if_below_start(log, turn)
-    return _drop_below_start(log, turn, causes)
+    bases = _drop_below_start(log, turn, causes)
+    if bases:
+        log.manifest.write(turn)
+    return bases
 
 
 def _roll_if_below_start(log: LogState, turn: Turn) -> None:

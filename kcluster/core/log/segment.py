@@ -51,6 +51,7 @@ def file_name(offset: int, suffix: str) -> str:
 class Segment:
     __slots__ = (
         "_checked",
+        "_first_batch_crc",
         "_staged_timestamps",
         "aborted",
         "base_offset",
@@ -99,6 +100,7 @@ class Segment:
         """(last offset, max timestamp) of batches that may not be in the file yet."""
         self.known_positions = {self.base_offset: 0}
         """The cached positions of batches, and of the segment's end, by their base offsets."""
+        self._first_batch_crc: int | None = None
         self.indexes.clear()
         self.aborted.truncate(0)
 
@@ -226,6 +228,15 @@ class Segment:
             expected = offset + last_delta + 1
             read_bytes = HEADER_BYTES if size > WALK_BYTES else WALK_BYTES
             position += size
+
+    def first_batch_crc(self) -> int | None:
+        """Return the CRC in the header of the first batch, by which the log's manifest recognizes
+        the file. Returns None if no batch is written."""
+        if self._first_batch_crc is None and self.written_size >= HEADER_BYTES:
+            data = self.files.read(self.path, 0, HEADER_BYTES)
+            if len(data) == HEADER_BYTES:
+                self._first_batch_crc = HEADER.unpack(data)[Field.CRC]
+        return self._first_batch_crc
 
     def find_batch(self, offset: int) -> tuple[int, int]:
         """Return (position, base offset) of the batch that contains `offset`, or of the next batch.

@@ -10,7 +10,7 @@ The index of the active segment is in memory. Its file is written when the segme
 a clean shutdown, and only if there are entries. Unlike the other indexes, it cannot be rebuilt from
 the batches of its segment alone, because a transaction may have begun before. So the file is synced
 to disk before the segment counts as synced. After a crash, the index is rebuilt together with the
-state of the producers.
+state of the producers, and so is one that the log's manifest does not confirm.
 
 Source: Kafka's TransactionIndex and AbortedTxn.
 """
@@ -21,6 +21,8 @@ import struct
 from bisect import bisect_left
 from collections.abc import Iterator
 from typing import Final, NamedTuple
+
+from fastcrc import crc32
 
 from kcluster.core.turn import Delete, Replace, Turn
 from kcluster.errors import CorruptLogError
@@ -54,6 +56,11 @@ class TransactionIndex:
 
     def __iter__(self) -> Iterator[AbortedTransaction]:
         return self._entries(0)
+
+    @property
+    def checksum(self) -> int:
+        """The CRC-32C of the entries, which is 0 without any."""
+        return crc32.iscsi(bytes(self._data))
 
     def _entries(self, first: int) -> Iterator[AbortedTransaction]:
         for at in range(first * TXN_ENTRY_BYTES, len(self._data), TXN_ENTRY_BYTES):

@@ -47,14 +47,22 @@ def truncate_to(log: LogState, turn: Turn, offset: int) -> None:
     log.syncs.on_truncated(min(log.syncs.flushed_end, end_offset))
     log.truncate_staged_appends(segment)
     _truncate_epochs_and_producers(log, turn)
+    log.removed_end = min(log.removed_end, end_offset)
+    log.manifest.write(turn)
     log.syncs.sync_truncation(turn)
     log.assert_ends_in_order()
 
 
 def truncate_fully(
-    log: LogState, turn: Turn, start_offset: int, producers: ProducerStates | None = None
+    log: LogState,
+    turn: Turn,
+    start_offset: int,
+    producers: ProducerStates | None = None,
+    *,
+    removed_end: int = 0,
 ) -> None:
-    """Remove everything. The log then begins at `start_offset`, with `producers` from before it."""
+    """Remove everything. The log then begins at `start_offset`, with `producers` from before it.
+    `removed_end` is that of the log from which this one will be filled."""
     log.cancel_compaction(turn)
     _lower_recovery_point(log, turn, start_offset)
     segment = log.new_segment(turn, start_offset)
@@ -69,6 +77,8 @@ def truncate_fully(
     log.written_end = start_offset
     log.syncs.on_truncated(start_offset)
     log.has_lost_start = False
+    log.needs_copy = False
+    log.removed_end = removed_end
     log.truncate_staged_appends(segment, is_emptied=True)
     if log.epochs.clear():
         log.save_epochs(turn)
@@ -79,6 +89,7 @@ def truncate_fully(
     if len(log.producers):
         # This snapshot is the only place on disk that has the state of these producers.
         log.snapshots.write(turn, start_offset, log.producers, durable=True)
+    log.manifest.write(turn)
     log.syncs.sync_truncation(turn)
     log.assert_ends_in_order()
 

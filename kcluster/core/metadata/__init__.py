@@ -5,6 +5,7 @@ Begin with `records.py`, the changes that are stored, and `image.py`, which repl
     metadata_log       the controller's log: commits records, writes snapshots, loads both
     segments           the files of the log, and how it recognizes damage
     snapshot           the file format of a snapshot
+    offset_files       the files that say how far the log has to reach
     restore            lets the metadata continue after `kcluster snapshot restore`
     response_cache     the controller's responses to requests that brokers may repeat
     features, quotas   the supported features; which quota applies to a client

@@ -12,7 +12,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.limits import LIMITS
+from kcluster.basics.partitions import LogHistory, TopicPartition
 from kcluster.core.cluster_clock import REAL_TIME
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls
@@ -61,6 +62,9 @@ class ClusterImage:
         self.brokers: dict[int, BrokerImage] = {}
         self.topics: dict[str, TopicImage] = {}
         self.topic_names: dict[bytes, str] = {}
+        self.deleted_topic_ids: dict[bytes, None] = {}
+        """The ids of the last `LIMITS.deleted_topics` deleted topics, oldest first. A broker that
+        was down learns from them which of its replicas it may delete (INV-17)."""
         self.partition_count = 0
         """Number of partitions of all topics."""
         self.configs: dict[tuple[int, str], dict[str, str]] = {}
@@ -80,6 +84,15 @@ class ClusterImage:
         the controller needs them, so brokers have none."""
         self.next_offset = 0
         """Exclusive end of the replayed records. The caller of `replay` sets it."""
+
+    @property
+    def history(self) -> LogHistory:
+        # Each restore fences all producers, and nothing else does (`restore.py`).
+        return LogHistory(self.cluster_id, last_restore=self.fenced_producer_ids_end)
+
+    def is_other_history(self, history: LogHistory | None) -> bool:
+        """Whether a log is known to be from another cluster, or from before the last restore."""
+        return history not in (None, self.history)
 
     def partition(self, tp: TopicPartition) -> r.PartitionChanged | None:
         topic = self.topics.get(tp.topic)
@@ -102,7 +115,7 @@ class ClusterImage:
 
     def replay(self, record: r.Record) -> None:
         """Apply one record. A record about something that does not exist, or that exists already,
-        changes nothing, so every log can be replayed."""
+        changes no broker or topic, so every log can be replayed."""
         match record:
             case r.PartitionChanged():
                 topic = self.topic_by_id(record.topic_id)
@@ -138,6 +151,9 @@ class ClusterImage:
                 )
                 self.topic_names[record.topic_id] = record.topic
             case r.TopicDeleted():
+                self.deleted_topic_ids[record.topic_id] = None
+                if len(self.deleted_topic_ids) > LIMITS.deleted_topics:
+                    del self.deleted_topic_ids[next(iter(self.deleted_topic_ids))]
                 name = self.topic_names.pop(record.topic_id, None)
                 if name is not None:
                     self.partition_count -= len(self.topics.pop(name).partitions)
@@ -191,6 +207,7 @@ class ClusterImage:
                 out.append(r.BrokerUnfenced(broker.id, broker.broker_epoch))
             if broker.is_shutting_down:
                 out.append(r.BrokerShuttingDown(broker.id, broker.broker_epoch))
+        out += [r.TopicDeleted(topic_id) for topic_id in self.deleted_topic_ids]
         for name, topic in sorted(self.topics.items()):
             out.append(r.TopicCreated(name, topic.id, topic.group_placement))
             out += [state for _, state in sorted(topic.partitions.items())]

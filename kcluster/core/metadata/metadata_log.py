@@ -18,6 +18,8 @@ failed fsync is not repeated: the kernel has marked the pages as clean.
 After each sync, the committed offset is written to a small file, before other processes receive
 the records. The log must reach at least to that offset, otherwise it has lost its end. After a
 SIGKILL the file is complete; after a power failure it may contain an older offset, which is safe.
+Brokers note the same offset in their own directories (`offset_files.py`), which shows when this
+whole directory is missing or old.
 
 The records that `load` reads count as committed only after another sync: the previous process may
 have exited between its write and its sync.
@@ -27,17 +29,16 @@ Source: KIP-630 (snapshots).
 
 from __future__ import annotations
 
-import struct
 from collections import deque
 from itertools import islice
 
 import msgspec
-from fastcrc import crc32
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata import segments, snapshot
 from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.metadata.offset_files import encode_offset, read_offset
 from kcluster.core.traces import Warned, WarningKind
 from kcluster.core.turn import (
     Append,
@@ -54,8 +55,6 @@ from kcluster.errors import CorruptLogError, DiskError
 DIRECTORY = "__cluster_metadata-0"
 
 COMMITTED_FILE = "committed-offset"
-_COMMITTED = struct.Struct(">QI")
-"""The committed offset, and the CRC-32C of its eight bytes."""
 
 
 class MetadataLog(msgspec.Struct, eq=False):
@@ -142,8 +141,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         for record in islice(self._tail, start, self._sync_target - self._tail_offset):
             self.image.replay(record)
         self.committed_offset = self.image.next_offset = self._sync_target
-        offset = self.committed_offset.to_bytes(8, "big")
-        content = _COMMITTED.pack(self.committed_offset, crc32.iscsi(offset))
+        content = encode_offset(self.committed_offset)
         turn.append_to_file(self._committed_offset_path, 0, self, content)
         while self.committed_offset - self._tail_offset > self.tail_records:
             self._tail.popleft()
@@ -179,15 +177,16 @@ class MetadataLog(msgspec.Struct, eq=False):
 
     # --- load -------------------------------------------------------------------------------
 
-    def load(self, turn: Turn) -> ClusterImage:
+    def load(self, turn: Turn, applied_offset: int = 0) -> ClusterImage:
         """Replay the files on disk. Called once, in the first turn.
 
         Returns the image with all records found. `self.image` gets them after the first sync.
-        Raises CorruptLogError when committed records are missing or damaged.
+        Raises CorruptLogError when committed records are missing or damaged. The records below
+        `applied_offset` are committed, because a broker has applied them.
         """
         data = self._read_newest_snapshot(turn)
         start = self.snapshot_offset
-        committed = self._read_committed_offset(turn)
+        committed = max(self._read_committed_offset(turn), applied_offset)
         self.end_offset = self.committed_offset = self._tail_offset = start
         self._segments = segments.base_offsets(self.files, self.directory)
         missing = f"{self.directory}: committed records of the metadata log are missing"
@@ -202,8 +201,10 @@ class MetadataLog(msgspec.Struct, eq=False):
                 raise CorruptLogError(f"{missing}: no segment has the offsets {end} to {base - 1}")
             end = base + self._load_segment(turn, base, committed)
         if self.end_offset < committed:
+            last = self._segment_path(self._segments[-1]) if self._segments else "no segment"
             raise CorruptLogError(
-                f"{missing}: it ends at {self.end_offset}, but was committed to {committed}"
+                f"{missing}: it ends at {self.end_offset}, with {last}, but was committed to "
+                f"{committed}"
             )
         if end < start:
             turn.trace(Warned(f"the metadata log ends at {end}, before its snapshot at {start}"))
@@ -242,13 +243,11 @@ class MetadataLog(msgspec.Struct, eq=False):
 
     def _read_committed_offset(self, turn: Turn) -> int:
         """Read the committed offset from its file. Returns 0 if the file is missing or damaged."""
-        data = self.files.read(self._committed_offset_path, 0, _COMMITTED.size)
-        if len(data) == _COMMITTED.size:
-            offset, crc = _COMMITTED.unpack(data)
-            if crc32.iscsi(data[:8]) == crc:
-                return int(offset)
-        if self.files.size(self._committed_offset_path) >= 0:
-            text = f"{self._committed_offset_path} is not used: its {len(data)} bytes are damaged"
+        offset = read_offset(self.files, self._committed_offset_path)
+        if offset is not None:
+            return offset
+        if (size := self.files.size(self._committed_offset_path)) >= 0:
+            text = f"{self._committed_offset_path} is not used: its {size} bytes are damaged"
             turn.trace(Warned(text, WarningKind.FILE_IGNORED))
         return 0
 

@@ -30,13 +30,13 @@ from kcluster.core.turn import Files, Turn
 from kcluster.errors import CorruptLogError
 
 
-def build_restored_log(saved: Files, present: Files) -> dict[str, bytes]:
+def build_restored_log(saved: Files, present: Files, applied_offset: int = 0) -> dict[str, bytes]:
     """Return the files of the restored metadata log, by path.
 
     The restored log has the metadata of the log in `saved`, and continues after the log in
-    `present`. Raises CorruptLogError when the saved log is damaged."""
+    `present` and after `applied_offset`. Raises CorruptLogError when the saved log is damaged."""
     image = MetadataLog(saved, 0).load(Turn())
-    offset = max(image.next_offset, _offset_beyond_log(present))
+    offset = max(image.next_offset, _offset_beyond_log(present), applied_offset)
     image.next_offset = offset + 1
     image.next_producer_id = image.next_offset * PRODUCER_ID_BLOCK
     image.fenced_producer_ids_end = image.next_producer_id

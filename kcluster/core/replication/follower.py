@@ -10,6 +10,7 @@
 Only the follower changes its log; the leader learns of it from positions. The follower never
 truncates at its own high watermark (INV-8), but asks the leader where an epoch ends (REP-2). It
 truncates to the lower of that offset and its own end of the epoch, and asks again until both agree.
+But it keeps records that it knows to be committed, and reports the leader that lacks them (INV-23).
 
 An `Ack` is sent when the bytes are written (with `flush.messages=1`: synced). Each leader gets one
 message per turn. Lost messages are made up for by sending again: an `Open` without a response is
@@ -69,17 +70,21 @@ class IncomingStreams:
         backoff_ms: int,
         on_replica_changed: Callable[[Replica], None],
         on_records_refused: Callable[[Replica, Turn, str], None],
+        on_leader_lacks_records: Callable[[Replica, Turn, int], None],
         first_stream: int,
     ) -> None:
         """Create the follower's side of replication. `on_replica_changed(replica)` is called when a
         push has changed a replica, which the broker must then process after the turn's writes.
         `on_records_refused(replica, turn, cause)` is called when the log has refused a push.
+        `on_leader_lacks_records(replica, turn, offset)` is called when the leader lacks committed
+        records from `offset` on.
 
         `first_stream` must be higher than all stream ids of this broker's earlier incarnations,
         because leaders may still send messages about those streams."""
         self._backoff_ms = max(1, backoff_ms)
         self._taken = on_replica_changed
         self._failed = on_records_refused
+        self._on_leader_lacks_records = on_leader_lacks_records
         self._next_stream = first_stream
         self._replicas: dict[int, Replica] = {}
         """Replicas by the id of their stream, which is open or being opened."""
@@ -209,8 +214,12 @@ class IncomingStreams:
             except CorruptLogError:
                 self._reopen(replica, turn, self._backoff_ms)
                 continue
+            if replica.would_lose_committed_records(entry):
+                self._on_leader_lacks_records(replica, turn, replica.truncation_offset(entry))
+                self._reopen(replica, turn, self._backoff_ms)
+                continue
             try:
-                was_cut = replica.truncate_to_leader(turn, entry.epoch, entry.end_offset, producers)
+                was_cut = replica.truncate_to_leader(turn, entry, producers)
             except CorruptLogError as error:
                 replica.log.mark_failed(str(error), is_damage=True)
                 self._taken(replica)
@@ -284,9 +293,17 @@ class IncomingStreams:
             self._replicas[state.stream] = replica
             self._unsettled[replica] = None
             log = replica.log
-            partition = replica.topic_id, replica.tp.partition
-            position = log.log_end_offset, log.last_epoch, log.log_start_offset
-            entry = OpenStreamEntry(*partition, state.stream, replica.leader_epoch, *position)
+            entry = OpenStreamEntry(
+                topic_id=replica.topic_id,
+                partition=replica.tp.partition,
+                stream=state.stream,
+                leader_epoch=replica.leader_epoch,
+                log_end_offset=log.log_end_offset,
+                last_epoch=log.last_epoch,
+                log_start_offset=log.log_start_offset,
+                removed_end=log.removed_end,
+                needs_copy=log.needs_copy,
+            )
             opens.setdefault(state.leader, []).append(entry)
         for leader, entries in opens.items():
             for first in range(0, len(entries), ENTRIES_PER_OPEN):

@@ -250,12 +250,13 @@ class LeaderState:
     # --- the ISR --------------------------------------------------------------------------
 
     def may_join_isr(self, follower: FollowerProgress) -> bool:
-        """Whether the follower may join the ISR: it has opened a stream in this epoch, and has all
-        committed records and all records from before the epoch."""
+        """Whether the follower may join the ISR: it has opened a stream in this epoch, has all
+        committed records and all records from before the epoch, and has no deleted ones."""
         return (
             follower.stream is not None
             and follower.log_end >= self.log.high_watermark
             and follower.log_end >= self.epoch_start_offset
+            and follower.stream.has_leaders_log_start
         )
 
     def lagging_followers(self, now_ms: int, lag_max_ms: int) -> list[int]:

@@ -39,6 +39,7 @@ from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.bus.servers import (
     ABANDONED,
     AckEntry,
+    CopyCause,
     Diverge,
     DivergeEntry,
     OpenStreamEntry,
@@ -124,18 +125,25 @@ class OutgoingStreams:
         if progress.stream is not None:
             self.close(progress.stream)
         peer = self._get_or_create_peer(source, incarnation)
-        diverges = self._find_divergence(replica, entry)
-        lacks_start = replica.follower_starts_later(entry.log_start_offset)
-        if lacks_start and not replica.is_in_isr_or_elr(source):
-            # The follower lacks earlier records, and is in neither the ISR nor the ELR: let it
-            # start over.
-            diverges = _diverge_to_log_start(entry.stream, replica.log)
+        # The offsets and epochs of a log that needs a copy may stand for other records than here.
+        diverges = None if entry.needs_copy else self._find_divergence(replica, entry)
+        if diverges is None and (copy_cause := _cause_to_copy_again(replica, source, entry)):
+            diverges = _diverge_to_log_start(entry.stream, replica.log, copy_cause)
         if diverges is not None:
             turn.send(source, Diverge([diverges]))
             return
         assert entry.log_end_offset <= replica.log.log_end_offset, f"REP-2: {entry} is ahead"
         progress.on_stream_open(incarnation, entry.log_end_offset, leader.position, turn.now_ms)
-        stream = PushStream(entry.stream, peer, replica, leader, progress, progress.log_end)
+        stream = PushStream(
+            id=entry.stream,
+            peer=peer,
+            replica=replica,
+            leader=leader,
+            progress=progress,
+            pushed_end=progress.log_end,
+            opened_log_start=entry.log_start_offset,
+            removed_end=entry.removed_end,
+        )
         progress.stream = stream
         peer.streams[entry.stream] = stream
         self._enqueue(stream)
@@ -148,7 +156,8 @@ class OutgoingStreams:
             # REP-4: the records after the follower's log end were deleted here, so the follower
             # begins at our log start.
             return _diverge_to_log_start(entry.stream, log)
-        if entry.last_epoch < 0:
+        has_deleted_all = log.log_start_offset < entry.log_start_offset == log_end
+        if entry.last_epoch < 0 or has_deleted_all:
             # An empty log differs from ours only if it lies beyond our end.
             is_ahead = log_end > log.log_end_offset
             return _diverge_to_log_start(entry.stream, log) if is_ahead else None
@@ -310,6 +319,11 @@ class OutgoingStreams:
                 continue
             queue.popleft()
             stream.is_queued = False
+            log = stream.replica.log
+            if stream.pushed_end < log.removed_end and stream.removed_end < log.removed_end:
+                # A compaction has overtaken the follower since it opened the stream (REP-15).
+                self._let_follower_start_over(stream, turn, CopyCause.MISSED_REMOVALS)
+                continue
             before = len(frames)
             try:
                 taken_bytes = self._collect_batches(stream, credit, entries, frames)
@@ -323,9 +337,7 @@ class OutgoingStreams:
                 continue
             except ApiError:
                 # The follower's position is below the log start now, so it begins there (REP-4).
-                self.close(stream)
-                restart = _diverge_to_log_start(stream.id, stream.replica.log)
-                turn.send(peer.broker_id, Diverge([restart]))
+                self._let_follower_start_over(stream, turn)
                 continue
             if len(frames) == before and stream.needs_push:
                 entries.append(self._build_push_entry(stream, stream.pushed_end, 0))
@@ -337,6 +349,13 @@ class OutgoingStreams:
             if len(frames) > 1 and size < JOINED_BYTES:
                 frames = [b"".join(frames)]
             turn.send(peer.broker_id, Push(entries), frames)
+
+    def _let_follower_start_over(
+        self, stream: PushStream, turn: Turn, copy_cause: str = ""
+    ) -> None:
+        self.close(stream)
+        restart = _diverge_to_log_start(stream.id, stream.replica.log, copy_cause)
+        turn.send(stream.peer.broker_id, Diverge([restart]))
 
     def _arm_throttle_timer(self, turn: Turn, wait_ms: int) -> None:
         if not self._is_throttle_armed:
@@ -400,9 +419,29 @@ class OutgoingStreams:
         stream.peer.unacknowledged_bytes += size
 
 
-def _diverge_to_log_start(stream: int, log: PartitionLog) -> DivergeEntry:
+def _cause_to_copy_again(replica: Replica, follower: int, entry: OpenStreamEntry) -> str:
+    """Return the `CopyCause` for which a follower has to discard its log, or an empty string if it
+    may keep the log."""
+    if entry.needs_copy:
+        return CopyCause.DAMAGED_FILES
+    if max(entry.log_end_offset, entry.removed_end) < replica.log.removed_end:
+        return CopyCause.MISSED_REMOVALS
+    lacks_start = replica.follower_starts_later(entry.log_start_offset)
+    if lacks_start and not replica.is_in_isr_or_elr(follower):
+        return CopyCause.LACKS_START
+    return ""
+
+
+def _diverge_to_log_start(stream: int, log: PartitionLog, copy_cause: str = "") -> DivergeEntry:
     """Build the entry that tells a follower to discard its log and start again at this log's start
     offset. It includes the state of the producers, which the follower cannot derive from the
     earlier batches."""
     start_offset = log.log_start_offset
-    return DivergeEntry(stream, -1, start_offset, log.producers.state_below(start_offset).encode())
+    return DivergeEntry(
+        stream=stream,
+        epoch=-1,
+        end_offset=start_offset,
+        producers=log.producers.state_below(start_offset).encode(),
+        removed_end=log.removed_end,
+        copy_cause=copy_cause,
+    )

@@ -24,6 +24,10 @@ class PushStream(msgspec.Struct, eq=False):
     pushed_end: int
     """Exclusive end of the pushed records. Invariant: progress.log_end <= pushed_end <= the
     leader's position."""
+    opened_log_start: int
+    """The follower's log start offset when it opened the stream."""
+    removed_end: int
+    """The `removed_end` of the follower's log when it opened the stream."""
     pushed_ms: int = 0
     in_flight: deque[tuple[int, int]] = msgspec.field(default_factory=deque)
     """(exclusive end, bytes) of the unacknowledged pushes, oldest first."""
@@ -52,6 +56,12 @@ class PushStream(msgspec.Struct, eq=False):
         start offset, but never goes beyond its own high watermark and log end
         (`Replica.adopt_leader_watermarks`)."""
         return min(self.acked_log_start, self.acked_high_watermark, self.progress.log_end)
+
+    @property
+    def has_leaders_log_start(self) -> bool:
+        """Whether the follower is known to have deleted the records that the leader has deleted."""
+        log_start_offset = max(self.opened_log_start, self.follower_log_start)
+        return log_start_offset >= self.replica.log.log_start_offset
 
     @property
     def is_fully_acknowledged(self) -> bool:

@@ -30,6 +30,7 @@ from kcluster.errors import ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.metadata.records import PartitionChanged
+    from kcluster.wire.bus.servers import DivergeEntry
 
 
 BASE_OFFSET_BYTES: Final = 8
@@ -137,6 +138,9 @@ class Replica(msgspec.Struct, eq=False):
             return
         if log.has_lost_start:
             accept_missing_first_segments(log)
+        # No better copy could lead, so this log is the valid one, even if it is incomplete.
+        log.needs_copy = False
+        log.removed_end = min(log.removed_end, log.log_end_offset)
         # The epoch starts at this offset, even if no record is ever written in it (INV-8).
         log.assign_epoch(turn, state.leader_epoch, log.log_end_offset)
         self.leader = LeaderState(me, state, log, turn.now_ms)
@@ -219,36 +223,55 @@ class Replica(msgspec.Struct, eq=False):
 
     # --- as a follower --------------------------------------------------------------------
 
+    def truncation_offset(self, entry: DivergeEntry) -> int:
+        """Return the offset at which this log would end after the leader's `Diverge` message."""
+        if entry.epoch < 0:
+            return entry.end_offset
+        # If this log has only later epochs, `own_end` is -1, and all its records are removed.
+        _, own_end = self.log.end_offset_for_epoch(entry.epoch)
+        return max(min(entry.end_offset, own_end), self.log.log_start_offset)
+
+    def would_lose_committed_records(self, entry: DivergeEntry) -> bool:
+        """Whether the leader's `Diverge` message shows that it lacks records below this replica's
+        high watermark, although its election was not announced as unclean (INV-23)."""
+        assert self.state is not None
+        if entry.copy_cause or self.state.recovering:
+            return False
+        # Without its first segments, a log has a high watermark that no leader has told it.
+        has_no_records_known = self.log.high_watermark == self.log.log_start_offset
+        if self.log.has_lost_start and has_no_records_known:
+            return False
+        return self.truncation_offset(entry) < self.log.high_watermark
+
     def truncate_to_leader(
-        self, turn: Turn, epoch: int, end_offset: int, producers: ProducerStates | None = None
+        self, turn: Turn, entry: DivergeEntry, producers: ProducerStates | None = None
     ) -> bool:
         """Truncate after a `Diverge` message from the leader (REP-2).
 
-        `epoch` is the leader's largest epoch that is not above ours; it ends at `end_offset` in the
-        leader's log. With -1 the logs have nothing in common: this log starts again at `end_offset`
-        (REP-4) with the leader's `producers`, so that it recognizes repeated batches (INV-14).
+        If the message has no epoch, this log starts again at the leader's log start (REP-4), with
+        the leader's `producers`, so that it recognizes repeated batches (INV-14).
 
         Returns whether anything was removed. If not, the leader's response contradicts this log."""
         log = self.log
         before = log.log_end_offset
+        target = self.truncation_offset(entry)
         # The logs differ if the leader's log starts within this log and they share no epoch.
-        has_diverged = epoch >= 0 or log.log_start_offset <= end_offset < before
-        if epoch < 0:
-            log.truncate_fully(turn, end_offset, producers)
-        else:
-            # If this log has only later epochs, `own_end` is -1, and all its records are removed.
-            _, own_end = log.end_offset_for_epoch(epoch)
-            common_end = min(end_offset, own_end)
-            target = max(common_end, log.log_start_offset)
-            if target >= before:
-                return False
+        starts_within = log.log_start_offset <= target < before
+        has_diverged = entry.epoch >= 0 or (starts_within and not entry.copy_cause)
+        if entry.epoch < 0:
+            log.truncate_fully(turn, target, producers, removed_end=entry.removed_end)
+        elif target < before:
             log.truncate_to(turn, target)
+        else:
+            return False
         if has_diverged and log.log_end_offset < log.high_watermark:
             # Only an unclean election can cause this. The leader's log is the valid one.
             text = f"{self.tp}: truncated below the high watermark {log.high_watermark}"
             turn.trace(traces.Warned(text, traces.WarningKind.COMMITTED_TRUNCATED))
-        kind = traces.Truncated if has_diverged else traces.LogReset
-        turn.trace(kind(*self.tp, before, log.log_end_offset))
+        if has_diverged:
+            turn.trace(traces.Truncated(*self.tp, before, log.log_end_offset))
+        elif before or target:
+            turn.trace(traces.LogReset(*self.tp, before, target, entry.copy_cause))
         # INV-5 is about leaders: a follower's high watermark may fall, but not below the log start
         # (KAFKA-9491).
         bounded = min(max(log.high_watermark, log.log_start_offset), log.log_end_offset)
@@ -267,7 +290,8 @@ class Replica(msgspec.Struct, eq=False):
             # INV-4: the leader takes the log's end for this follower's position. The end may only
             # fall if the batches that raise it again will be accepted.
             check_pushed_batches(self.tp, pushed, base_offset, NO_EPOCH)
-            log.truncate_fully(turn, base_offset, log.producers.state_below(base_offset))
+            producers = log.producers.state_below(base_offset)
+            log.truncate_fully(turn, base_offset, producers, removed_end=log.removed_end)
             log.set_high_watermark(base_offset)
 
     def adopt_leader_watermarks(self, turn: Turn) -> int:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import LogHistory, TopicPartition
 from kcluster.core.turn import VolumeInfo
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of
 
@@ -92,6 +92,8 @@ class CheckedReplica(msgspec.Struct, kw_only=True):
     name: str
     """The name of the broker's data directory."""
     topic_id: bytes
+    history: LogHistory | None = None
+    """The history that the metadata belongs to."""
     is_in_sync: bool
     end: int = -1
     """Log end offset that the running broker has reported (exclusive). -1 if the broker is stopped,
@@ -117,6 +119,7 @@ class CheckedReplica(msgspec.Struct, kw_only=True):
             data_dir=self.data_dir,
             name=self.name,
             topic_id=self.topic_id,
+            history=self.history,
             is_in_sync=self.is_in_sync,
             end=self.end,
             start=self.start,

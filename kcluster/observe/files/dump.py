@@ -22,7 +22,7 @@ import msgspec
 from fastcrc import crc32
 
 from kcluster.basics.partitions import topic_id_text
-from kcluster.core.log import checkpoints, damage, leader_epochs, partition_metadata
+from kcluster.core.log import checkpoints, damage, leader_epochs, manifest, partition_metadata
 from kcluster.core.log.index import OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX
@@ -262,6 +262,13 @@ def _dump_partition_metadata(data: bytes) -> Iterator[Entry]:
     yield NamedValue("topic_id", topic_id_text(partition_metadata.parse_metadata(data)))
 
 
+def _dump_manifest(data: bytes) -> Iterator[Entry]:
+    found = manifest.decode_manifest(data)
+    values = msgspec.to_builtins(found, str_keys=True) | {"topic_id": topic_id_text(found.topic_id)}
+    for name, value in values.items():
+        yield NamedValue(name, value)
+
+
 def _dump_damage_marker(data: bytes) -> Iterator[Entry]:
     yield NamedValue("cause", data.decode("utf-8", "backslashreplace"))
     yield Remark("the log in this directory is damaged; the broker checks it at its next start")
@@ -284,6 +291,7 @@ _BY_NAME: Final[dict[str, tuple[str, Callable[[bytes], Iterator[Entry]]]]] = {
     checkpoints.LOG_STARTS: ("log starts", _dump_offset_checkpoint),
     checkpoints.FIRST_DIRTY: ("first dirty offsets", _dump_offset_checkpoint),
     partition_metadata.FILE_NAME: ("topic id", _dump_partition_metadata),
+    manifest.FILE_NAME: ("manifest", _dump_manifest),
     damage.FILE_NAME: ("a mark of damage", _dump_damage_marker),
     COMMITTED_FILE: ("committed offset", _dump_metadata_commit_file),
 }

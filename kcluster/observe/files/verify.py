@@ -6,7 +6,7 @@
                         are compared record by record, because each broker compacts its own log
                         (see `verify_compacted`). So are the replicas of a topic that was compacted
                         before its settings changed.
-    coordinator         its metadata log and snapshots
+    coordinator         its metadata log and snapshots, with all that the brokers have applied
 
 On a running cluster, each log is checked up to the end that its broker has reported at the start,
 because the file grows. Partitions that seem damaged are checked again, with new reports. Retention,
@@ -27,8 +27,10 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.config.settings import Settings
 from kcluster.core.log import checkpoints
+from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN, read_previous_broker_epoch
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
+from kcluster.core.metadata.offset_files import read_applied_offset
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError
@@ -84,6 +86,8 @@ class ClusterToVerify(msgspec.Struct):
     """Asks all brokers for the states of all their replicas. None if the cluster is stopped."""
     options: dict[str, str] = {}
     """The settings with which the brokers were started."""
+    repairs: list[str] = []
+    """What the running brokers have found on their disks since they started, and done about it."""
 
     def is_compacted(self, topic: str, broker: int) -> bool:
         """Whether this broker compacts the topic, by a setting of the topic or by its default."""
@@ -115,6 +119,8 @@ def verify_cluster(
     )
     _check_metadata_log(cluster, report)
     stored = _check_checkpoints(cluster, report)
+    _check_shutdown_markers(cluster, report)
+    report.notes += cluster.repairs
     partitions = {
         TopicPartition(name, index): (topic, state)
         for name, topic in sorted(cluster.image.topics.items())
@@ -199,6 +205,7 @@ def _replicas_to_check(
                 data_dir=directory,
                 name=directory.name,
                 topic_id=topic.id,
+                history=cluster.image.history,
                 is_in_sync=is_in_sync,
                 end=end,
                 start=start,
@@ -316,12 +323,31 @@ def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int
 
 def _check_metadata_log(cluster: ClusterToVerify, report: VerifyReport) -> None:
     turn = Turn()
+    # These offsets are read first, because the log of a running cluster grows.
+    broker_files = (ReadOnlyFiles(data_dir(cluster.directory, id)) for id in cluster.brokers)
+    applied_offset = max(map(read_applied_offset, broker_files), default=0)
     try:
-        MetadataLog(ReadOnlyFiles(cluster.directory / "coordinator"), 0).load(turn)
+        MetadataLog(ReadOnlyFiles(cluster.directory / "coordinator"), 0).load(turn, applied_offset)
     except CorruptLogError as error:
         report.damage.append(Damage("", -1, COORDINATOR, f"coordinator/{DIRECTORY}", str(error)))
     if cluster.replica_states is None:
         report.notes += [f"coordinator: {trace.text}" for trace in turn.traces]
+
+
+def _check_shutdown_markers(cluster: ClusterToVerify, report: VerifyReport) -> None:
+    """Report the stopped brokers whose files are from an earlier run than their last one."""
+    for broker in cluster.brokers:
+        directory = data_dir(cluster.directory, broker)
+        registration = cluster.image.brokers.get(broker)
+        previous_epoch = -1
+        with suppress(CorruptLogError):  # The broker does without a damaged marker.
+            previous_epoch = read_previous_broker_epoch(ReadOnlyFiles(directory))
+        if registration is not None and 0 <= previous_epoch < registration.broker_epoch:
+            what = (
+                f"is from an earlier run: it has broker epoch {previous_epoch}, and the last run "
+                f"had {registration.broker_epoch}"
+            )
+            report.damage.append(Damage("", -1, broker, f"{directory.name}/{CLEAN_SHUTDOWN}", what))
 
 
 def _check_checkpoints(cluster: ClusterToVerify, report: VerifyReport) -> Checkpoints:

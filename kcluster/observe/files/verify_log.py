@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeVar
 
-from kcluster.core.log import damage, leader_epochs
+from kcluster.core.log import damage, leader_epochs, manifest
+from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN, LOG_STARTS
 from kcluster.core.log.index import OffsetIndex, TimeIndex
 from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.partition_metadata import FILE_NAME as METADATA_FILE
@@ -49,6 +50,7 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
         # index.
         del bases[0]
     transactions = OpenTransactions(files)
+    is_closed = not replica.is_running and files.size(CLEAN_SHUTDOWN) >= 0
     for number, base_offset in enumerate(bases):
         if 0 <= replica.end <= base_offset:
             return
@@ -64,7 +66,7 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
             yield batch
         if replica.findings:
             return
-        if not is_last:
+        if not is_last or is_closed:
             index.compare(replica, files, path, base_offset)
         if not is_last and bases[number + 1] != expected:
             what = f"ends at offset {expected}, but the next segment begins at {bases[number + 1]}"
@@ -175,12 +177,33 @@ def _check_id_and_snapshots(
             replica.report_damage(path, "has the id of another topic")
     except CorruptLogError as error:
         replica.report_damage(path, str(error))
+    if manifest.FILE_NAME in names:
+        _check_manifest(replica, files)
     for offset in base_offsets(names, SNAPSHOT):
         path = f"{directory}/{file_name(offset, SNAPSHOT)}"
         try:
             ProducerStates.decode(read_file(files, path))
         except CorruptLogError as error:
             replica.report_damage(path, str(error), offset)
+
+
+def _check_manifest(replica: CheckedReplica, files: ReadOnlyFiles) -> None:
+    directory = str(replica.tp)
+    path = f"{directory}/{manifest.FILE_NAME}"
+    try:
+        found = manifest.read_manifest(files, directory)
+    except CorruptLogError as error:
+        replica.report_damage(path, str(error))
+        return
+    if found.history not in (None, replica.history):
+        replica.report_damage(
+            path, "is from another cluster or from before a snapshot was restored"
+        )
+    listed_start = found.log_start_offset
+    if not replica.is_running and listed_start > replica.start:
+        what = f"lacks the log start offset {listed_start} of {directory}; the broker restores it"
+        replica.add_note(LOG_STARTS, what)
+        replica.start = listed_start
 
 
 def _read_leader_epochs(

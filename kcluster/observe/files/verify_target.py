@@ -30,6 +30,7 @@ def load_verify_target(name: str) -> ClusterToVerify:
             reports = request_broker_reports(bus, control.process_states())
             return {id: report.replicas for id, report in reports.items()}
 
+        reports = request_broker_reports(bus, control.process_states())
         return ClusterToVerify(
             name=name,
             directory=directory,
@@ -37,6 +38,11 @@ def load_verify_target(name: str) -> ClusterToVerify:
             image=image,
             replica_states=replica_states,
             options=recorded.settings,
+            repairs=[
+                f"broker {id}: {notice}"
+                for id, report in sorted(reports.items())
+                for notice in report.notices
+            ],
         )
     try:
         image = read_metadata(directory / "coordinator")

@@ -52,9 +52,9 @@ class TransactionIndexCheck:
     def compare(
         self, replica: CheckedReplica, files: ReadOnlyFiles, log: str, base_offset: int
     ) -> None:
-        """Compare the transaction index of a sealed segment with the collected aborts, and report
-        differences as damage. Other segments may have no index yet. `log` is the path of the log
-        file."""
+        """Compare the transaction index of a sealed or closed segment with the collected aborts,
+        and report differences as damage. Other segments may have no index yet. `log` is the path of
+        the log file."""
         index = TransactionIndex(log.removesuffix(".log") + TXN_INDEX)
         size = files.size(index.path)
         if size >= 0:

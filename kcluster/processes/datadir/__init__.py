@@ -2,9 +2,12 @@
 
 workdir                locks the directory, and reads and writes cluster.json: begin here
 directory_contents     decides which cluster the files in a directory belong to
+metadata_check         refuses a start with missing or old metadata
+log_histories          lets the logs of a copy or a snapshot begin a history of their own
 leftovers              removes the directories that ephemeral clusters have left over
 journal                the journal of events on disk
 snapshot_files         the snapshots of a cluster on disk
+snapshot_sizes         notices when the segments of a snapshot have changed
 certificates           the certificates that a cluster with TLS has
 certificate_authority  makes those certificates and their keys
 token_keys             the keys that sign the tokens of OAUTHBEARER

@@ -2,6 +2,7 @@
 
     <cluster>/snapshots/<name>/
       snapshot.json                  `Snapshot`
+      segment-sizes.json             see `snapshot_sizes.py`
       coordinator/  broker-<id>/     copies of the data directories of the server processes
       passwords/                     a copy of security/passwords, which belongs to the metadata
 
@@ -40,7 +41,9 @@ from kcluster.core.metadata.metadata_log import DIRECTORY as METADATA
 from kcluster.core.metadata.restore import build_restored_log
 from kcluster.errors import CorruptLogError, InvalidInput, NotFound
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
+from kcluster.processes.datadir.log_histories import forget_log_histories
 from kcluster.processes.datadir.small_files import make_private, replace_file
+from kcluster.processes.datadir.snapshot_sizes import record_segment_sizes, require_intact_replicas
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
 from kcluster.supervisor_client.cluster_file import BrokerEntry, security_dir
 from kcluster.supervisor_client.directories import NAME_RULE, is_valid_cluster_name
@@ -156,6 +159,7 @@ def finish_save(copy_dir: Path, snapshot: Snapshot) -> None:
     """Turn the result of `copy_cluster` into a snapshot: write snapshot.json, and rename the
     directory. Raises OSError."""
     with _deleted_on_error(copy_dir):
+        record_segment_sizes(copy_dir)
         replace_file(copy_dir / "snapshot.json", msgspec.json.encode(snapshot), durable=True)
         copy_dir.rename(copy_dir.with_name(snapshot.name))
 
@@ -223,8 +227,10 @@ def _advance_recovery_points(broker_dir: Path, end_offsets: dict[TopicPartition,
 def prepare_restore(cluster_dir: Path, snapshot: Snapshot, boot_id: str) -> None:
     """Copy the snapshot for a restore.
 
-    The cluster may run meanwhile. Raises OSError, and leaves nothing behind then."""
+    The cluster may run meanwhile. Raises OSError or CorruptLogError, and leaves nothing behind
+    then."""
     source = cluster_dir / SNAPSHOTS / snapshot.name
+    require_intact_replicas(source)
     target = cluster_dir / SNAPSHOTS / _NEXT
     _delete_directory(target)
     with _deleted_on_error(target):
@@ -235,6 +241,7 @@ def prepare_restore(cluster_dir: Path, snapshot: Snapshot, boot_id: str) -> None
                 if entry.name.startswith("broker-"):
                     replace_file(target / entry.name / GAPS_FILE, b"")
                     _renew_boot_id(target / entry.name / BOOT_ID_FILE, snapshot.boot_id, boot_id)
+        forget_log_histories(target)
 
 
 def _renew_boot_id(path: Path, saved_boot_id: str, boot_id: str) -> None:

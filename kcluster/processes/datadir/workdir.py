@@ -37,6 +37,11 @@ from kcluster.processes.datadir.directory_contents import (
     refuse_other_clusters_dir,
 )
 from kcluster.processes.datadir.leftovers import remove_left_over_data
+from kcluster.processes.datadir.log_histories import forget_log_histories
+from kcluster.processes.datadir.metadata_check import (
+    continue_older_metadata,
+    require_current_metadata,
+)
 from kcluster.processes.datadir.small_files import replace_file, write_secret
 from kcluster.processes.datadir.snapshot_files import (
     PASSWORDS,
@@ -196,12 +201,19 @@ class Workdir:
     def commit_start(self) -> None:
         """Write cluster.json and the link to the directory, once all checks of the start have
         passed. A fresh start deletes the old data first. Before this call, nothing in the directory
-        has changed, except certificates."""
+        has changed, except certificates. Raises UsageError if the metadata is missing or old."""
         self.cluster.directory = str(self.directory)
         finish_interrupted_restore(self.directory)
         if self._is_fresh:
             _delete_cluster_files(self.directory, is_fresh_start=True)
-        if self.original is not None:
+        is_copy = self.original is not None
+        image = require_current_metadata(self.cluster.name, self.directory, is_copy=is_copy)
+        # An earlier version of cluster.json would give out numbers that brokers have had.
+        registered = (broker.incarnation for broker in image.brokers.values())
+        self._next_incarnation = max([self._next_incarnation, *registered])
+        if is_copy:
+            forget_log_histories(self.directory)
+            self.notes += continue_older_metadata(self.directory, image)
             for data_dir in self.directory.glob("broker-*"):
                 mark_possibly_lossy(data_dir)
         (self.directory / "logs").mkdir(exist_ok=True)

@@ -26,6 +26,7 @@ from kcluster.core.group_event_texts import (
 )
 from kcluster.wire.bus.events import (
     ClusterEvent,
+    describe_log_behind,
     describe_log_reset,
     format_isr,
     format_leader,
@@ -55,6 +56,8 @@ CAUSES = {
     t.ControllerCause.SHUTTING_DOWN: "broker shuts down",
     t.ControllerCause.FELL_BEHIND: "replica fell behind",
     t.ControllerCause.RECORDS_LOST: "replica may have lost records",
+    t.ControllerCause.OLD_FILES: "broker has files from an earlier run",
+    t.ControllerCause.LOG_BEHIND: "log is behind",
     t.ControllerCause.NOT_BACK_IN_TIME: "broker was not back in time",
     t.ControllerCause.LOG_FAILED: "log failed",
 }
@@ -177,6 +180,9 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             position = f"at offset {end} of {leader_end}" if end >= 0 else "no position reported"
             time = f"not caught up for {behind} ms" if behind >= 0 else "not caught up yet"
             return "isr", f"broker {broker} fell behind: {position}, {time}"
+        case t.LogBehind(_, _, broker, end, other, other_end, is_committed):
+            how = describe_log_behind(end, other, other_end, is_committed=is_committed)
+            return "isr", f"the log of broker {broker} is behind, and has to catch up: {how}"
         case t.BecameLeader(_, _, epoch, end, high_watermark):
             text = f"became leader in epoch {epoch}, log end offset {end}"
             if high_watermark >= 0:
@@ -217,8 +223,8 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             return "broker", f"registered, broker epoch {epoch}{after}"
         case t.Truncated(_, _, start, end):
             return "log", f"truncated from {start} to {end}"
-        case t.LogReset(_, _, end_before, leader_start):
-            return "log", describe_log_reset(end_before, leader_start)
+        case t.LogReset(_, _, end_before, leader_start, copy_cause):
+            return "log", describe_log_reset(end_before, leader_start, copy_cause)
         case t.LogRecovered(_, _, end, cut):
             removed = f", {pluralize(cut, 'byte')} removed" if cut else ""
             return "log", f"recovered, log end offset {end}{removed}"

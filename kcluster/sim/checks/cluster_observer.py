@@ -425,6 +425,7 @@ def observe_replica(
         last_stable_offset=log.last_stable_offset,
         open_transactions=dict(log.producers.transactions.open),
         is_settled=not process.died_in_turn,
+        damaged_files=process.damaged_files,
     )
 
 

@@ -101,9 +101,7 @@ class FinalChecks:
                 self.cluster.kill(id)
                 self.cluster.start(id)
 
-    def record_final_logs(
-        self, labels: Mapping[TopicPartition, TopicPartition], *, keeps_tombstones: bool
-    ) -> None:
+    def record_final_logs(self, labels: Mapping[TopicPartition, TopicPartition]) -> None:
         """Add the records of each replica to the history, except for the records of aborted
         transactions. `labels` has the name of each partition in the history."""
         controller = self._state_machine_of(COORDINATOR)
@@ -123,7 +121,7 @@ class FinalChecks:
                     left = [summarize_record(record) for record in records]
                     start = self.observer.deletions.log_start_offset(state.topic_id, tp.partition)
                     tracked_partition.compacted.check_last_values(
-                        left, f"{tp} on broker {id}", is_strict=keeps_tombstones, start=start
+                        left, f"{tp} on broker {id}", start=start
                     )
 
     def record_removed_offsets(self, label: TopicPartition, topic_id: bytes) -> None:

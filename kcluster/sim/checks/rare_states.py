@@ -79,6 +79,9 @@ RARE_STATES: Final = {
     "share offsets deleted": "an administrator deleted a share group, or its offsets",
     "share state of a deleted topic": "the share coordinator deleted such a state",
     "migration to a streams group": "streams members followed the members of a classic group",
+    "log behind": "a replica left the ISR or the ELR after a comparison of logs",
+    "committed records kept": "a follower refused to truncate, and reported its leader",
+    "old files": "the marker of a clean shutdown was from an earlier run",
     "stray set aside": "a broker set aside a partition that the metadata does not have",
     "client throttled": "a client was over its quota",
     "sent to a follower": "a leader sent a consumer to a replica in its rack",
@@ -95,6 +98,7 @@ RARE_STATES: Final = {
 _TRACES: Final[dict[type, str]] = {
     t.Truncated: "truncation",
     t.LogReset: "truncation",
+    t.LogBehind: "log behind",
     t.IsrRefused: "refused ISR change",
     t.BrokerFenced: "fenced broker",
     t.LogOffline: "log offline",
@@ -118,6 +122,8 @@ _ELECTIONS: Final = {
 }
 _WARNINGS: Final = {
     t.WarningKind.COMMITTED_TRUNCATED: "truncation below the high watermark",
+    t.WarningKind.COMMITTED_KEPT: "committed records kept",
+    t.WarningKind.OLD_FILES: "old files",
     t.WarningKind.LOG_DAMAGED: "damage found",
     t.WarningKind.FILE_IGNORED: "checkpoint not used",
     t.WarningKind.RECORDS_REFUSED: "bytes refused",

@@ -65,8 +65,8 @@ class TurnChecks:
         """The replies that the current broker had ready before its turn, from older metadata."""
         self._proposals: dict[tuple[int, TopicPartition], Any] = {}
         """The last checked ISR proposal of each leader."""
-        self._placed: dict[int, set[TopicPartition]] = {}
-        """The replicas of each broker at the end of its last turn."""
+        self._placed: dict[int, dict[TopicPartition, bytes]] = {}
+        """The replicas of each broker at the end of its last turn, with their topic ids."""
         self._durable = 0
         """The highest committed offset of the metadata log. A restarted controller may start with a
         lower offset, which does not make records less durable."""
@@ -117,7 +117,7 @@ class TurnChecks:
         # A delta in the same turn may delete replicas that the image has just added.
         if has_image and not has_delta:
             self._check_stray_replicas(process, core)
-        self._placed[process.id] = set(core.replicas)
+        self._placed[process.id] = {tp: replica.topic_id for tp, replica in core.replicas.items()}
 
     def _check_turn_duration(self, process: SimProcess, core: Any, events: list[Event]) -> None:
         """Check that a broker does not do so much disk work for one batch of events (a turn) that
@@ -173,10 +173,12 @@ class TurnChecks:
 
     def _check_stray_replicas(self, process: SimProcess, core: Any) -> None:
         """Check that a replica which is missing in a metadata image was set aside and not deleted.
-        Replicas that moved to other brokers may be deleted. A broker that was killed during the
-        turn may have done neither."""
+        Replicas that moved to other brokers, or whose topics are known to be deleted, may be
+        deleted. A broker that was killed during the turn may have done neither."""
         names = process.disk.list("")
-        for tp in self._placed.get(process.id, set()) - set(core.replicas):
+        for tp, topic_id in self._placed.get(process.id, {}).items():
+            if tp in core.replicas or topic_id in core.image.deleted_topic_ids:
+                continue
             state = core.image.partition(tp)
             if state is not None and process.id not in state.replicas:
                 continue

@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 
 class RequiredClientCounts(NamedTuple):
-    """How many clients of each kind a mutant needs. The fields are arguments of `Simulation`."""
+    """How many clients of each kind a mutant needs, and which faults. The fields are arguments of
+    `Simulation`."""
 
     groups: int | None = None
     """The number of classic consumer groups. With None, the seed decides."""
@@ -24,6 +25,8 @@ class RequiredClientCounts(NamedTuple):
     share_groups: int = 0
     session_consumers: int = 0
     streams_groups: int = 0
+    kinds: tuple[str, ...] | None = None
+    """The kinds of faults. With None, the seed decides."""
 
 
 @dataclass(frozen=True, slots=True)

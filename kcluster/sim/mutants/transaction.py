@@ -134,8 +134,8 @@ def _ignores_marker_errors(
     real(self, turn, decided, partitions, response)
 
 
-def _compaction_misses_aborts(real: Any, self: Any, *rest: Any) -> Any:
-    planned = real(self, *rest)
+def _compaction_misses_aborts(real: Any, self: Any, *rest: Any, **keywords: Any) -> Any:
+    planned = real(self, *rest, **keywords)
     inside = [
         (id, first, last)
         for id, first, last in planned.aborted

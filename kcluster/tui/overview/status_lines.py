@@ -97,8 +97,14 @@ def _problem_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[list
 
     Each problem has a style and its texts, from the longest to the shortest.
     """
-    if snapshot.is_healthy:
-        return
+    if not snapshot.is_healthy:
+        yield from _unhealthy_texts(view, snapshot)
+    if snapshot.notices:
+        found = f"{pluralize(len(snapshot.notices), 'finding')} on disk"
+        yield [f"{found}: see the warnings among the events", found], "dim"
+
+
+def _unhealthy_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[list[str], str]]:
     problems = count_problems(snapshot.partitions)
     if problems.offline:
         partitions = pluralize(problems.offline, "partition")

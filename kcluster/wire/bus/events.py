@@ -17,6 +17,7 @@ from kcluster.basics.process_ids import (
     SUPERVISOR,
     process_id_for_json,
 )
+from kcluster.wire.bus.servers import CopyCause
 
 NO_BROKER = -1
 """The value of `broker` for an event that is not about one process."""
@@ -115,17 +116,33 @@ def first_event_after_gap(events: Iterable[ClusterEvent]) -> ClusterEvent | None
     return first
 
 
-def describe_log_reset(end_before: int, leader_start: int) -> str:
+def describe_log_reset(end_before: int, leader_start: int, copy_cause: str = "") -> str:
     """Return the text of a `LogReset` event."""
     action = f"emptied its log, which ended at offset {end_before}, and starts at {leader_start}"
-    return f"{action}: {log_reset_cause(end_before, leader_start, 'its leader')}"
+    return f"{action}: {log_reset_cause(end_before, leader_start, 'its leader', copy_cause)}"
 
 
-def log_reset_cause(end_before: int, leader_start: int, leader: str) -> str:
+def log_reset_cause(end_before: int, leader_start: int, leader: str, copy_cause: str = "") -> str:
     """Say why a follower has emptied its log. `leader` is the name of its leader in the text."""
+    if copy_cause == CopyCause.MISSED_REMOVALS:
+        return f"compaction on {leader} had removed tombstones or markers that it may have missed"
+    if copy_cause == CopyCause.DAMAGED_FILES:
+        return "its files were damaged or old, and only another replica can replace them"
     if leader_start >= end_before:
         return f"{leader} had deleted the records before offset {leader_start}"
     return f"the log of {leader} began earlier than its own"
+
+
+def describe_log_behind(end: int, other_id: int, other_end: int, *, is_committed: bool) -> str:
+    """Say how the log of a `LogBehind` event compares with the log of the broker `other_id`."""
+    if is_committed:
+        return (
+            f"it had the records up to offset {end}, but broker {other_id} knew that they were "
+            f"committed up to {other_end}"
+        )
+    if end < other_end:
+        return f"it ended at offset {end}, and the log of broker {other_id} at {other_end}"
+    return f"it had an older last leader epoch or log start than the log of broker {other_id}"
 
 
 def format_leader(broker: int) -> str:

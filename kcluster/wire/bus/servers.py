@@ -37,6 +37,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.partitions import LogHistory
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
@@ -84,6 +85,8 @@ class LogEnd(msgspec.Struct, frozen=True):
     has_lost_start: bool = False
     """The first segments are missing, so another replica may have more records even when its log
     ends earlier."""
+    log_start_offset: int = 0
+    history: LogHistory | None = None
 
 
 # --- supervisor ---------------------------------------------------------------------------
@@ -191,11 +194,13 @@ class Register(msgspec.Struct, frozen=True, tag=True):
     """How the previous incarnation ended: clean, crash (of the process alone, so nothing is lost)
     or lossy (records may be lost, for example in a power failure)."""
     logs: list[LogEnd]
-    """Used to elect a leader when all replicas of a partition may have lost records."""
+    """The controller compares them before it elects a leader among brokers that have restarted."""
     rack: str | None = None
     follows_silent_end: bool = False
     """Whether an earlier incarnation was killed without the controller being told. Its session has
     to expire first."""
+    previous_broker_epoch: int = -1
+    """The broker epoch in the clean-shutdown marker, or -1 without one (KIP-966)."""
 
 
 class Registered(msgspec.Struct, frozen=True, tag=True):
@@ -206,6 +211,8 @@ class Registered(msgspec.Struct, frozen=True, tag=True):
     incarnation: int
     broker_epoch: int
     metadata_offset: int
+    has_old_files: bool = False
+    """Whether the broker's files are from an earlier run than its last one."""
 
 
 class RegisterRefused(msgspec.Struct, frozen=True, tag=True):
@@ -344,6 +351,22 @@ class LogDirFailed(msgspec.Struct, frozen=True, tag=True):
     partitions: list[tuple[bytes, int]]
 
 
+class RecordsMissing(msgspec.Struct, frozen=True, tag=True, kw_only=True):
+    """Broker to controller: another replica lacks committed records, although it leads or may be
+    elected (INV-23). A follower reports its leader, and a leader reports a follower."""
+
+    broker_epoch: int
+    topic_id: bytes
+    partition: int
+    partition_epoch: int
+    broker_id: int
+    """The broker that lacks the records."""
+    log_end_offset: int
+    """The exclusive end of the records that it has."""
+    committed_end: int
+    """The high watermark of the sender."""
+
+
 # --- replication --------------------------------------------------------------------------
 
 
@@ -356,12 +379,28 @@ class OpenStreamEntry(msgspec.Struct, frozen=True, array_like=True):
     last_epoch: int
     """The leader epoch of the last batch in the follower's log, or -1 when the log is empty."""
     log_start_offset: int
+    removed_end: int = 0
+    """Up to which offset the follower's log needs no removed tombstones or markers (REP-15)."""
+    needs_copy: bool = False
+    """Whether the follower asks for the whole log again, because its files are damaged or old."""
 
 
 class Open(msgspec.Struct, frozen=True, tag=True):
     """Follower to leader: opens a replication stream for each of these partitions."""
 
     entries: list[OpenStreamEntry]
+
+
+class CopyCause:
+    """Why a follower copies its leader's log again although the leader epochs show no difference.
+    Journals contain these values, so they must not change."""
+
+    LACKS_START: Final = "lacks start"
+    """The leader has earlier records than the follower."""
+    MISSED_REMOVALS: Final = "missed removals"
+    """The leader has removed tombstones or markers that the follower may not have got."""
+    DAMAGED_FILES: Final = "damaged files"
+    """The follower's log is an old one, or has lost a file that its batches cannot replace."""
 
 
 class DivergeEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -375,6 +414,11 @@ class DivergeEntry(msgspec.Struct, frozen=True, array_like=True):
     end_offset: int
     producers: bytes = b""
     """With epoch -1: the leader's state of producers below `end_offset`, as a producer snapshot."""
+    removed_end: int = 0
+    """With epoch -1: up to which offset the leader has removed tombstones and markers (REP-15)."""
+    copy_cause: str = ""
+    """With epoch -1: a `CopyCause` if the follower starts over for another reason than REP-2 or
+    REP-4."""
 
 
 class Diverge(msgspec.Struct, frozen=True, tag=True):
@@ -488,6 +532,7 @@ Message = (
     | Forward
     | Forwarded
     | LogDirFailed
+    | RecordsMissing
     | AreYouThere
     | HereIAm
     | Open

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.basics.partitions import NO_LEADER, OFFSETS_TOPIC, TopicId
-from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core.coordinators.shard import LOAD_WAIT_MS, ShardPhase
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import GroupsLoaded, Warned
@@ -347,6 +347,7 @@ def test_a_damaged_log_of_groups_goes_offline() -> None:
     groups.ask(commit(), 9)
     disk = groups.stage[1].disk
     [path] = [f"{OFFSETS}/{name}" for name in disk.list(str(OFFSETS)) if name.endswith(".log")]
+    groups.stage[1].hears(SUPERVISOR, bus.Stop(controlled=False))
     groups.stage.restart(1, "clean")
     file = groups.stage[1].disk.files[path]
     file.data[70] ^= 0xFF

@@ -10,6 +10,7 @@ import pytest
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core.broker.roles import PARTITIONS_PER_TURN
+from kcluster.core.log.partition_metadata import format_metadata
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import Warned, WarningKind
 from kcluster.core.turn import MessageReceived, Replace
@@ -135,6 +136,38 @@ def test_more_logs_than_one_turn_renames_are_all_set_aside() -> None:
 
 
 # --- what a start finds on disk ---------------------------------------------------------------
+
+
+def test_a_log_whose_topic_was_deleted_while_its_broker_was_down_is_deleted() -> None:
+    assert directories(restart_with_metadata(with_a_record(), [r.TopicDeleted(TOPIC_ID)])) == []
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_log_that_is_set_aside_is_deleted_with_its_own_topic_only(restarts: bool) -> None:
+    stage = with_a_record()
+    restart_with_metadata(stage, [])
+    if restarts:
+        stage.restart(1)
+    stage.dictate(*topic("orders", OTHER_ID), r.TopicDeleted(OTHER_ID))
+    assert [name[-6:] for name in directories(stage[1])] == ["-stray"]
+    stage.dictate(r.TopicDeleted(TOPIC_ID))
+    assert directories(stage[1]) == []
+
+
+def test_a_log_with_the_topic_id_of_a_deleted_namesake_is_only_set_aside() -> None:
+    stage = with_a_record()
+    stage.wait(1000)
+    stage[1].disk.write_durably("orders-0/partition.metadata", format_metadata(OTHER_ID))
+    restart_with_metadata(stage, [r.TopicDeleted(OTHER_ID)])
+    assert [name[-6:] for name in directories(stage.restart(1))] == ["-stray"]
+
+
+def test_a_lost_topic_id_is_taken_from_the_manifest() -> None:
+    stage = with_a_record()
+    stage.wait(1000)
+    stage[1].disk.remove_durably("orders-0/partition.metadata")
+    assert stage.restart(1).records() == [b"old"]
+    assert stage[1].disk.read("orders-0/partition.metadata", 0, 99) == format_metadata(TOPIC_ID)
 
 
 def test_a_log_without_a_readable_topic_id_is_set_aside() -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics.partitions import LogHistory
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
 from kcluster.core.broker.periodic_tasks import RetentionDue, TaskDue
@@ -30,6 +31,9 @@ from tests.support.core.broker.stage import (
     produce,
     produced,
 )
+
+HISTORY = LogHistory(cluster_id="", last_restore=0)
+"""The metadata of a stage has no cluster id."""
 
 
 def trio(**settings: str) -> Stage:
@@ -290,9 +294,9 @@ def test_truncation_is_a_dialogue_over_several_epochs() -> None:
     stage.deliver()
     write(stage, 1, b"0")
     stage.deliver()
-    # Epochs 1 and 3 are led by broker 1 alone, 2 and 4 by broker 2 alone.
+    # Epochs 1 and 3 are led by broker 1 alone, 2 and 4 by broker 2 alone, after unclean elections.
     for leader in (1, 2, 1, 2):
-        stage.change(leader=leader, isr=[leader], to=[leader])
+        stage.change(leader=leader, isr=[leader], recovering=True, to=[leader])
         stage[leader].asks(produce(b"%d" % leader, acks=1), 9)
         stage.wires.clear()
     stage.tell(1)
@@ -407,7 +411,7 @@ def test_an_emptied_log_has_diverged_only_if_the_leaders_log_starts_within_it(
     stage.wait(1000)
     follower = stage[2]
     follower.log.advance_log_start(follower.turn, 1)
-    follower.replica.truncate_to_leader(follower.turn, -1, leader_start)
+    follower.replica.truncate_to_leader(follower.turn, bus.DivergeEntry(1, -1, leader_start))
     expected = [traces.Warned, kind] if kind is traces.Truncated else [kind]
     assert [type(trace) for trace in follower.turn.traces] == expected
 
@@ -416,7 +420,7 @@ def test_a_log_that_begins_afresh_has_its_high_watermark_there() -> None:
     stage = Stage(2)
     stage.create([1, 2], isr=[1])
     follower = stage[2]
-    follower.replica.truncate_to_leader(follower.turn, -1, 7)
+    follower.replica.truncate_to_leader(follower.turn, bus.DivergeEntry(1, -1, 7))
     log = follower.log
     assert (log.log_start_offset, log.high_watermark, log.log_end_offset) == (7, 7, 7)
 
@@ -752,6 +756,7 @@ def test_a_log_that_was_cut_below_its_recovery_point_is_reported_as_damaged() ->
             log_end_offset=1,
             is_damaged=True,
             topic="orders",
+            history=HISTORY,
         )
     ]
 
@@ -784,6 +789,8 @@ def test_a_missing_first_segment_is_noticed_once_there_is_a_second_one() -> None
             log_end_offset=2,
             is_damaged=False,
             topic="orders",
+            log_start_offset=1,
+            history=HISTORY,
         )
     ]
 
@@ -815,7 +822,7 @@ def test_a_log_whose_disk_failed_before_the_broker_is_a_member_is_reported_as_of
         COORDINATOR, bus.HeartbeatReply(stage[1].core.epoch, 1, True, unknown_epoch=True)
     )
     assert stage[1].heard(bus.Register)[-1].logs == [
-        bus.LogEnd(TOPIC_ID, 0, 0, 1, topic="orders", is_offline=True)
+        bus.LogEnd(TOPIC_ID, 0, 0, 1, topic="orders", is_offline=True, history=HISTORY)
     ]
 
 

@@ -229,9 +229,7 @@ def test_cluster_that_was_frozen_comes_back_with_its_isrs_and_preferred_leaders(
 def test_a_start_waits_200_ms_for_missing_brokers(playbook: Playbook) -> None:
     again = frozen_and_restarted(playbook)
     again.pass_time(2000)
-    again.receive(
-        SUPERVISOR, living(again, (1, 2, "starting"), (2, 2, "starting"), (3, 2, "starting"))
-    )
+    again.receive(SUPERVISOR, living(again, (1, 2, "paused"), (2, 2, "starting"), (3, 2, "paused")))
     again.join(2)
     again.pass_time(199)
     assert again.partition().leader == -1
@@ -264,9 +262,7 @@ def test_a_start_without_any_broker_keeps_waiting_and_keeps_the_isrs(
 
 def test_late_brokers_of_a_start_are_all_eligible_not_only_the_last(playbook: Playbook) -> None:
     again = frozen_and_restarted(playbook)
-    again.receive(
-        SUPERVISOR, living(again, (1, 2, "starting"), (2, 2, "starting"), (3, 2, "starting"))
-    )
+    again.receive(SUPERVISOR, living(again, (1, 2, "paused"), (2, 2, "paused"), (3, 2, "paused")))
     again.register(1, 2)
     again.pass_time(200)
     assert (again.partition().isr, again.partition().elr) == ([], [1, 2, 3])

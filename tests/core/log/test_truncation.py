@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from kcluster.core.log import manifest
 from kcluster.core.log.leader_epochs import FILE_NAME, LeaderEpochs
 from kcluster.core.log.log_state import LogState
 from kcluster.core.log.partition_log import RestartKind
@@ -69,7 +70,7 @@ def test_a_truncation_leaves_no_file_that_describes_the_removed_records() -> Non
     bench.commit()
     bench.log.truncate_to(bench.turn, 1)
     bench.commit()
-    assert bench.disk.list(DIRECTORY) == [f"{0:020}.log", FILE_NAME]
+    assert bench.disk.list(DIRECTORY) == [f"{0:020}.log", FILE_NAME, manifest.FILE_NAME]
 
 
 def test_a_segment_whose_only_abort_was_truncated_can_be_deleted_later() -> None:
@@ -160,7 +161,7 @@ def test_the_files_that_retention_has_yet_to_delete_go_with_the_emptied_log(
     bench.log.advance_log_start(bench.turn, 4)
     bench.log.truncate_fully(bench.turn, start_offset)
     bench.commit()
-    assert bench.disk.list(DIRECTORY) == [f"{start_offset:020}.log", FILE_NAME]
+    assert bench.disk.list(DIRECTORY) == [f"{start_offset:020}.log", FILE_NAME, manifest.FILE_NAME]
 
 
 def test_the_start_of_an_emptied_log_is_checkpointed_although_the_old_start_was_lost() -> None:

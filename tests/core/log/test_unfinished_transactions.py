@@ -186,7 +186,7 @@ def test_a_damaged_transaction_index_is_rebuilt_and_reported() -> None:
     content = bytes(bench.disk.files[path].data)
     del bench.disk.files[path].data[-1]
     log = bench.reopen(RestartKind.CLEAN)
-    assert log.repairs == [f"{path} was rebuilt: {path} has 33 bytes"]
+    assert log.repairs == [f"{path} was rebuilt: it was incomplete, old or damaged"]
     assert bench.disk.files[path].data == content
     commit(bench)
     assert values(bench) == []

@@ -54,7 +54,7 @@ def test_the_partitions_and_configs_of_a_deleted_topic_are_deleted_too() -> None
         r.ConfigChanged(2, "t", "retention.ms", "1"),
         r.TopicDeleted(ID),
     )
-    assert image.records() == []
+    assert image.records() == [r.TopicDeleted(ID)]
     assert image.partition(TopicPartition("t", 0)) is None
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from kcluster.config import LogConfig
@@ -58,7 +60,7 @@ def wrote(state: LeaderState, end: int, now_ms: int) -> None:
 def opened(state: LeaderState, broker: int, log_end: int, now_ms: int = 0) -> FollowerProgress:
     follower = state.followers[broker]
     follower.on_stream_open(1, log_end, state.position, now_ms)
-    follower.stream = object()  # type: ignore[assignment]
+    follower.stream = SimpleNamespace(has_leaders_log_start=True)  # type: ignore[assignment]
     return follower
 
 

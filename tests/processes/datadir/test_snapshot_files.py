@@ -171,6 +171,23 @@ def restore(cluster: Path, snapshot: files.Snapshot) -> None:
     files.commit_restore(cluster, snapshot)
 
 
+@pytest.mark.parametrize("overwritten", [["broker-1"], ["broker-1", "broker-2"]])
+def test_a_snapshot_is_refused_when_all_replicas_of_a_shared_segment_were_overwritten(
+    cluster: Path, overwritten: list[str]
+) -> None:
+    write(cluster / "broker-2", BROKER)
+    snapshot = files.Snapshot("before", 1, [], [], "boot 1")
+    files.finish_save(files.copy_cluster(cluster, ["broker-1", "broker-2"], []), snapshot)
+    for broker in overwritten:
+        (cluster / broker / SEALED).write_bytes(b"old")
+    if "broker-2" in overwritten:
+        with pytest.raises(CorruptLogError, match="have changed since it was saved"):
+            files.prepare_restore(cluster, snapshot, "boot 1")
+    else:
+        files.prepare_restore(cluster, snapshot, "boot 1")
+        assert (cluster / "snapshots/.next/broker-2" / SEALED).read_bytes() == b"sealed"
+
+
 def test_users_get_back_the_passwords_that_the_restored_metadata_knows(cluster: Path) -> None:
     security = cluster / "security"
     write_password(security, "alice", "first")

@@ -146,10 +146,11 @@ ATLAS: list[Case] = [
         for damage in (flip(0.3), torn, emptied)
     ),
     *(Case(file, missing, "") for file in CHECKPOINTS),
+    # The manifest has the topic id too.
+    Case(partition_metadata.FILE_NAME, emptied, REPAIRED),
+    Case(partition_metadata.FILE_NAME, missing, REPAIRED),
     # Whose is it? Set aside, never deleted, and begun afresh from a peer.
     Case(partition_metadata.FILE_NAME, flip(0.8), STRAY),
-    Case(partition_metadata.FILE_NAME, emptied, STRAY),
-    Case(partition_metadata.FILE_NAME, missing, STRAY),
     Case("partition directory", unknown_directory, STRAY),
     Case("partition directory", gone, ""),
 ]

@@ -10,6 +10,7 @@
     read <tp> at <id> [epoch=<n>] [from=<offset>]        one Fetch, with this leader epoch
     ends <tp> at <id> epoch <n>                          where this leader epoch ends
     freeze                                               stops elections, as `kcluster down` does
+    forget-deletions                                     as if thousands more topics were deleted
     kill <id>  pause <id>  resume <id>  power <id>  stop <id>  wait-for <id>
     cut <a> -> <b>  isolate <id>  heal                   drop <Message> <a> -> <b>  undrop
     fail <id> <tp> EIO|ENOSPC [after <bytes>]            the next append to that log
@@ -390,6 +391,12 @@ class Script:
 
     def do_freeze(self, words: list[str]) -> None:
         self.cluster.freeze_elections()
+
+    def do_forget_deletions(self, words: list[str]) -> None:
+        controller: Any = self.cluster.processes[COORDINATOR].core
+        cores: list[Any] = [process.core for process in self.cluster.live_processes()]
+        for core in (*cores, controller.log):
+            core.image.deleted_topic_ids.clear()
 
     # --- claims ---------------------------------------------------------------------------
 

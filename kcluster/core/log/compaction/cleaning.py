@@ -135,6 +135,7 @@ class Cleaner:
         self.records_before = self.records_after = 0
         self.transactions = CleanedTransactions(job.aborted)
         self.markers_removed = 0
+        self.has_removed_tombstones = False
         self.delete_horizon_ms = min(job.wall_ms + job.delete_retention_ms, LONG_MAX)
         """The deadline for the tombstones and unneeded markers that this run is the first to see.
         They may be removed from then on."""
@@ -161,6 +162,7 @@ class Cleaner:
                 bases = [source.base_offset for source in members]
                 merged = output.segment
                 groups.append(MergedSegment(bases[0], merged.end_offset, merged.size, bases))
+        has_removed = self.markers_removed or self.has_removed_tombstones
         return CompactionResult(
             number=self.job.number,
             groups=groups,
@@ -170,6 +172,7 @@ class Cleaner:
             records_before=self.records_before,
             records_after=self.records_after,
             markers_removed=self.markers_removed,
+            removed_end=self.mapped_end if has_removed else 0,
         )
 
     def _batch_headers(self, source: SourceSegment) -> Iterator[tuple[int, Header]]:
@@ -299,7 +302,7 @@ class Cleaner:
         """Remove the obsolete records from a batch. Returns the remaining batch (None if nothing
         remains) and the number of its records."""
         has_horizon = bool(header[Field.ATTRIBUTES] & DELETE_HORIZON)
-        is_over = has_horizon and self.job.wall_ms >= header[Field.BASE_TIMESTAMP]
+        is_over = has_horizon and self._has_expired(header)
         walk = RecordWalker(header, batch)
         count = 0
         has_tombstone = False
@@ -331,10 +334,14 @@ class Cleaner:
         if not attributes & DELETE_HORIZON:
             rebuilt = rebuild_batch(header, RecordWalker(header, batch), self.delete_horizon_ms)
             return rebuilt, header[Field.RECORD_COUNT]
-        if self.job.wall_ms < header[Field.BASE_TIMESTAMP]:
+        if not self._has_expired(header):
             return batch, header[Field.RECORD_COUNT]
         self.markers_removed += 1
         return None, 0
+
+    def _has_expired(self, header: Header) -> bool:
+        """Whether the tombstones or the marker of a batch with a delete horizon may be removed."""
+        return self.job.wall_ms >= header[Field.BASE_TIMESTAMP] and not self.job.keeps_expired
 
     def _retained_records(
         self, header: Header, records: list[RecordLocation], drops_tombstones: bool
@@ -346,9 +353,11 @@ class Cleaner:
         retained = []
         for record in records:
             _, _, _, offset_delta, key, has_value = record
-            if key is None or (drops_tombstones and not has_value):
+            if key is None or base_offset + offset_delta < latest.get(key, -1):
                 continue
-            if base_offset + offset_delta >= latest.get(key, -1):
+            if drops_tombstones and not has_value:
+                self.has_removed_tombstones = True
+            else:
                 retained.append(record)
         return retained
 

@@ -59,6 +59,8 @@ class CompactionJob(msgspec.Struct, frozen=True, kw_only=True):
     """The leader epoch cache, as (epoch, start offset)."""
     aborted: list[AbortedRange] = []
     """The aborted transactions that overlap the segments."""
+    keeps_expired: bool = False
+    """Whether tombstones and markers stay although their `delete.retention.ms` has passed."""
 
     @property
     def end_offset(self) -> int:
@@ -89,6 +91,8 @@ class CompactionResult(msgspec.Struct, frozen=True, kw_only=True):
     records_after: int = 0
     markers_removed: int = 0
     """How many markers of transactions were removed."""
+    removed_end: int = 0
+    """`cleaned_end` if a marker or the tombstone of a deleted key was removed, and otherwise 0."""
     damage: str = ""
     """The damage that was found in the log. If there is any, the other fields have no meaning."""
 

@@ -39,7 +39,9 @@ class CompactionPlan(NamedTuple):
         config = self.log.config
         return self.is_overdue or self.dirty_ratio > config.min_cleanable_dirty_ratio
 
-    def make_job(self, number: int, wall_ms: int, map_bytes: int) -> CompactionJob:
+    def make_job(
+        self, number: int, wall_ms: int, map_bytes: int, *, keeps_expired: bool = False
+    ) -> CompactionJob:
         log = self.log
         config = self.log.config
         segments = self.segments
@@ -60,6 +62,7 @@ class CompactionPlan(NamedTuple):
             aborted=[
                 (entry.producer_id, entry.first_offset, entry.last_offset) for entry in aborted
             ],
+            keeps_expired=keeps_expired,
         )
 
 

@@ -68,9 +68,12 @@ class SegmentSwap:
             delete_cleaned_files(log.files, log.directory, turn)
             return
         log.swap = self
-        if self.outcome.markers_removed:
-            # In the earlier snapshots, the transactions of the removed markers are still open.
-            log.snapshots.delete_below(turn, self.outcome.cleaned_end)
+        # In the earlier snapshots, the transactions of the removed markers are still open.
+        outdated_end = self.outcome.cleaned_end if self.outcome.markers_removed else 0
+        outdated_snapshots = log.snapshots.forget_below(outdated_end)
+        # The manifest comes first, so that recovery does not take the changes for damage.
+        log.manifest.write(turn)
+        turn.disk.extend(Delete(path) for path in outdated_snapshots)
         renamed = set()
         for group in self.outcome.groups:
             paths = self._final_paths(group)
@@ -158,6 +161,7 @@ class SegmentSwap:
             self._tokens.add(log.syncs.sync_file(turn, self._final_paths(group)[-1]))
         if deleted:
             turn.set_timer(log.config.file_delete_delay_ms, FileDeletionDue(tuple(deleted)))
+        log.removed_end = max(log.removed_end, self.outcome.removed_end)
         log.compactions += 1
 
     def _insert_segment(self, turn: Turn, merged_segment: MergedSegment) -> list[str]:

@@ -39,6 +39,21 @@ class RecoveredEpochs:
                 log.repairs.append(f"{self._path} was rebuilt: {error}")
         self._last_entry = self.cache.entries()[-1] if self.cache.epochs else (-1, -1)
 
+    @property
+    def first_offset(self) -> int:
+        """Where the first epoch in the file begins, which is the log start offset; 0 for none."""
+        return self.cache.starts[0] if self.cache.starts else 0
+
+    def discard_file(self, log: LogState) -> None:
+        """Compute all epochs from the batches, because the file may be an old one."""
+        # After a kill, the manifest may merely lag behind the file.
+        is_old = bool(self.cache.epochs) and self._restart is RestartKind.CLEAN
+        if is_old or self._content is None:
+            log.repairs.append(f"{self._path} was rebuilt: the log's manifest has other epochs")
+        self.cache = LeaderEpochs()
+        self._saved = LeaderEpochs()
+        self._last_entry = (-1, -1)
+
     def check_batch(self, segment: Segment, position: int, header: Header, last_epoch: int) -> None:
         """Raise CorruptLogError if the leader epoch of a batch is lower than `last_epoch`, or
         contradicts the file. No CRC covers the epoch, so only this comparison finds its damage."""
@@ -75,6 +90,7 @@ class RecoveredEpochs:
         epoch, start = self._last_entry
         if start == end_offset and epoch > cache.latest:
             cache.assign(epoch, start)
+        cache.truncate_from_start(log.log_start_offset)
         log.epochs = cache
         has_records = end_offset > log.log_start_offset
         log.last_epoch = cache.epoch_of(end_offset - 1) if has_records else -1

@@ -244,6 +244,7 @@ class Stage:
         self.wires: list[tuple[int, int, bytes, list[bytes]]] = []
         self.payloads: list[list[bytes]] = []
         self.members: dict[int, Member] = {}
+        self.killed: dict[int, Member] = {}
         self.state: r.PartitionChanged | None = None
         for id in range(1, brokers + 1):
             self.start(id)
@@ -283,7 +284,7 @@ class Stage:
     def kill(self, id: int) -> None:
         """End the broker's process. Its messages under way are lost, and all others learn of its
         end."""
-        dead = self.members.pop(id)
+        dead = self.killed[id] = self.members.pop(id)
         self.wires = [wire for wire in self.wires if id not in wire[:2]]
         for member in self.members.values():
             member.hears(SUPERVISOR, bus.Died(id, dead.incarnation))

@@ -161,6 +161,7 @@ class Playbook:
         restart: str = "clean",
         logs: list[bus.LogEnd] | None = None,
         follows_silent_end: bool = False,
+        previous_broker_epoch: int = -1,
     ) -> list[OutgoingMessage]:
         """Register a broker. By default it reports a log for each of its partitions."""
         if incarnation is None:
@@ -177,6 +178,7 @@ class Playbook:
                 restart=restart,
                 logs=self.logs_of(id) if logs is None else logs,
                 follows_silent_end=follows_silent_end,
+                previous_broker_epoch=previous_broker_epoch,
             ),
         )
         for send in sent:

@@ -1,0 +1,37 @@
+"""Reads and removes the `LogHistory` in the manifests of stopped brokers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+
+from kcluster.basics.partitions import LogHistory
+from kcluster.core.log.manifest import FILE_NAME, Manifest, decode_manifest, encode_manifest
+from kcluster.errors import CorruptLogError
+from kcluster.processes.datadir.small_files import replace_file
+
+
+def read_log_histories(cluster_dir: Path) -> Iterator[LogHistory]:
+    """Yield the history of each log whose manifest has one."""
+    for _, manifest in _read_manifests(cluster_dir):
+        if manifest.history is not None:
+            yield manifest.history
+
+
+def forget_log_histories(cluster_dir: Path) -> None:
+    """Let all logs become part of the history that a restore or a copy of a cluster begins."""
+    for path, manifest in _read_manifests(cluster_dir):
+        if manifest.history is not None:
+            replace_file(path, encode_manifest(msgspec.structs.replace(manifest, history=None)))
+
+
+def _read_manifests(cluster_dir: Path) -> Iterator[tuple[Path, Manifest]]:
+    """Yield the manifests that can be read. The brokers do without the others."""
+    for path in cluster_dir.glob(f"broker-*/*/{FILE_NAME}"):
+        try:
+            manifest = decode_manifest(path.read_bytes())
+        except (OSError, CorruptLogError):
+            continue
+        yield path, manifest

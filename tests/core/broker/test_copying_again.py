@@ -1,0 +1,197 @@
+"""When a follower copies its leader's log again (REP-15), and when it keeps its own (INV-23)."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.core import traces
+from kcluster.core.log import manifest
+from kcluster.wire.bus import servers as bus
+from tests.support.core.broker import replicating
+from tests.support.core.broker.compacting import (
+    compacting_stage,
+    end,
+    keyed,
+    requested_compaction,
+    work,
+    write,
+)
+from tests.support.core.broker.stage import TP, Stage, produce
+from tests.support.core.broker.trimming import filled, trim
+
+DELETED_VALUE = b"deleted later"
+
+
+def with_follower_before_a_tombstone() -> Stage:
+    """Return a stage on which broker 2 has a value, but lacks the tombstone that follows it."""
+    stage = compacting_stage(2, delete_retention_ms="0")
+    stage[1].asks(produce(data=keyed(b"gone", DELETED_VALUE), acks=1), 9)
+    stage.deliver()
+    stage.kill(2)
+    stage.change(isr=[1])
+    stage[1].asks(produce(data=keyed(b"gone", None), acks=1), 9)
+    return stage
+
+
+def compact_leader(stage: Stage) -> None:
+    write(stage, 10)
+    job = requested_compaction(stage)
+    work(stage[1])
+    end(stage[1], job)
+
+
+def start_follower(stage: Stage) -> None:
+    stage.start(2, incarnation=2, disk=stage.killed[2].disk, restart="crash")
+
+
+def resets(stage: Stage) -> list[str]:
+    return [trace.cause for trace in stage[2].traced(traces.LogReset)]
+
+
+def test_a_follower_goes_on_with_its_log_while_the_leader_has_the_tombstone() -> None:
+    stage = with_follower_before_a_tombstone()
+    compact_leader(stage)
+    start_follower(stage)
+    stage.deliver()
+    assert stage[2].log.log_end_offset == stage[1].log.log_end_offset
+    assert resets(stage) == []
+
+
+@pytest.mark.parametrize("leader_restart", ["none", "with its manifest", "without it"])
+def test_a_follower_that_has_missed_a_removed_tombstone_copies_the_log_again(
+    leader_restart: str,
+) -> None:
+    stage = with_follower_before_a_tombstone()
+    compact_leader(stage)
+    compact_leader(stage)
+    if leader_restart == "without it":
+        stage[1].disk.remove_durably(f"{TP}/{manifest.FILE_NAME}")
+    if leader_restart != "none":
+        stage.change(leader=-1)
+        stage.restart(1)
+        stage.change(leader=1)
+    start_follower(stage)
+    stage.deliver()
+    assert stage[2].records() == stage[1].records()
+    assert DELETED_VALUE not in stage[2].records()
+    assert resets(stage) == [bus.CopyCause.MISSED_REMOVALS]
+    assert not stage[2].heard(bus.RecordsMissing)
+
+
+def test_a_follower_that_restarts_while_it_copies_goes_on_where_it_was() -> None:
+    stage = with_follower_before_a_tombstone()
+    compact_leader(stage)
+    compact_leader(stage)
+    stage[1].core.outgoing.credit_bytes = 1
+    start_follower(stage)
+    replicating.deliver_until(stage, bus.Ack)
+    assert 0 < stage[2].log.log_end_offset < stage[1].log.removed_end
+    stage.restart(2)
+    stage.deliver()
+    assert stage[2].records() == stage[1].records()
+    assert resets(stage) == []
+
+
+def test_a_leader_removes_no_tombstone_while_a_follower_is_still_copying() -> None:
+    stage = with_follower_before_a_tombstone()
+    # The high watermark waits for a follower that has lately been caught up.
+    stage.wait(stage[1].core.state.lag_max_ms + 1)
+    stage[1].core.outgoing.credit_bytes = 0
+    start_follower(stage)
+    compact_leader(stage)
+    compact_leader(stage)
+    assert stage[1].log.compactions and not stage[1].log.removed_end
+
+
+def test_a_follower_starts_over_when_a_compaction_overtakes_its_stream() -> None:
+    stage = with_follower_before_a_tombstone()
+    compact_leader(stage)
+    write(stage, 10)
+    job = requested_compaction(stage)
+    stage[1].core.outgoing.credit_bytes = 0
+    start_follower(stage)
+    stage.deliver()
+    work(stage[1])
+    end(stage[1], job)
+    stage[1].core.outgoing.credit_bytes = 1 << 20
+    stage.wait(1000)
+    assert stage[2].records() == stage[1].records()
+    assert resets(stage) == [bus.CopyCause.MISSED_REMOVALS]
+
+
+def test_a_follower_that_needs_a_copy_gets_one_without_reporting_its_leader() -> None:
+    stage = filled(2)
+    stage.wait(1000)
+    stage[2].log.needs_copy = True
+    stage.change(leader=1, isr=[1])
+    stage.deliver()
+    assert stage[2].records() == stage[1].records()
+    assert resets(stage) == [bus.CopyCause.DAMAGED_FILES]
+    assert not stage[2].heard(bus.RecordsMissing)
+
+
+def test_a_follower_joins_the_isr_only_when_it_has_deleted_what_the_leader_has() -> None:
+    stage = filled(2)
+    stage.kill(2)
+    stage.change(isr=[1])
+    stage[1].asks(trim(5), 2)
+    start_follower(stage)
+    replicating.deliver_until(stage, bus.Push)
+    assert not stage[1].heard(bus.AlterPartition)
+    stage.deliver()
+    assert stage[1].heard(bus.AlterPartition)
+
+
+# --- a leader or an ISR member that lacks committed records ---------------------------------
+
+
+def with_shortened_log(id: int) -> Stage:
+    """Return a stage with ten committed records, of which broker `id` has lost the last four."""
+    stage = filled(2)
+    stage.wait(1000)
+    member = stage[id]
+    member.log.truncate_to(member.turn, 6)
+    member.log.set_high_watermark(6)
+    stage.change(leader=-1)
+    return stage
+
+
+def test_a_follower_keeps_committed_records_and_reports_the_leader_that_lacks_them() -> None:
+    stage = with_shortened_log(1)
+    stage.change(leader=1)
+    stage.wait(3000)
+    assert stage[2].log.log_end_offset == 10
+    first, *repeated = stage[2].heard(bus.RecordsMissing)
+    assert (first.broker_id, first.log_end_offset, first.committed_end) == (1, 6, 10)
+    assert repeated
+    assert stage[2].core.replica_set.notices == [
+        "orders-0: kept the committed records from offset 6 to 9, which leader 1 lacked"
+    ]
+
+
+def test_a_follower_that_needs_a_copy_does_not_insist_on_its_committed_records() -> None:
+    stage = with_shortened_log(1)
+    stage[2].log.needs_copy = True
+    stage.change(leader=1, isr=[1])
+    stage.deliver()
+    assert stage[2].log.log_end_offset == 6
+    assert not stage[2].heard(bus.RecordsMissing)
+
+
+def test_a_follower_truncates_committed_records_after_an_announced_unclean_election() -> None:
+    stage = with_shortened_log(1)
+    stage.change(leader=1, isr=[1], recovering=True)
+    stage.deliver()
+    assert stage[2].log.log_end_offset == 6
+    assert not stage[2].heard(bus.RecordsMissing)
+
+
+@pytest.mark.parametrize("isr", [[1, 2], [1]])
+def test_a_leader_reports_a_follower_that_lacks_committed_records_if_it_is_in_the_isr(
+    isr: list[int],
+) -> None:
+    stage = with_shortened_log(2)
+    stage.change(leader=1, isr=isr)
+    stage.deliver()
+    assert [report.broker_id for report in stage[1].heard(bus.RecordsMissing)] == isr[1:]
+    assert stage[2].log.log_end_offset == 10

@@ -1,0 +1,210 @@
+"""The controller does not take a broker's word that its logs are complete (INV-23)."""
+
+from __future__ import annotations
+
+import pytest
+
+from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.core.controller.controller import START_WAIT_MS
+from kcluster.core.controller.log_comparison import LOGS_WAIT_MS
+from kcluster.core.traces import ControllerCause, Elected, IsrShrunk, LogBehind
+from kcluster.wire.bus import servers as bus
+from tests.support.core.controller.playbook import Playbook, messages, only
+
+Position = tuple[int, int] | tuple[int, int, int]
+"""The last leader epoch and the end of a log, and perhaps its start."""
+
+
+def running(min_isr: int = 2) -> Playbook:
+    playbook = Playbook()
+    playbook.join(1, 2, 3)
+    playbook.make_topic("t", [1, 2, 3], configs={"min.insync.replicas": str(min_isr)})
+    playbook.heartbeats()
+    return playbook
+
+
+def announce(playbook: Playbook, *, starting: list[int], running: tuple[int, ...] = ()) -> None:
+    """Tell the controller which brokers start or run. The others are down."""
+    states = []
+    for id in (1, 2, 3):
+        if id in starting:
+            states.append(bus.ProcessState(id, 2, "ipc://x", 1, "starting"))
+        else:
+            states.append(
+                bus.ProcessState(id, 1, "ipc://x", 1, "running" if id in running else "killed")
+            )
+    playbook.receive(SUPERVISOR, bus.Announce(states))
+
+
+def restarted_controller(playbook: Playbook) -> Playbook:
+    again = Playbook(disk=playbook.disk, incarnation=2)
+    again.epochs = dict(playbook.epochs)
+    again.incarnations = dict(playbook.incarnations)
+    return again
+
+
+def register(
+    playbook: Playbook, id: int, position: Position, *, incarnation: int = 2, **options: object
+) -> list[bus.Message]:
+    epoch, end, *start = position
+    log = bus.LogEnd(playbook.partition().topic_id, 0, epoch, end, log_start_offset=sum(start))
+    sent = playbook.register(id, incarnation, logs=[log], **options)
+    return messages(sent + playbook.heartbeat(id), id)
+
+
+def roles(playbook: Playbook) -> tuple[int, list[int], list[int]]:
+    state = playbook.partition()
+    return state.leader, state.isr, state.elr
+
+
+@pytest.mark.parametrize(
+    ("min_isr", "logs", "isr"),
+    [
+        pytest.param(2, [(1, 10), (1, 10), (1, 10)], [1, 2, 3], id="equal logs"),
+        pytest.param(2, [(1, 5), (1, 10), (1, 10)], [2, 3], id="a shorter log"),
+        pytest.param(1, [(1, 5), (1, 10), (1, 10)], [2, 3], id="with min.insync.replicas=1"),
+        pytest.param(2, [(0, 20), (1, 10), (1, 10)], [2, 3], id="the epoch counts first"),
+        pytest.param(2, [(1, 10, 0), (1, 10, 4), (1, 10, 4)], [2, 3], id="deleted records"),
+        pytest.param(2, [(1, 10), (1, 10), (1, 12)], [1, 2, 3], id="an uncommitted tail"),
+        pytest.param(3, [(1, 10), (1, 10), (1, 12)], [3], id="two may be damaged"),
+        pytest.param(2, [(-1, 0), (1, 10), (1, 10)], [2, 3], id="an empty log"),
+        pytest.param(2, [(-1, 10, 10), (1, 10, 10), (1, 5)], [1, 2], id="all records deleted"),
+    ],
+)
+def test_a_start_keeps_only_the_logs_that_must_be_complete_in_the_isr(
+    min_isr: int, logs: list[Position], isr: list[int]
+) -> None:
+    playbook = restarted_controller(running(min_isr))
+    announce(playbook, starting=[1, 2, 3])
+    for id, position in enumerate(logs, start=1):
+        register(playbook, id, position, restart="crash")
+    assert roles(playbook) == (isr[0], isr, [])
+    assert not playbook.partition().recovering
+    assert {trace.broker_id for trace in playbook.traced(LogBehind)} == {1, 2, 3} - set(isr)
+
+
+def test_an_election_waits_for_a_broker_that_takes_long_to_start() -> None:
+    playbook = restarted_controller(running())
+    announce(playbook, starting=[1, 2])
+    register(playbook, 1, (0, 5))
+    playbook.live(LOGS_WAIT_MS - 1000, [1])
+    assert roles(playbook) == (-1, [1, 2, 3], [])
+    register(playbook, 2, (0, 10))
+    assert roles(playbook) == (2, [2], [3])
+
+
+def test_an_election_stops_waiting_when_the_time_is_up_or_the_broker_has_ended() -> None:
+    for has_ended in (False, True):
+        playbook = restarted_controller(running())
+        announce(playbook, starting=[1, 2])
+        register(playbook, 1, (0, 5))
+        playbook.pass_time(START_WAIT_MS)
+        if has_ended:
+            announce(playbook, starting=[1])
+        else:
+            playbook.live(LOGS_WAIT_MS, [1])
+        assert roles(playbook) == (1, [1], [2, 3])
+
+
+def test_the_members_of_the_elr_are_compared_too() -> None:
+    playbook = running()
+    for id in (3, 2, 1):
+        playbook.die(id)
+    announce(playbook, starting=[1, 2])
+    register(playbook, 1, (0, 5), restart="crash")
+    assert roles(playbook) == (-1, [], [1, 2])
+    register(playbook, 2, (0, 10), restart="crash")
+    assert roles(playbook) == (2, [2], [])
+
+
+def test_running_members_of_the_elr_are_compared_when_their_leader_ends() -> None:
+    playbook = running(min_isr=3)
+    playbook.alter(1, [1])
+    playbook.die(1)
+    for id, end in ((2, 5), (3, 10)):
+        assert playbook.partition().leader == -1
+        assert only(playbook.heartbeat(id), bus.HeartbeatReply).unknown_epoch
+        register(playbook, id, (0, end), incarnation=1)
+    assert roles(playbook) == (3, [3], [1])
+
+
+def test_running_brokers_are_asked_for_their_logs_when_the_leader_has_restarted() -> None:
+    playbook = restarted_controller(running())
+    announce(playbook, starting=[1], running=(2, 3))
+    register(playbook, 1, (0, 5), restart="crash")
+    for id in (2, 3):
+        assert playbook.partition().leader == -1
+        assert messages(playbook.sent, id)[-1].unknown_epoch
+        register(playbook, id, (0, 10), incarnation=1)
+    assert roles(playbook) == (2, [2, 3], [])
+
+
+def test_a_follower_that_has_restarted_with_the_controller_leaves_the_isr() -> None:
+    playbook = restarted_controller(running())
+    announce(playbook, starting=[2], running=(1, 3))
+    register(playbook, 2, (0, 5), restart="crash")
+    assert roles(playbook) == (1, [1, 3], [])
+
+
+@pytest.mark.parametrize("is_last_run", [True, False])
+def test_a_clean_shutdown_counts_only_with_the_last_broker_epoch(is_last_run: bool) -> None:
+    playbook = restarted_controller(running())
+    announce(playbook, starting=[1])
+    previous_epoch = playbook.epochs[1] - (0 if is_last_run else 1)
+    sent = register(playbook, 1, (0, 5), previous_broker_epoch=previous_epoch)
+    [registered] = [message for message in sent if isinstance(message, bus.Registered)]
+    assert registered.has_old_files != is_last_run
+    assert roles(playbook) == ((1, [1], [2, 3]) if is_last_run else (-1, [], [2, 3]))
+    causes = {trace.cause for trace in playbook.traced(IsrShrunk)}
+    assert (ControllerCause.OLD_FILES in causes) != is_last_run
+
+
+# --- reports of other replicas --------------------------------------------------------------
+
+
+def report(playbook: Playbook, reporter: int, lacking: int, *, epochs_ago: int = 0) -> None:
+    state = playbook.partition()
+    message = bus.RecordsMissing(
+        broker_epoch=playbook.epochs[reporter],
+        topic_id=state.topic_id,
+        partition=0,
+        partition_epoch=state.partition_epoch - epochs_ago,
+        broker_id=lacking,
+        log_end_offset=5,
+        committed_end=10,
+    )
+    playbook.receive(reporter, message)
+
+
+def test_a_follower_that_reports_its_leader_leads_in_its_place() -> None:
+    playbook = running()
+    report(playbook, 3, 1)
+    assert roles(playbook) == (3, [3], [])
+    assert playbook.traced(Elected)[0].cause == ControllerCause.LOG_BEHIND
+
+
+def test_a_reporter_outside_the_isr_causes_an_unclean_recovery_that_is_announced() -> None:
+    playbook = running()
+    playbook.alter(1, [1, 2])
+    report(playbook, 3, 1)
+    assert roles(playbook) == (-1, [], [])
+    for id, end in ((1, 5), (2, 5), (3, 10)):
+        assert only(playbook.heartbeat(id), bus.HeartbeatReply).unknown_epoch
+        register(playbook, id, (0, end), incarnation=1)
+    assert roles(playbook) == (3, [3], [])
+    assert playbook.partition().recovering
+
+
+def test_a_follower_that_its_leader_reports_does_not_stay_in_the_elr() -> None:
+    playbook = running(min_isr=3)
+    report(playbook, 1, 2)
+    assert roles(playbook) == (1, [1, 3], [])
+
+
+def test_a_late_report_or_one_between_followers_changes_nothing() -> None:
+    playbook = running()
+    playbook.alter(1, [1, 2])
+    playbook.alter(1, [1, 2, 3])
+    report(playbook, 2, 1, epochs_ago=1)
+    report(playbook, 2, 3)
+    assert roles(playbook) == (1, [1, 2, 3], [])
