@@ -148,8 +148,14 @@ class BrokerSessions:
         return has_session or (process is not None and process.state in RUNNING_STATES)
 
     def _is_process_starting(self, id: int) -> bool:
+        """Whether a fenced broker may be about to return. The supervisor's notice may be late."""
+        session = self.sessions.get(id)
+        if session is not None and not session.is_silent and session.shutdown_offset < 0:
+            return True
         process = self._announced.get(id)
-        return process is not None and process.state == "starting"
+        if process is None:
+            return id in self.expected and id not in self._dead
+        return process.state == "starting"
 
     def finish_startup(self, decision: MetadataDecision) -> None:
         """End the start of the cluster: elect leaders, then move leaderships away from brokers that

@@ -55,8 +55,9 @@ class LogComparison:
         ]
         running = [id for id in candidates if self._can_lead(id, key)]
         unreported = [id for id in running if id not in self._reports]
-        if state.isr and unreported == running:
-            # No member of the ISR has restarted, so there is no reason to doubt their logs.
+        if state.isr and unreported == running and key not in self._deadlines_ms:
+            # No member of the ISR has restarted, so there is no reason to doubt their logs. While
+            # an election waits, their reports may be discarded because of another partition.
             unreported = []
         is_incomplete = len(running) + len(starting) > 1 and bool(starting or unreported)
         deadline_ms = self._deadlines_ms.pop(key, now_ms + LOGS_WAIT_MS)

@@ -128,6 +128,32 @@ def test_running_members_of_the_elr_are_compared_when_their_leader_ends() -> Non
     assert roles(playbook) == (3, [3], [1])
 
 
+def test_an_election_waits_for_a_leader_that_registers_before_the_supervisor_announces_it() -> None:
+    playbook = running()
+    for id in (3, 2):
+        playbook.die(id)
+    register(playbook, 2, (0, 5), restart="crash")
+    register(playbook, 1, (0, 10), restart="crash")
+    register(playbook, 2, (0, 5))
+    assert roles(playbook) == (1, [1], [])
+
+
+def test_a_waiting_election_asks_again_for_logs_that_the_controller_has_discarded() -> None:
+    playbook = restarted_controller(running())
+    announce(playbook, starting=[1, 2, 3])
+    register(playbook, 1, (0, 5), restart="crash")
+    register(playbook, 2, (0, 10), restart="crash")
+    playbook.pass_time(START_WAIT_MS)
+    # This happens when another partition of these brokers loses its leader.
+    for id in (1, 2):
+        playbook.core.partitions.forget_log_ends(id)
+    announce(playbook, starting=[1, 2])
+    for id, end in ((1, 5), (2, 10)):
+        assert playbook.partition().leader == -1
+        register(playbook, id, (0, end))
+    assert playbook.partition().leader == 2
+
+
 def test_running_brokers_are_asked_for_their_logs_when_the_leader_has_restarted() -> None:
     playbook = restarted_controller(running())
     announce(playbook, starting=[1], running=(2, 3))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
+from kcluster.core.controller.log_comparison import LOGS_WAIT_MS
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
@@ -255,7 +256,8 @@ def test_a_start_without_any_broker_keeps_waiting_and_keeps_the_isrs(
     state = again.partition()
     assert (state.leader, state.isr) == (-1, [1, 2, 3])
     again.join(2)
-    again.pass_time(200)
+    # Without the supervisor's notice, the other brokers may be starting.
+    again.live(LOGS_WAIT_MS + 1000, [2])
     state = again.partition()
     assert (state.leader, state.isr, state.elr) == (2, [2], [1, 3])
 
