@@ -140,10 +140,14 @@ class DeletionChecker:
         if start <= self._asked.get(observed.tp, 0) or observed.is_compacted:
             # Compaction may have removed the newest records of a segment, so that it counts as old.
             return
-        is_small = observed.size_bytes < self._retention_bytes.get(topic, NEVER)
+        retention_bytes = self._retention_bytes.get(topic, NEVER)
         oldest_ms = wall_ms + clock.ahead_ms - self._retention_ms.get(topic, NEVER)
-        for batch in committed:
+        # One retention check may delete a segment by size, and then later segments by age.
+        later_bytes = observed.size_bytes
+        for batch in reversed(committed):
             if before <= batch.last_offset < start:
+                is_small = later_bytes < retention_bytes
+                later_bytes += batch.size_bytes
                 require(
                     clock.to_cluster_ms(batch.max_timestamp) < oldest_ms or not is_small,
                     DELETED_RECORDS,

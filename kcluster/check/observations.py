@@ -47,6 +47,7 @@ class ObservedBatch(msgspec.Struct, frozen=True, kw_only=True):
     last_offset: int
     leader_epoch: int
     digest: int
+    size_bytes: int = 0
     producer_id: int = -1
     producer_epoch: int = -1
     base_sequence: int = -1

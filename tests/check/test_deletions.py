@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
+from msgspec.structs import replace
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.check.deletions import DeletionChecker, segments_below_start
@@ -60,6 +63,19 @@ def test_retention_by_size_leaves_at_least_retention_bytes() -> None:
     deletions.check_log_start(observed_replica(3, 100), BATCHES, 0)
     with pytest.raises(InvariantViolated):
         deletions.check_log_start(observed_replica(4, 99), BATCHES, 0)
+
+
+@pytest.mark.parametrize("old_bytes", [59, 60])
+def test_a_deletion_by_size_counts_the_old_records_that_are_deleted_after_it(
+    old_bytes: int,
+) -> None:
+    deletions = DeletionChecker()
+    deletions.record_retention_bytes("orders", 100)
+    deletions.record_retention_ms("orders", 500)
+    batches = [BATCHES[0], replace(BATCHES[1], max_timestamp=0, size_bytes=old_bytes)]
+    with pytest.raises(InvariantViolated) if old_bytes < 60 else nullcontext():
+        deletions.check_log_start(observed_replica(2, 40), batches, 1_000)
+    assert deletions.log_start_offset(b"id", 0) == 2
 
 
 def test_only_committed_records_are_deleted() -> None:

@@ -511,6 +511,7 @@ def _summarize_batch(batch_bytes: bytes, has_keys: bool) -> ObservedBatch:
         last_offset=header.last_offset,
         leader_epoch=header.leader_epoch,
         digest=zlib.crc32(batch_bytes),
+        size_bytes=header.size,
         producer_id=header.producer_id,
         producer_epoch=header.producer_epoch,
         base_sequence=header.base_sequence,
