@@ -175,6 +175,8 @@ class InvariantChecker:
             )
             require(
                 observed.log_start_offset >= before.log_start_offset
+                # A power failure may take away a new replica that has never synced a record.
+                or observed.log_end_offset == observed.log_start_offset
                 or not before.is_settled
                 or observed.damaged_files > 1,
                 "INV-22",
