@@ -48,9 +48,9 @@ class TopicPartition(NamedTuple):
 
 
 class LogHistory(NamedTuple):
-    """Names the course of events in which a log was written.
+    """Says in which cluster, and after which restore of a snapshot, a log was written.
 
-    A copy of a cluster and a restored snapshot each begin another one. Logs of two histories can
+    A copy of a cluster and a restored snapshot each begin a new history. Logs of two histories can
     have different records with the same topic id, offsets and leader epochs, so they cannot be
     compared (INV-23)."""
 

@@ -87,7 +87,8 @@ class LogState:
         self.tp = tp
         self.topic_id = topic_id
         self.history: LogHistory | None = None
-        """It is None until the broker has metadata, unless the manifest has it."""
+        """The cluster and the restore to which the log belongs. It is None if the manifest lacks it
+        and the broker has no metadata yet."""
         self.directory = directory
         self.files = files
         self.config = config

@@ -10,6 +10,7 @@ sync. After a power failure it may be damaged or have an older offset, which onl
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable
 from typing import Final
 
 from fastcrc import crc32
@@ -35,6 +36,11 @@ def read_offset(files: Files, path: str) -> int | None:
 def read_applied_offset(broker_files: Files) -> int:
     """Return how far a broker has applied the metadata, or 0 if its files do not say so."""
     return read_offset(broker_files, APPLIED_FILE) or 0
+
+
+def highest_applied_offset(brokers_files: Iterable[Files]) -> int:
+    """Return how far any of these brokers has applied the metadata, or 0 if none says so."""
+    return max(map(read_applied_offset, brokers_files), default=0)
 
 
 def save_applied_offset(turn: Turn, offset: int) -> None:

@@ -30,7 +30,7 @@ from kcluster.core.log import checkpoints
 from kcluster.core.log.checkpoints import CLEAN_SHUTDOWN, read_previous_broker_epoch
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
-from kcluster.core.metadata.offset_files import read_applied_offset
+from kcluster.core.metadata.offset_files import highest_applied_offset
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError
@@ -325,7 +325,7 @@ def _check_metadata_log(cluster: ClusterToVerify, report: VerifyReport) -> None:
     turn = Turn()
     # These offsets are read first, because the log of a running cluster grows.
     broker_files = (ReadOnlyFiles(data_dir(cluster.directory, id)) for id in cluster.brokers)
-    applied_offset = max(map(read_applied_offset, broker_files), default=0)
+    applied_offset = highest_applied_offset(broker_files)
     try:
         MetadataLog(ReadOnlyFiles(cluster.directory / "coordinator"), 0).load(turn, applied_offset)
     except CorruptLogError as error:

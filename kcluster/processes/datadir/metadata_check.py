@@ -15,7 +15,7 @@ from pathlib import Path
 from kcluster.core.log.partition_metadata import FILE_NAME as PARTITION_METADATA
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
-from kcluster.core.metadata.offset_files import read_applied_offset
+from kcluster.core.metadata.offset_files import highest_applied_offset, read_applied_offset
 from kcluster.core.metadata.restore import build_restored_log
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, UsageError
@@ -68,7 +68,7 @@ def require_current_metadata(name: str, directory: Path, *, is_copy: bool) -> Cl
 def continue_older_metadata(directory: Path, image: ClusterImage) -> list[str]:
     """Continue the metadata of a copy above the offsets that its brokers have applied, if it ends
     below them. Returns the notes for the user."""
-    applied_offset = max(_read_applied_offsets(directory).values(), default=0)
+    applied_offset = highest_applied_offset(map(ReadOnlyFiles, directory.glob("broker-*")))
     if image.next_offset >= applied_offset:
         return []
     coordinator_dir = directory / COORDINATOR_NAME

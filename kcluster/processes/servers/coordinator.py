@@ -7,7 +7,7 @@ from random import Random
 
 from kcluster.config import Settings
 from kcluster.core.controller.controller import ControllerCore
-from kcluster.core.metadata.offset_files import read_applied_offset
+from kcluster.core.metadata.offset_files import highest_applied_offset
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.servers.server import ServerArguments, ServerRuntime, server_main
 from kcluster.world import platform
@@ -26,7 +26,7 @@ def run(arguments: ServerArguments) -> int:
         cluster_id=arguments.cluster_id,
         # The data directories of the brokers lie beside the coordinator's directory.
         ignores_case=platform.ignores_case(arguments.data_dir),
-        applied_offset=_highest_applied_offset(arguments),
+        applied_offset=_read_brokers_offset(arguments),
     )
     if arguments.security.mechanisms:
         from kcluster.processes.servers import admin_user  # noqa: PLC0415 - rarely needed
@@ -37,12 +37,12 @@ def run(arguments: ServerArguments) -> int:
     return runtime.run(core, begin=lambda turn: None, stall_limit_ms=tolerated_stall_ms(settings))
 
 
-def _highest_applied_offset(arguments: ServerArguments) -> int:
+def _read_brokers_offset(arguments: ServerArguments) -> int:
     """Return how far any broker has applied the metadata. The supervisor checks this at the start
     of the cluster, but the coordinator's files may also be replaced while it alone is down."""
     cluster_dir = Path(arguments.data_dir).parent
     broker_dirs = (cluster_dir / f"broker-{id}" for id in arguments.expected_brokers)
-    return max((read_applied_offset(ReadOnlyFiles(path)) for path in broker_dirs), default=0)
+    return highest_applied_offset(ReadOnlyFiles(path) for path in broker_dirs)
 
 
 def tolerated_stall_ms(settings: Settings) -> int:
