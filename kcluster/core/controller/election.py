@@ -17,7 +17,8 @@ wanted ISR, and determines the new state in this order:
 
 The ISR may become empty. Its last member is then in the ELR, as in Kafka with
 eligible.leader.replicas.version=1. So the rule of older Kafka versions, that the last member stays
-in the ISR when its broker fails, is not needed, and a fenced broker is in no ISR.
+in the ISR when its broker fails, is not needed. A fenced broker stays in an ISR only until the
+first election after the start of the cluster, which may wait for its log (`log_comparison.py`).
 
 Unclean recovery: ISR and ELR are both empty only when all their members have lost data. Then
 `unclean_recovery.py` chooses the leader, and `recovering` says that records may be missing. If

@@ -38,7 +38,8 @@ class BrokerRegistered(msgspec.Struct, frozen=True, tag=True):
 
 
 class BrokerFenced(msgspec.Struct, frozen=True, tag=True):
-    """Records that a broker was fenced. A fenced broker leads no partition and is in no ISR."""
+    """Records that a broker was fenced. A fenced broker leads no partition. It is in no ISR,
+    except in one that waits for its first leader since the start of the cluster."""
 
     broker_id: int
     broker_epoch: int

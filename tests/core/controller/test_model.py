@@ -14,8 +14,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kcluster.core.controller.controller import LEADERS_RETURN_MOST_MS
+from kcluster.core.controller.log_comparison import LOGS_WAIT_MS
 from kcluster.core.metadata.records import PartitionChanged
 from tests.support.core.controller.playbook import Playbook
+from tests.support.core.log.examples import EXAMPLES
 
 BROKERS = (1, 2, 3)
 IDS = st.sampled_from(BROKERS)
@@ -110,7 +112,9 @@ class Model:
         assert state.leader == -1 or state.leader in isr
         assert state.leader == -1 or image.is_alive(state.leader)
         assert isr or elr or last_known_elr, "somebody is always a candidate, or was"
-        if not self.p.core.partitions.is_starting:
+        partitions = self.p.core.partitions
+        waits = partitions.comparison.overdue(self.p.now_ms + LOGS_WAIT_MS)
+        if not partitions.is_starting and not waits:
             assert all(image.is_alive(id) for id in isr), "a fenced broker is in no ISR"
         if len(isr) >= self.min_isr:
             assert not elr and not last_known_elr
@@ -128,7 +132,7 @@ class Model:
 
 
 @pytest.mark.extended
-@settings(max_examples=150)
+@settings(max_examples=max(150, EXAMPLES))
 @given(steps=st.lists(STEPS, max_size=40), min_isr=st.sampled_from([1, 2]))
 def test_every_replica_that_may_lead_has_all_committed_records(
     steps: list[tuple[object, ...]], min_isr: int
@@ -139,7 +143,7 @@ def test_every_replica_that_may_lead_has_all_committed_records(
 
 
 @pytest.mark.extended
-@settings(max_examples=100)
+@settings(max_examples=max(100, EXAMPLES))
 @given(steps=st.lists(STEPS, max_size=30), min_isr=st.sampled_from([1, 2]))
 def test_when_all_brokers_return_there_is_a_leader_and_the_isr_fills(
     steps: list[tuple[object, ...]], min_isr: int
@@ -162,6 +166,15 @@ def test_when_all_brokers_return_there_is_a_leader_and_the_isr_fills(
     assert playbook.partition().isr == list(BROKERS)
     playbook.live(LEADERS_RETURN_MOST_MS)
     assert playbook.partition().leader == 1, "the preferred leader leads again"
+
+
+def test_a_fenced_broker_stays_in_the_isr_only_while_the_election_waits_for_logs() -> None:
+    model = Model(1)
+    for step in (("coordinator",), ("die", 1), ("join", 2, "clean"), ("time", 250)):
+        model.step(*step)
+    assert (model.state.leader, model.state.isr) == (-1, [1, 2, 3])
+    model.p.live(LOGS_WAIT_MS, ids=[2])
+    assert (model.state.leader, model.state.isr) == (2, [2])
 
 
 def test_same_events_give_the_same_messages() -> None:
