@@ -1,9 +1,11 @@
 # `make help` lists the targets that have a comment with ##.
 #
 # Set-up goes into .venv and is done again when the lock file changes. PYTHON names the Python to
-# make it with; PY uses an environment of your own instead, and sets nothing up.
+# make it with, and VENV another place for it; PY uses an environment of your own instead, and sets
+# nothing up.
 
-VENV ?= .venv
+# Only the command line replaces VENV, because other tools export it for their own environments.
+VENV = .venv
 ifndef PY
 PY := $(VENV)/bin/python
 RUN_READY := setup

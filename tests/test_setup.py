@@ -1,0 +1,80 @@
+"""`make setup` deletes only what it has made. A stand-in for uv installs nothing."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[1]
+
+FAKE_UV = """#!/bin/sh
+for directory; do :; done
+if [ "$1" = venv ]; then
+    mkdir -p "$directory/bin" "$directory/lib"
+    printf '#!/bin/sh\\n' > "$directory/bin/python"
+    chmod +x "$directory/bin/python"
+else
+    [ -z "$INSTALL_FAILS" ]
+fi
+"""
+
+
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    for name in ("Makefile", "pyproject.toml", "requirements.lock"):
+        shutil.copy(ROOT / name, tmp_path)
+    (tmp_path / "uv").write_text(FAKE_UV)
+    (tmp_path / "uv").chmod(0o755)
+    return tmp_path
+
+
+def make_setup(clone: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    path = f"{clone}{os.pathsep}{os.environ['PATH']}"
+    environment = {"PATH": path, "PYTHON": sys.executable, **variables}
+    command = ["make", "setup", *arguments]
+    return subprocess.run(
+        command, cwd=clone, env=environment, capture_output=True, text=True, check=False
+    )
+
+
+def create(file: Path) -> Path:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.touch()
+    return file
+
+
+def test_an_exported_venv_is_not_used(clone: Path) -> None:
+    other = create(clone / "other" / "lib" / "package.py")
+    assert make_setup(clone, VENV="other").returncode == 0
+    assert other.exists() and (clone / ".venv" / "bin" / "python").exists()
+
+
+@pytest.mark.parametrize(("directory", "arguments"), [(".venv", []), ("mine", ["VENV=mine"])])
+def test_an_environment_of_the_user_is_left_alone(
+    clone: Path, directory: str, arguments: list[str]
+) -> None:
+    package = create(clone / directory / "lib" / "package.py")
+    result = make_setup(clone, *arguments)
+    assert result.returncode and f"PY={directory}/bin/python" in result.stderr
+    assert list((clone / directory).rglob("*")) == [package.parent, package]
+
+
+def test_a_half_made_environment_is_made_anew_and_other_files_stay(clone: Path) -> None:
+    assert make_setup(clone, "VENV=env", INSTALL_FAILS="1").returncode
+    package = create(clone / "env" / "lib" / "package.py")
+    notes = create(clone / "env" / "notes.txt")
+    assert make_setup(clone, "VENV=env").returncode == 0
+    assert notes.exists() and not package.exists()
+
+
+def test_the_environment_of_an_earlier_release_is_made_anew(clone: Path) -> None:
+    create(clone / ".venv" / ".kcluster-run")
+    package = create(clone / ".venv" / "lib" / "package.py")
+    assert make_setup(clone).returncode == 0
+    assert not package.exists()
