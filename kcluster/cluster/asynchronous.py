@@ -78,6 +78,12 @@ class _ThreadRunner:
         self._threads.shutdown()
 
 
+async def _run_despite_cancellation(function: Callable[[], None]) -> None:
+    """Call `function` in a thread, and wait for it. If the task is cancelled, even before the
+    thread has begun, only the wait ends."""
+    await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, function))
+
+
 class _ForwardedAttribute(Generic[T]):
     """An attribute of `AsyncCluster` that has the value of the same attribute of `Cluster`."""
 
@@ -159,7 +165,8 @@ class AsyncCluster:
     """A cluster of this program, for programs with an event loop. See `Cluster`."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        """Takes the arguments of `Cluster`. The cluster starts with `async with`."""
+        """Takes the arguments of `Cluster`. The cluster starts with `async with`. If the task is
+        cancelled meanwhile, the cluster ends before the task does."""
         self._start: Callable[[], Cluster] = functools.partial(Cluster, *args, **kwargs)
         self._runner = _ThreadRunner()
 
@@ -189,12 +196,27 @@ class AsyncCluster:
             self._runner.close()
 
     async def __aenter__(self) -> Self:
-        self._cluster = await self._runner.run(self._start)
+        try:
+            await self._runner.run(self._start_cluster)
+        except asyncio.CancelledError:
+            await _run_despite_cancellation(self._end)
+            raise
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.close()
+        try:
+            await self.close()
+        finally:
+            await _run_despite_cancellation(self._end)
+
+    def _start_cluster(self) -> None:
+        self._cluster = self._start()
+
+    def _end(self) -> None:
+        """Wait for the calls that still run, such as a cancelled start, and end the cluster."""
         self._runner.close()
+        if "_cluster" in vars(self):
+            self._cluster.close()
 
     name = _ForwardedAttribute[str]()
     bootstrap = _ForwardedAttribute[str]()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -16,7 +18,7 @@ import pytest
 
 from kcluster import AsyncCluster, Cluster
 from kcluster.client import Producer
-from kcluster.cluster import ClusterTimeout
+from kcluster.cluster import ClusterTimeout, asynchronous
 from kcluster.errors import ApiError, ArgumentError, UsageError
 from kcluster.world import process_table
 from tests.support.commands import kcluster
@@ -177,6 +179,36 @@ def test_a_program_with_an_event_loop_uses_coroutines(live_home: object) -> None
 def test_an_async_cluster_that_has_not_started_says_so() -> None:
     with pytest.raises(UsageError, match="has not started"):
         AsyncCluster.attach("x").rolling_restart().send(None)
+
+
+@pytest.mark.parametrize("cancellations", [1, 2])
+def test_a_cluster_ends_if_its_task_is_cancelled_during_the_start(
+    live_home: object, monkeypatch: pytest.MonkeyPatch, cancellations: int
+) -> None:
+    directories = []
+    is_cancelled = threading.Event()
+
+    def start_slowly(brokers: int) -> Cluster:
+        cluster = Cluster(brokers)
+        directories.append(cluster.directory)
+        is_cancelled.wait()
+        return cluster
+
+    async def cancel_a_start() -> None:
+        task = asyncio.create_task(AsyncCluster(1).__aenter__())
+        await asyncio.to_thread(wait_until, lambda: directories, "the start")
+        for _ in range(cancellations):
+            task.cancel()
+            await asyncio.sleep(0)
+        is_cancelled.set()
+        with pytest.raises(asyncio.CancelledError):
+            await task
+        # A second cancellation ends only the task's wait for the end of the cluster.
+        assert cancellations > 1 or not directories[0].exists()
+
+    monkeypatch.setattr(asynchronous, "Cluster", start_slowly)
+    asyncio.run(cancel_a_start())
+    assert not directories[0].exists()
 
 
 def test_coroutines_of_other_libraries_are_refused() -> None:
