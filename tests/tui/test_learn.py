@@ -14,7 +14,7 @@ from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaS
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput
-from kcluster.tools.learn.course import LessonCourse
+from kcluster.tools.learn.course import LessonCourse, OpenLesson
 from kcluster.tools.learn.lesson import ValidatedLesson
 from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.learn.progress import CourseProgress
@@ -68,6 +68,7 @@ class FakeCommands:
 def _without_a_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     monkeypatch.setattr(learn, "CommandRunner", FakeCommands)
+    progress.save_progress(CourseProgress(topic_ids=["of a lesson"]), progress.progress_path())
 
 
 def snapshot(isr: Sequence[int] = (1, 2, 3)) -> ClusterSnapshot:
@@ -87,6 +88,7 @@ def snapshot(isr: Sequence[int] = (1, 2, 3)) -> ClusterSnapshot:
     snapshot = examples.snapshot(is_third_down=False)
     partition = PartitionStatus(
         topic="learn-isr",
+        topic_id="of a lesson",
         partition=0,
         leader=1,
         leader_epoch=0,
@@ -293,6 +295,12 @@ def test_the_exit_code_of_a_preparing_command_decides_whether_the_lesson_is_read
     assert app.view.note.endswith(problem)
 
 
+def test_a_lesson_does_not_begin_beside_a_topic_of_the_user(app: Top) -> None:
+    page(app).course.progress.topic_ids = []
+    page(app)._begin_lesson("07-isr")
+    assert page(app).course.open is None and "topic delete learn-isr" in app.view.note
+
+
 def test_the_task_warns_on_a_page_that_uses_x_itself(app: Top) -> None:
     assert "Press L before x" not in press(app, "7", "enter", "enter", "E")
     app.pages = [import_page("Topics")(app)]
@@ -329,7 +337,7 @@ def test_each_part_of_a_lesson_fits_on_a_small_terminal(read: ValidatedLesson) -
     """With the longest text of a step above the next task."""
     width = SMALL[0] - 2
     lesson_course = LessonCourse(LESSONS, CourseProgress())
-    lesson_course.begin_lesson(read.name)
+    lesson_course.open = OpenLesson(read=read)
     assert lesson_course.open is not None
     parts = [quiz_question_lines(lesson_course, 0, width, UNICODE)]
     for place, step in enumerate(read.lesson.steps, 1):

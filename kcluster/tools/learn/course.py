@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from kcluster.client_core.results import Group
+from kcluster.errors import UsageError
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.tools.learn.conditions import (
     ClusterView,
@@ -136,22 +137,31 @@ class LessonCourse:
         """Open a lesson from its beginning.
 
         Returns the commands that make the cluster ready for it: all brokers run, no fault is
-        active, and its topics are new.
+        active, and its topics are new. Raises UsageError, and opens nothing, if the cluster has a
+        topic of the lesson's name that the course has not created.
         """
         read = next(lesson for lesson in self.lessons if lesson.name == name)
+        snapshot = self.state.snapshot
+        if snapshot is None:
+            raise UsageError("the lesson cannot begin yet", "the cluster's state is not known")
+        existing = _existing_topics(read.lesson, snapshot)
+        foreign = [topic for topic, id in existing.items() if id not in self.progress.topic_ids]
+        if foreign:
+            raise UsageError(
+                f"the lesson has to create topic {foreign[0]}, which exists",
+                "the course deletes only topics that it has created; -c chooses another cluster",
+                f"kcluster topic delete {' '.join(foreign)}",
+            )
         self.open = OpenLesson(read=read)
         self.progress.last = name
         commands = []
-        snapshot = self.state.snapshot
-        if snapshot is not None:
-            states = {broker.state for broker in snapshot.brokers}
-            if snapshot.faults or "paused" in states:
-                commands.append("heal")
-            if states - {"running", "starting", "paused"}:
-                commands.append("start-broker --all")
-            topics = {part.topic for part in snapshot.partitions} & set(read.lesson.topics)
-            if topics:
-                commands.append(f"topic delete {' '.join(sorted(topics))}")
+        states = {broker.state for broker in snapshot.brokers}
+        if snapshot.faults or "paused" in states:
+            commands.append("heal")
+        if states - {"running", "starting", "paused"}:
+            commands.append("start-broker --all")
+        if existing:
+            commands.append(f"topic delete {' '.join(existing)}")
         return [*commands, *read.lesson.prepare]
 
     def leave_lesson(self) -> None:
@@ -210,6 +220,10 @@ class LessonCourse:
         """Take the cluster's new state and events, and return the step that they complete, if
         any."""
         self.state = replace(self.state, snapshot=snapshot)
+        if self.open is not None:
+            # No other topic had one of these names when the lesson began.
+            for topic_id in _existing_topics(self.open.lesson, snapshot).values():
+                self.progress.add_topic_id(topic_id)
         return self._complete_step_if_met(events, now_ns)
 
     def update_groups(self, groups: Sequence[Group], now_ns: int) -> StepCompleted | None:
@@ -297,3 +311,9 @@ class LessonCourse:
         """Return the text with its placeholders replaced by values from this cluster."""
         assert self.open is not None
         return fill_placeholders(text, self.state, self.open.figures, self.open.output)
+
+
+def _existing_topics(lesson: Lesson, snapshot: ClusterSnapshot) -> dict[str, str]:
+    """Return the id of each topic that has one of the lesson's names, sorted by name."""
+    ids = {partition.topic: partition.topic_id for partition in snapshot.partitions}
+    return {topic: ids[topic] for topic in sorted(lesson.topics) if topic in ids}

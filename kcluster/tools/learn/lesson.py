@@ -53,7 +53,8 @@ class Lesson(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tr
     steps: list[LessonStep]
     end: LessonEnding
     topics: list[str] = []
-    """The topics that the lesson uses. Those that exist are deleted when it begins."""
+    """The topics that the lesson uses. Those that the course has created earlier are deleted when
+    the lesson begins."""
     prepare: list[str] = []
     """Commands that run when the lesson begins, after its topics are deleted."""
 

@@ -15,12 +15,22 @@ from kcluster.processes.datadir.small_files import replace_file
 
 FILE_BYTES_MAX = 1 << 16
 
+TOPIC_IDS_MAX = 1_000
+"""The ids of so many topics are remembered. They fit into `FILE_BYTES_MAX`."""
+
 
 class CourseProgress(msgspec.Struct):
     done: list[str] = []
     """The names of the finished lessons."""
     last: str = ""
     """The lesson that was opened last."""
+    topic_ids: list[str] = []
+    """The ids of the topics that lessons have created in any cluster, the newest last. The course
+    deletes no other topic."""
+
+    def add_topic_id(self, topic_id: str) -> None:
+        if topic_id not in self.topic_ids:
+            self.topic_ids = [*self.topic_ids[1 - TOPIC_IDS_MAX :], topic_id]
 
     def mark_done(self, name: str) -> None:
         if name not in self.done:

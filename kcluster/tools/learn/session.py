@@ -63,11 +63,13 @@ class CourseSession:
         return None
 
     def begin_lesson(self, name: str) -> None:
-        """Open a lesson, and wait until the cluster is ready for it."""
+        """Open a lesson, and wait until the cluster is ready for it. Raises UsageError if the
+        lesson cannot begin."""
+        self.poll()
+        setup = self.course.begin_lesson(name)
         before = self.commands
         self.commands = CommandRunner(self._cluster)
-        self.poll()
-        self.commands.start_setup(self.course.begin_lesson(name), before)
+        self.commands.start_setup(setup, before)
         while not self.commands.is_setup_done:
             self.poll()
         self.poll()

@@ -13,8 +13,10 @@ from itertools import takewhile
 from pathlib import Path
 from typing import ClassVar, Final
 
+from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.client.admin import GROUPS_MS
 from kcluster.client_core.results import Group
+from kcluster.errors import UsageError
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tools.learn import progress
 from kcluster.tools.learn.commands import CommandRunner
@@ -307,6 +309,14 @@ class Learn(ListPage[ValidatedLesson]):
     # --- the open lesson ------------------------------------------------------------------
 
     def _begin_lesson(self, name: str) -> None:
+        if self.view.snapshot is not None:  # The page may not have had an update yet.
+            self.course.update(self.view.snapshot, (), time.monotonic_ns())
+        try:
+            self._preparing = self.course.begin_lesson(name)
+        except UsageError as error:
+            hint = error.hint and f"; try: {make_hints_runnable(error.hint)}"
+            self.view.show_note(f"{error.what}{hint}", "bad")
+            return
         before = self._commands
         self._is_listed = False
         self._choice = 0
@@ -317,7 +327,6 @@ class Learn(ListPage[ValidatedLesson]):
         commands = CommandRunner(self.view.name)
         self._earlier = [other for other in (*self._earlier, before) if other and other.is_busy]
         self._commands = commands
-        self._preparing = self.course.begin_lesson(name)
         if "start-broker --all" in self._preparing:
             self.view.show_note("brokers that were down are started for this lesson")
         commands.start_setup(self._preparing, before)
@@ -352,7 +361,10 @@ class Learn(ListPage[ValidatedLesson]):
                 self._show_preparation_error(event)
             noticed.append(self.course.on_event(event, time.monotonic_ns()))
         self._report_keys_to_course()
+        topic_ids = list(self.course.progress.topic_ids)
         noticed.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
+        if self.course.progress.topic_ids != topic_ids:
+            self._save_progress()
         self._show_completed_steps(noticed)
         if self.course.needs_groups and time.monotonic() > self._groups_due_s:
             self._groups_due_s = time.monotonic() + GROUPS_MS / 1000

@@ -10,6 +10,7 @@ import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.results import Group, GroupMember, GroupOffset
+from kcluster.errors import UsageError
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -46,8 +47,9 @@ def course(tmp_path: Path, *steps: str) -> LessonCourse:
         LESSON.format(steps="\n".join(f'[[steps]]\ndo = "."\n{step}' for step in steps))
     )
     lesson_course = LessonCourse([read_lesson(path)], CourseProgress())
-    lesson_course.update(snapshot(), (), 0)
+    lesson_course.update(snapshot(log_ends=()), (), 0)
     lesson_course.begin_lesson("lesson")
+    lesson_course.update(snapshot(), (), 0)
     lesson_course.submit_guess(1, 1 * MS)
     return lesson_course
 
@@ -58,6 +60,7 @@ def snapshot(
     states: str = "running running running",
     isr: Sequence[int] = (1, 2, 3),
     above: int = 0,
+    topic_id: str = "first",
 ) -> ClusterSnapshot:
     """A cluster of three brokers.
 
@@ -66,6 +69,7 @@ def snapshot(
     partitions = [
         PartitionStatus(
             topic=TOPIC,
+            topic_id=topic_id,
             partition=index,
             leader=1,
             leader_epoch=0,
@@ -361,7 +365,7 @@ def test_a_lesson_with_a_skipped_step_is_not_finished(tmp_path: Path) -> None:
     lesson_course.go_forward(2 * MS)
     lesson_course.go_forward(2 * MS)
     assert lesson_course.open is None
-    assert lesson_course.progress == CourseProgress([], "lesson")
+    assert lesson_course.progress == CourseProgress([], "lesson", ["first"])
 
 
 def test_nothing_is_noticed_before_the_guess_and_without_a_lesson(tmp_path: Path) -> None:
@@ -393,6 +397,15 @@ def test_a_lesson_begins_with_a_whole_cluster_and_new_topics(
         "topic delete learn-first",
         "topic create learn-first",
     ]
+
+
+def test_a_lesson_deletes_no_topic_that_the_course_has_not_created(tmp_path: Path) -> None:
+    lesson_course = course(tmp_path, "until = [{ brokers_down = 1 }]")
+    lesson_course.leave_lesson()
+    lesson_course.update(snapshot(topic_id="of the user"), (), 2 * MS)
+    with pytest.raises(UsageError, match="has to create topic learn-first, which exists"):
+        lesson_course.begin_lesson("lesson")
+    assert lesson_course.open is None
 
 
 def test_texts_leave_out_lines_and_commands_without_their_figures(tmp_path: Path) -> None:
