@@ -51,3 +51,18 @@ def test_orders_get_their_invoices_while_brokers_die(kcluster: Cluster) -> None:
         b"invoice for lamp",
         b"invoice for chair",
     }
+
+
+def test_no_order_is_left_out_during_a_scenario(kcluster: Cluster) -> None:
+    orders = kcluster.topic("orders")
+    kcluster.wait_for_group("billing")
+    count = 0
+    with kcluster.chaos("kill-leader", min_faults=2) as chaos:
+        while chaos.faults_struck < 2:
+            orders.send(str(count))
+            count += 1
+            kcluster.wait_for_records("invoices", count)
+    assert chaos.report["verdict"] == "ok"
+    kcluster.wait_for_no_lag("billing")
+    invoices = {invoice.value for invoice in kcluster.topic("invoices").records()}
+    assert invoices == {f"invoice for {number}".encode() for number in range(count)}

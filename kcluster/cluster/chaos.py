@@ -14,7 +14,6 @@ from __future__ import annotations
 import random
 import shlex
 import threading
-import time
 import warnings
 from functools import partial
 from typing import Any, Final, Self
@@ -26,11 +25,6 @@ from kcluster.basics.wording import pluralize
 from kcluster.errors import InvalidInput, KclusterError, NotRunning, Unhealthy
 from kcluster.supervisor_client.cluster_file import lock_holder_pid
 from kcluster.supervisor_client.find import recorded_cluster
-
-SEEN_MS: Final = 250
-"""`faults_struck` counts a fault only after this delay, so that the report also has the fault if
-the block ends at once. The worker checks only periodically whether it should stop."""
-
 
 RUNNER: Final = "kcluster.tools.chaos.scenarios.run.run_scenario_to_json"
 """The function that the worker calls. This process never imports it."""
@@ -58,12 +52,33 @@ class ScenarioOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The command line that repeats the run, for the report."""
 
 
+class RunGoesOn(msgspec.Struct, frozen=True):
+    """A progress event: the report will count the faults of this period, whenever the run ends.
+
+    The times are by the wall clock, and inclusive."""
+
+    begun_ms: int
+    until_ms: int
+
+
 def random_seed() -> int:
     return random.SystemRandom().getrandbits(32)
 
 
 class Chaos:
-    """A running chaos scenario, as `Cluster.chaos` returns it."""
+    """A running chaos scenario, as `Cluster.chaos` returns it.
+
+    The end of a `with` or `async with` block ends the scenario as `end` does. A violated guarantee
+    raises nothing, so check `report["verdict"]`. The verdict covers the records of the scenario's
+    own load, and not those of the program.
+
+    That load writes to the topic `kcluster-chaos`, which has `min.insync.replicas=2` on three
+    brokers. The program's topics have Kafka's default of 1, unless it sets another value. One
+    broker alone can then acknowledge a record, and lose it in a power failure, which is no
+    violation."""
+
+    report: dict[str, Any]
+    """What `kcluster chaos run -o json` prints; empty until the scenario has ended."""
 
     def __init__(
         self,
@@ -92,12 +107,11 @@ class Chaos:
             min_faults=min_faults,
             command=shlex.join([*words, str(scenario)]),
         )
-        self.report: dict[str, Any] = {}
-        """What `kcluster chaos run -o json` prints; empty until the scenario has ended."""
+        self.report = {}
         self._directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(self._directory) is None:
             raise NotRunning(f"cluster {cluster} is not running", "", f"kcluster up -c {cluster}")
-        self._started_ms = time.time_ns() // 1_000_000
+        self._counted = RunGoesOn(begun_ms=0, until_ms=-1)
         self._error: KclusterError | None = None
         self._worker = Worker[dict[str, Any]](
             "scenario", RUNNER, options, partial(lock_holder_pid, self._directory)
@@ -112,19 +126,22 @@ class Chaos:
             raise self._error
 
     def _receive_worker_report(self) -> None:
-        """Wait for the worker's report.
-
-        Its first progress message says that the scenario has begun."""
         try:
-            self.report = self._worker.wait_for_result(lambda _: self._has_begun.set())
+            self.report = self._worker.wait_for_result(self._on_progress)
         except KclusterError as error:
             self._error = error
         finally:
             self._has_begun.set()
 
+    def _on_progress(self, progress: object) -> None:
+        """Any progress of the worker says that the scenario has begun."""
+        if isinstance(progress, RunGoesOn):
+            self._counted = progress
+        self._has_begun.set()
+
     @property
     def faults_struck(self) -> int:
-        """How many faults have been triggered so far.
+        """How many faults have been triggered so far. The report counts at least these.
 
         When the scenario has ended, it raises UsageError as `wait` does, so that a loop does not
         wait for faults that cannot come."""
@@ -133,10 +150,9 @@ class Chaos:
 
         if not self._thread.is_alive():
             return int(self.wait()["faults_struck"])
+        counted = self._counted
         events = read_events(self._directory / "logs")
-        return count_injected_faults(
-            events, self._started_ms, time.time_ns() // 1_000_000 - SEEN_MS
-        )
+        return count_injected_faults(events, counted.begun_ms, counted.until_ms)
 
     def wait(self) -> dict[str, Any]:
         """Wait until the scenario's duration is over, and return its report.

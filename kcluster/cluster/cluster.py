@@ -51,7 +51,7 @@ from kcluster.cluster.user_warnings import warn_caller
 from kcluster.cluster.waiting import WAIT_S
 from kcluster.config.values import stringify_configs
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.errors import ArgumentError, UsageError
+from kcluster.errors import ArgumentError
 from kcluster.observe.clients import client_requests, connected_clients, producer_connections
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir import certificates
@@ -60,6 +60,7 @@ from kcluster.processes.datadir.snapshot_files import Snapshot, delete_snapshot,
 from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up_logs
 from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.supervisor_client.cluster_file import ClusterFile, read_cluster
+from kcluster.supervisor_client.deletion import Caller, DeletionPermit, permit_deletion
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire.acl import Permission
@@ -85,7 +86,8 @@ class Attachment:
     """A cluster that runs already, and that a `Cluster` uses in place of starting its own."""
 
     connection: ClusterConnection
-    allows_reset: bool
+    caller: Caller
+    """For whom the methods that delete data ask for their permit."""
     schemas: Path | None = None
 
 
@@ -189,19 +191,19 @@ class Cluster(OldClusterAliases):
             schemas=schemas,
             file=file,
             directory=directory,
-            fresh=fresh,
+            fresh=Caller.USER_CODE if fresh else None,
             timeout=timeout,
         )
         if isinstance(source, ClusterSpec):
             self._supervisor = OwnedSupervisor(source, metrics)
             self._connection = LocalConnection(source.name, self._supervisor.directory)
             self._content = source.content or InitialContent([], ClusterOrigin())
-            self._allows_reset = True
+            self._caller = Caller.USER_CODE
             self.schemas = Path(source.schemas) if source.schemas else None
             self.metrics_url = self._supervisor.metrics_url
         else:
             self._connection = source.connection
-            self._allows_reset = source.allows_reset
+            self._caller = source.caller
             self.schemas = source.schemas
         self.name = self._connection.name
         self.security = self._connection.security
@@ -228,15 +230,16 @@ class Cluster(OldClusterAliases):
 
         Raises NotRunning when there is no cluster with this name, or when it is stopped."""
         cluster_file = running_cluster(name)
-        return cls._attach_to(cluster_file, cluster_directory(name), allow_reset=allow_reset)
+        caller = Caller.USER_CODE if allow_reset else Caller.ATTACHED_USER_CODE
+        return cls._attach_to(cluster_file, cluster_directory(name), caller)
 
     @classmethod
-    def _attach_to(cls, cluster_file: ClusterFile, directory: Path, *, allow_reset: bool) -> Self:
+    def _attach_to(cls, cluster_file: ClusterFile, directory: Path, caller: Caller) -> Self:
         """Use the running cluster that has its data in `directory`."""
         schemas = ClusterOrigin.load(directory).schemas
         attachment = Attachment(
             connection=LocalConnection(cluster_file.name, directory),
-            allows_reset=allow_reset,
+            caller=caller,
             schemas=Path(schemas) if schemas else None,
         )
         # The constructor of a subclass would start a cluster, so only the constructor of this class
@@ -610,16 +613,13 @@ class Cluster(OldClusterAliases):
 
         The cluster also gets what `file` describes. Raises UsageError, before anything is deleted,
         for a file that does not fit the cluster."""
-        if not self._allows_reset:
-            raise UsageError(
-                f"reset would delete all topics of cluster {self.name}",
-                "this program has not started that cluster",
-                f"Cluster.attach({self.name!r}, allow_reset=True)",
-            )
+        self._reset(permit_deletion(self.directory, "reset", self._caller), file)
+
+    def _reset(self, permit: DeletionPermit, file: str | Path | None) -> None:
         added_file = Path(file).expanduser().absolute() if file else None
         content = reset.plan_content(self._local, self._content, self.schemas, added_file)
         self._heal_and_start_all()
-        reset.empty(self._local, content)
+        reset.empty(permit, self._local, content)
         self._reassignments.forget_all_moves()
         reset.refill(self._local, content, _warn)
 
@@ -860,16 +860,17 @@ class Cluster(OldClusterAliases):
         Clients lose their connections, and continue in the restored cluster. Only producers with a
         transactional id have to be created anew. `bootstrap` then has the brokers of the snapshot.
         No other thread may use this object meanwhile."""
+        permit = permit_deletion(self.directory, "snapshot restore", self._caller)
         self._connection.close_cached_clients()
         try:
-            self._local.control.run_command(c.RestoreSnapshot(snapshot))
+            self._local.control.restore_snapshot(permit, c.RestoreSnapshot(snapshot))
         finally:
             self._reload_addresses()
 
     @checks_arguments
     def delete_snapshot(self, snapshot: str) -> None:
         """Delete a snapshot. The cluster keeps its data. Raises NotFound for an unknown name."""
-        delete_snapshot(self.directory, snapshot)
+        delete_snapshot(permit_deletion(self.directory, "snapshot rm", self._caller), snapshot)
 
     # --- for kcluster's own code -----------------------------------------------------------
 

@@ -30,7 +30,7 @@ from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link
 from kcluster.wire.bus.request_fault import RequestFault
 
-Command: TypeAlias = Callable[[c.Command], c.Done]
+Command: TypeAlias = Callable[[c.OrdinaryCommand], c.Done]
 """A function that sends a command to the supervisor, and returns its result."""
 
 Side: TypeAlias = int | str | Iterable[int | str]
@@ -136,7 +136,7 @@ class Faults:
         self._connect = connect
         self._warn = warn
 
-    def _send_command(self, command: c.Command) -> c.Done:
+    def _send_command(self, command: c.OrdinaryCommand) -> c.Done:
         with self._connect() as control:
             return control.run_command(command)
 

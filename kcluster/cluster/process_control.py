@@ -120,7 +120,7 @@ def start_or_resume(
     broker: int | None,
     role: RoleSelector,
     states: Iterable[str],
-    command: Callable[[list[int]], c.Command],
+    command: Callable[[list[int]], c.OrdinaryCommand],
 ) -> list[int]:
     """Send the command for the named process, or else for all processes in these states."""
     if broker is not None or role:

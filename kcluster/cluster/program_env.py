@@ -1,17 +1,13 @@
-"""Sets and reads the environment variables with which a user's program finds its cluster.
-
-They include `VARIABLE`, which the pytest plugin reads. So the tests and the application that
-they start use the same cluster.
-"""
+"""Sets and reads the environment variables with which a user's program finds its cluster."""
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Final
+
+import msgspec
 
 from kcluster.basics.command_hints import variables_for_cluster
 from kcluster.cluster.cluster import Cluster
@@ -19,8 +15,9 @@ from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.client_settings import stale_env_variables
 from kcluster.supervisor_client.cluster_file import lock_holder_pid, read_cluster
-
-VARIABLE: Final = "KCLUSTER_RUN"
+from kcluster.supervisor_client.deletion import Caller
+from kcluster.supervisor_client.ephemeral import is_ephemeral_cluster
+from kcluster.supervisor_client.inherited_run import RUN_VARIABLE, InheritedRun
 
 ALL_BROKERS: Final = "brokers"
 """The placeholder for the addresses of all brokers, separated by commas."""
@@ -77,27 +74,36 @@ def _address_variables(cluster: Cluster, options: Sequence[str]) -> dict[str, st
     }
 
 
-def program_environment(cluster: Cluster, names: Sequence[str] = ()) -> dict[str, str]:
+def program_environment(
+    cluster: Cluster, names: Sequence[str] = (), *, scenario: str = ""
+) -> dict[str, str]:
     """Return the environment of this process, with the variables that lead a program to the
-    cluster. `names` are the values of `--env`. Raises InvalidInput if one is invalid."""
+    cluster. `names` are the values of `--env`, and `scenario` is that of `chaos run`. Raises
+    InvalidInput if one of the names is invalid."""
     origin = ClusterOrigin.load(cluster.directory)
-    # The pytest plugin of an earlier release reads the topics and the schemas here.
-    run = {"directory": str(cluster.directory), "topics": origin.topics, "schemas": origin.schemas}
+    is_ephemeral = is_ephemeral_cluster(cluster.directory)
+    run = InheritedRun(
+        directory=str(cluster.directory) if is_ephemeral else None,
+        lasting_directory=None if is_ephemeral else str(cluster.directory),
+        scenario=scenario,
+        topics=origin.topics,
+        schemas=origin.schemas,
+    )
     stale = stale_env_variables(os.environ)
     return (
         {name: value for name, value in os.environ.items() if name not in stale}
         | cluster.client_settings().environment
         | _address_variables(cluster, names)
         | variables_for_cluster(cluster.name)
-        | {VARIABLE: json.dumps(run)}
+        | {RUN_VARIABLE: msgspec.json.encode(run).decode()}
     )
 
 
-def attach_from_environment() -> Cluster:
-    """Attach to the cluster that `VARIABLE` names.
+def attach_to_inherited(run: InheritedRun) -> Cluster:
+    """Attach to the cluster of the command that has started this program.
 
     Raises UsageError when that cluster has ended."""
-    directory = Path(json.loads(os.environ[VARIABLE])["directory"])
+    directory = run.cluster_directory
     cluster_file = read_cluster(directory)
     if lock_holder_pid(directory) is None or cluster_file is None:
         raise UsageError(
@@ -105,4 +111,4 @@ def attach_from_environment() -> Cluster:
             "a test or a command has stopped it",
             "kcluster run -- COMMAND",
         )
-    return Cluster._attach_to(cluster_file, directory, allow_reset=True)
+    return Cluster._attach_to(cluster_file, directory, Caller.UNASKED)

@@ -29,6 +29,7 @@ from kcluster.config.topics import MIN_ISR
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.clients import client_text
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.wire.acl import AclFilter
 from kcluster.wire.bus.monitoring import ClientConnection
 
@@ -71,8 +72,9 @@ def plan_content(
     return content
 
 
-def empty(connection: LocalConnection, content: InitialContent) -> None:
+def empty(permit: DeletionPermit, connection: LocalConnection, content: InitialContent) -> None:
     """Delete all that was created in the cluster, except for the users of `content`."""
+    assert permit.directory == connection.directory, "the permit is for this cluster"
     image = connection.image()
     settings = Settings(connection.read_cluster_file().settings)
     _delete_metadata(image, connection.admin, settings)

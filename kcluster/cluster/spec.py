@@ -19,6 +19,7 @@ from kcluster.basics.quantities import parse_integer
 from kcluster.config.values import stringify_configs
 from kcluster.errors import ArgumentError, InvalidInput, check_choice
 from kcluster.supervisor_client.cluster_file import BrokerEntry, ClusterFile, read_cluster
+from kcluster.supervisor_client.deletion import Requester, permit_deletion
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.emulated_release import parse_kafka_release
 from kcluster.supervisor_client.option_names import (
@@ -54,6 +55,13 @@ def parse_topic_option(text: str) -> tuple[str, int, int]:
         "PARTITIONS and REPLICAS are numbers, at least 1",
         "--topic orders:6:3",
     ).about(text)
+
+
+def data_dir(name: str, directory: str | Path | None) -> Path:
+    """Return where a start with this name and this option --dir finds the cluster's data."""
+    if directory:
+        return Path(directory).expanduser().resolve()
+    return cluster_directory(name)
 
 
 class ClusterSpec(msgspec.Struct, kw_only=True):
@@ -105,7 +113,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     ephemeral: bool | None = None
     """By default, a cluster is ephemeral unless `directory` is given."""
     in_memory: bool = True
-    fresh: bool = False
+    fresh: Requester | None = None
+    """Who wants the cluster's old data to be deleted. The constructor asks whether it may be."""
     detached: bool = False
     timeout: float = 30.0
     content: InitialContent | None = None
@@ -132,6 +141,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             self.brokers = self.brokers or DEFAULT_BROKERS
             self.config = self.config or {}
         self._keep_configs_that_keep_records()
+        if self.fresh is not None:
+            permit_deletion(self.data_dir, "fresh start", self.fresh)
 
     def _check_options(self) -> None:
         if self.brokers is not None and self.brokers < 1:
@@ -245,9 +256,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     @property
     def data_dir(self) -> Path:
         """The directory that has the cluster's data, if it has any."""
-        if self.directory:
-            return Path(self.directory).expanduser().resolve()
-        return cluster_directory(self.name)
+        return data_dir(self.name, self.directory)
 
     @property
     def seed_records(self) -> dict[str, list[InputRecord]]:
@@ -259,7 +268,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     @property
     def is_new(self) -> bool:
         """Whether the cluster begins without data."""
-        return self.fresh or read_cluster(self.data_dir) is None
+        return self.fresh is not None or read_cluster(self.data_dir) is None
 
     @property
     def previous_cluster_file(self) -> ClusterFile:
@@ -310,7 +319,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             "is_any_port": is_any_port,
             "options": self.config,
             "is_ephemeral": is_ephemeral,
-            "is_fresh": self.fresh,
+            "is_fresh": self.fresh is not None,
             "is_detached": self.detached,
             "timeout_ms": round(self.timeout * 1000),
             "mechanisms": None if self.auth is None else parse_mechanisms(self.auth),

@@ -164,7 +164,7 @@ class ProgramRunner:
                 self.kill(process)
         if self._has_run_commands:
             _kill_marked_processes(self._mark, [])
-        shutil.rmtree(self.directory, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)  # noqa: TID251 - this runner has made it
         self._guard.kill()
         self._guard.communicate()
 
@@ -238,7 +238,7 @@ def _clean_up_programs(directory: str, mark: str, *pids: str) -> None:
     in_foreground = [pid for pid in targets if pid > 0]
     _map_live_processes(in_foreground, lambda pid: os.kill(pid, signal.SIGTERM))
     _kill_marked_processes(mark, [pid for pid in targets if pid < 0])
-    shutil.rmtree(directory, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)  # noqa: TID251 - the runner has made it
 
 
 if __name__ == "__main__":

@@ -80,11 +80,17 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_report_header(config: pytest.Config) -> str | None:
-    """Say which cluster the tests use when `kcluster run` has started them."""
+    """Say which cluster the tests use when a command of kcluster has started them."""
     existing = config.getoption("kcluster_bootstrap") or config.getoption("kcluster_client_config")
     if "KCLUSTER_RUN" not in os.environ or existing:
         return None
+    from kcluster.supervisor_client.inherited_run import read_inherited_run  # noqa: PLC0415 - see above
+
+    if (run := read_inherited_run()) is None:
+        return None
     name = os.environ["KCLUSTER_CLUSTER"]
+    if run.scenario:
+        return f"kcluster: scenario {run.scenario} breaks {name}"
     return f"kcluster: the tests use {name}, the cluster of `kcluster run`"
 
 

@@ -12,8 +12,8 @@ The arguments of a cluster come from the ini options and from the marks of the t
 from __future__ import annotations
 
 import logging
-import os
 import sys
+import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
@@ -27,7 +27,7 @@ from kcluster.basics.command_hints import (
     unused_project_file_note,
 )
 from kcluster.cluster import Cluster
-from kcluster.cluster.program_env import VARIABLE, attach_from_environment
+from kcluster.cluster.program_env import attach_to_inherited
 from kcluster.config.startup_settings import validate_settings
 from kcluster.config.values import stringify_configs
 from kcluster.errors import AuthenticationFailed, KclusterError, UsageError
@@ -37,6 +37,7 @@ from kcluster.pytest_plugin.failure_report import FailureReports
 from kcluster.pytest_plugin.shared_cluster import SharedCluster
 from kcluster.supervisor_client.emulated_release import parse_kafka_release, require_same_release
 from kcluster.supervisor_client.find import recorded_cluster
+from kcluster.supervisor_client.inherited_run import InheritedRun, read_inherited_run
 from kcluster.supervisor_client.option_names import use_option_spelling
 
 SHARED_MAX: Final = 2
@@ -64,6 +65,8 @@ class ClusterPool:
         `warning` is the category for tests that leave a client connected."""
         self._config = config
         self._warning = warning
+        self._run = read_inherited_run()
+        """What `kcluster run` or `kcluster chaos run` says, if it has started these tests."""
         self._session_cluster: Cluster | None = None
         brokers = config.getini("kcluster_brokers")
         self._defaults: Arguments = {
@@ -114,7 +117,7 @@ class ClusterPool:
             with lock_shared_cluster(self._tmp_paths), self._existing.cleanup_after_test():
                 yield self._existing
             return
-        if VARIABLE in os.environ and not marked:
+        if self._run is not None and not marked:
             if self._session_cluster is not None:
                 error = UsageError("kcluster_session keeps its data", hint="kcluster_fresh")
                 _fail_test("the cluster of `kcluster run` cannot be reset", error)
@@ -149,10 +152,12 @@ class ClusterPool:
         return shared
 
     def _attach_inherited_cluster(self, *, is_reset: bool) -> Cluster:
+        assert self._run is not None
         try:
-            return _connect_to_env_cluster(self._defaults, is_reset=is_reset)
+            return _connect_to_env_cluster(self._run, self._defaults, is_reset=is_reset)
         except UsageError as error:
-            _fail_test("the test cannot use the cluster of `kcluster run`", error)
+            command = "kcluster chaos run" if self._run.scenario else "kcluster run"
+            _fail_test(f"the test cannot use the cluster of `{command}`", error)
 
     @contextmanager
     def session_cluster(self) -> Iterator[Cluster]:
@@ -163,7 +168,7 @@ class ClusterPool:
             if existing := _connect_to_existing(self._config):
                 cluster: Cluster = stack.enter_context(existing)
                 stack.enter_context(existing.cleanup_after_test())
-            elif VARIABLE in os.environ:
+            elif self._run is not None:
                 cluster = stack.enter_context(self._attach_inherited_cluster(is_reset=False))
             else:
                 cluster = stack.enter_context(self._start(self._defaults))
@@ -215,6 +220,12 @@ class ClusterPool:
     def _start(self, arguments: Arguments) -> Cluster:
         if "port" in arguments:
             self._close_idle()  # an idle cluster may use this port
+        if self._run is not None and self._run.scenario:
+            warnings.warn(
+                f"scenario {self._run.scenario} does not break this test's own cluster;"
+                " call Cluster.chaos in the test",
+                stacklevel=1,
+            )
         if not self._defaults["file"]:
             note = unused_project_file_note()
             if note:
@@ -230,9 +241,9 @@ class ClusterPool:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
 
-def _connect_to_env_cluster(defaults: Arguments, *, is_reset: bool) -> Cluster:
+def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset: bool) -> Cluster:
     """Connect to the cluster of `kcluster run`. Raises UsageError."""
-    cluster = attach_from_environment()
+    cluster = attach_to_inherited(run)
     try:
         _check_configs(cluster, defaults["config"])
         with use_option_spelling("run"):

@@ -25,6 +25,7 @@ from kcluster.cluster.cluster import Attachment
 from kcluster.cluster.waiting import WAIT_S, poll_until
 from kcluster.errors import UsageError
 from kcluster.pytest_plugin.existing_connection import USERS, ExistingKafkaConnection, skip_test
+from kcluster.supervisor_client.deletion import Caller
 
 
 @contextmanager
@@ -60,7 +61,7 @@ class ExistingKafka(Cluster):
                 "pytest --kcluster-bootstrap HOST:PORT",
             )
         connection = ExistingKafkaConnection(bootstrap, security, registry_url)
-        super().__init__(_source=Attachment(connection=connection, allows_reset=False))
+        super().__init__(_source=Attachment(connection=connection, caller=Caller.UNASKED))
         self.has_registry = bool(registry_url)
         self._foreign_topics: set[str] = set()
         """The topics that existed before the test."""

@@ -169,6 +169,26 @@ def has_cluster(directory: Path) -> bool:
         return False
 
 
+def foreign_names(directory: Path) -> list[str]:
+    """Return the names in a directory that keep a new cluster from using it: all, except for the
+    leftovers of a start that was killed, or that an older version refused."""
+    names = {entry.name for entry in directory.iterdir()}
+    own_names = {"lock", "cluster.json.tmp"}
+    if "lock" in names:
+        # A start creates the lock file first. Without it, somebody else has created these
+        # directories, and they would be deleted with the cluster.
+        own_names |= {"logs", "security"}
+    return sorted(names - own_names)
+
+
+def is_free_for_new_cluster(directory: Path) -> bool:
+    """Whether the directory is missing, or has neither a cluster nor files of somebody else."""
+    try:
+        return not foreign_names(directory)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+
+
 def security_dir(directory: Path) -> Path:
     """Return where the cluster in this directory has its certificates, keys and passwords."""
     return directory / "security"

@@ -24,6 +24,7 @@ from kcluster.basics.forks import notify_if_forked, watch_for_fork
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
@@ -164,7 +165,7 @@ class ControlClient(ZmqClient):
         """Return the states of all server processes, the coordinator first."""
         return [info.state for info in self.describe().processes]
 
-    def run_command(self, command: c.Command, timeout_ms: int = RESPONSE_MS) -> c.Done:
+    def run_command(self, command: c.OrdinaryCommand, timeout_ms: int = RESPONSE_MS) -> c.Done:
         """Have the supervisor carry out the command.
 
         Raises UsageError if it refuses, and ControlTimeout when it does not respond."""
@@ -174,6 +175,11 @@ class ControlClient(ZmqClient):
         response = self._request(command, max(timeout_ms, own_ms + SLACK_MS))
         assert isinstance(response, c.Done)
         return response
+
+    def restore_snapshot(self, permit: DeletionPermit, command: c.RestoreSnapshot) -> None:
+        """Have the supervisor replace the cluster's data by a snapshot. This works as `run_command`
+        does, but the caller has to show a permit."""
+        self._request(command, command.timeout_ms + SLACK_MS)
 
     def advance_clock(self, command: c.AdvanceClock) -> c.ClockAdvanced:
         """Have the supervisor move the cluster's clock forward.

@@ -19,10 +19,13 @@ from pathlib import Path
 
 import msgspec
 
+from kcluster.basics.paths import is_same_directory
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.supervisor_client.cluster_file import has_cluster, lock_holder_pid, read_cluster
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.ephemeral import is_ephemeral_directory, make_ephemeral_directory
 from kcluster.supervisor_client.mounts import MountedDisk, disk_of
+from kcluster.supervisor_client.removal import remove_cluster_directory
 
 SPARE_HOMES = "/tmp"
 
@@ -108,14 +111,6 @@ def cluster_directory(name: str) -> Path:
         with contextlib.suppress(OSError):
             return link.parent / os.readlink(link)  # noqa: PTH115
     return default
-
-
-def is_same_directory(one: Path, other: Path) -> bool:
-    """Whether both paths lead to the same directory, for example through a link."""
-    try:
-        return one.samefile(other)
-    except OSError:
-        return one.absolute() == other.absolute()
 
 
 def is_data_missing(name: str) -> bool:
@@ -231,15 +226,13 @@ def remove_orphaned_cluster(name: str) -> bool:
         # The start of another cluster deletes it, or has done so: see `remove_left_over_data`.
         remove_link(name)
         return True
-    if stored is None or not stored.is_ephemeral:
+    if stored is None:
         return False
-    if stored.directory and not is_same_directory(Path(stored.directory), directory):
+    try:
+        permit = permit_deletion(directory, "purge", Caller.UNASKED)
+    except UsageError:
         return False
-    if not stored.directory and not is_ephemeral_directory(directory):
-        return False
-    import shutil  # noqa: PLC0415 - few commands need it
-
-    shutil.rmtree(directory, ignore_errors=True)
+    remove_cluster_directory(permit)
     remove_link(name)
     return True
 

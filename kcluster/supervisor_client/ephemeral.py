@@ -14,6 +14,9 @@ import re
 from pathlib import Path
 from typing import Final
 
+from kcluster.basics.paths import is_same_directory
+from kcluster.supervisor_client.cluster_file import read_cluster
+
 MEMORY = "/dev/shm"
 """A directory in memory, which Linux has."""
 
@@ -51,6 +54,18 @@ def _has_room_in_memory() -> bool:
         usage = os.statvfs(MEMORY)
         return usage.f_bavail * usage.f_frsize >= MEMORY_FREE_BYTES and os.access(MEMORY, os.W_OK)
     return False
+
+
+def is_ephemeral_cluster(directory: Path) -> bool:
+    """Whether the directory has a cluster that was started there as an ephemeral one.
+
+    A copy that a user has made is not ephemeral. Raises UsageError if cluster.json is damaged."""
+    stored = read_cluster(directory)
+    if stored is None or not stored.is_ephemeral:
+        return False
+    if stored.directory:
+        return is_same_directory(Path(stored.directory), directory)
+    return is_ephemeral_directory(directory)  # Earlier releases did not store the directory.
 
 
 def is_ephemeral_directory(directory: Path) -> bool:

@@ -61,7 +61,7 @@ class ClusterAction:
 
 def _supervisor_action(
     view: View,
-    command: c.Command,
+    command: c.OrdinaryCommand,
     command_words: str,
     progress_text: str,
     success_text: str,

@@ -13,11 +13,32 @@ from msgspec.structs import replace
 
 from kcluster.cli import main
 from kcluster.cli.reports.verdict import VerdictFormat, exit_code, print_verdict
-from kcluster.tools.chaos.reports import html_page, junit
+from kcluster.tools.chaos.reports import html_page, junit, last_verdict
 from kcluster.tools.chaos.reports.report import LoadReport, with_fault_count
 from kcluster.tools.chaos.scenarios import run as engine
 from kcluster.tools.chaos.scenarios.run import with_program_result
 from tests.support.chaos.reports import lost, small
+
+
+@pytest.fixture(autouse=True)
+def home(tmp_path, monkeypatch):
+    """A run discards the last verdict, which must not be that of the user."""
+    monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
+    monkeypatch.chdir(tmp_path)
+
+
+def test_report_shows_the_last_run_also_where_the_projects_file_names_a_cluster(tmp_path, capsys):
+    (tmp_path / "kcluster.toml").write_text('cluster = "shop"\n')
+    last_verdict.save_report(lost(is_promised=True), "chaos-1", None)
+    assert main.run(["chaos", "report", "-o", "junit"]) == 0
+    assert "<failure" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("words", [["kil-leader"], ["kill-leader", "--", "./missing"]])
+def test_report_fails_after_a_run_that_has_no_verdict(words):
+    last_verdict.save_report(small(), "chaos-1", None)
+    assert main.run(["chaos", "run", *words]) != 0
+    assert main.run(["chaos", "report"]) != 0
 
 
 def failed_cases(report: LoadReport) -> list[str | None]:

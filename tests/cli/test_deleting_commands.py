@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from collections.abc import Callable
 from pathlib import Path
-from unittest.mock import MagicMock, Mock
+from unittest.mock import ANY, MagicMock, Mock
 
 import pytest
 
@@ -64,7 +64,7 @@ def attached_cluster(monkeypatch: pytest.MonkeyPatch) -> MagicMock:
     cluster.__enter__.return_value = cluster
     cluster.clients.return_value = {}
     cluster.image.return_value = ClusterImage()
-    monkeypatch.setattr(Cluster, "attach", lambda name, allow_reset: cluster)
+    monkeypatch.setattr(Cluster, "attach", lambda name: cluster)
     monkeypatch.setattr(
         reset, "running_cluster", lambda name: read_cluster(cluster_directory(name))
     )
@@ -112,9 +112,9 @@ def test_the_reset_of_a_lasting_cluster_has_to_be_confirmed(
 ) -> None:
     stopped_cluster()
     assert "has to be confirmed" in run("reset")
-    attached_cluster.reset.assert_not_called()
+    attached_cluster._reset.assert_not_called()
     run("reset --confirm dev")
-    attached_cluster.reset.assert_called_once()
+    attached_cluster._reset.assert_called_once()
 
 
 @pytest.mark.parametrize(
@@ -126,7 +126,7 @@ def test_a_reset_applies_a_new_file_only_if_it_is_meant_for_the_cluster(
     stopped_cluster("shop")
     file = write_file(tmp_path / "kcluster.toml", text)
     run("reset -c shop --confirm shop")
-    attached_cluster.reset.assert_called_once_with(file=file if is_applied else None)
+    attached_cluster._reset.assert_called_once_with(ANY, file if is_applied else None)
 
 
 def test_an_ephemeral_cluster_is_not_reset_if_another_name_is_confirmed(
@@ -134,7 +134,7 @@ def test_an_ephemeral_cluster_is_not_reset_if_another_name_is_confirmed(
 ) -> None:
     killed_cluster(is_ephemeral=True)
     assert "is not the name of the cluster" in run("reset --confirm other")
-    attached_cluster.reset.assert_not_called()
+    attached_cluster._reset.assert_not_called()
 
 
 def test_forget_missing_keeps_the_names_of_clusters_whose_data_is_there(

@@ -21,6 +21,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.cluster_file import ClusterFile
+from kcluster.supervisor_client.deletion import Caller
 from kcluster.supervisor_client.sasl_mechanisms import parse_mechanisms
 from kcluster.wire.security import Security
 from tests.support.processes.stopped_clusters import (
@@ -80,7 +81,7 @@ def test_only_a_config_that_the_user_has_typed_lowers_the_retention() -> None:
     shorter = {"log.retention.minutes": "1"}
     assert configs_at_start(config=shorter) == shorter
     assert configs_at_start(config=shorter, typed_configs=[]) == FOREVER
-    assert configs_at_start(config=shorter, typed_configs=[], fresh=True) == shorter
+    assert configs_at_start(config=shorter, typed_configs=[], fresh=Caller.USER_CODE) == shorter
 
 
 def test_a_typed_config_does_not_let_another_one_delete_records() -> None:
@@ -149,7 +150,9 @@ def test_a_fresh_start_deletes_nothing_if_the_file_does_not_fit(project_file: Pa
     project_file.write_text("[topics.orders]\nreplicas = 2")
     supervisor = Mock()
     with pytest.raises(UsageError, match="cannot have 2 replicas"):
-        starting.start(spec_of(brokers=1, file=project_file, fresh=True), supervisor, print)
+        starting.start(
+            spec_of(brokers=1, file=project_file, fresh=Caller.USER_CODE), supervisor, print
+        )
     supervisor.write.assert_not_called()
 
 
@@ -203,7 +206,7 @@ def test_a_fresh_start_does_not_rely_on_the_authentication_of_the_cluster_that_i
     workdir.release()
     project_file.write_text("[users.alice]")
     assert spec_of(file=project_file).up_request()["mechanisms"] is None
-    request = spec_of(file=project_file, fresh=True).up_request()
+    request = spec_of(file=project_file, fresh=Caller.USER_CODE).up_request()
     assert request["mechanisms"] == parse_mechanisms("scram")
 
 

@@ -221,8 +221,8 @@ def test_up_applies_the_file_each_time_and_a_lasting_cluster_is_reset_only_by_na
 def test_run_applies_the_file() -> None:
     describe(ORDERS)
     script = (
-        "from kcluster.cluster.program_env import attach_from_environment\nwith"
-        " attach_from_environment() as c:"
+        "import os, kcluster\n"
+        "with kcluster.Cluster.attach(os.environ['KCLUSTER_CLUSTER'], allow_reset=True) as c:"
     )
     script += " c.reset(); print(c.topic('orders').partitions, len(c.topic('orders').records()))"
     done = kcluster("run", "-n", "1", "--topic", "orders:4", "--", sys.executable, "-c", script)

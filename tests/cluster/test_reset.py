@@ -10,6 +10,7 @@ import pytest
 from kcluster.cluster import Cluster, reset
 from kcluster.cluster.cluster import Attachment
 from kcluster.cluster.connection import Addresses
+from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.project.initial_content import InitialContent
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.cluster.security import acl_for
@@ -18,6 +19,7 @@ from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, ClusterImage
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.cluster_file import BrokerEntry, ClusterFile
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.wire.acl import AclFilter, Permission, Resource
 from kcluster.wire.security import Security
 
@@ -45,7 +47,8 @@ def test_a_reset_deletes_all_topics_with_those_of_offsets_and_schemas(
     topics = ["__consumer_offsets", "_schemas", "orders"]
     for number, topic in enumerate(topics, 1):
         image.replay(r.TopicCreated(topic, number.to_bytes(16)))
-    reset.empty(connection, NO_CONTENT)
+    permit = permit_deletion(connection.directory, "reset", Caller.USER_CODE)
+    reset.empty(permit, connection, NO_CONTENT)
     assert connection.admin.mock_calls == [call.delete_topics(*topics)]
 
 
@@ -62,7 +65,8 @@ def test_a_reset_leaves_no_config_quota_acl_or_user_for_the_next_test(
         r.ScramCredentialChanged("alice", ScramMechanism.SHA_256, credential),
     ):
         image.replay(record)
-    reset.empty(connection, NO_CONTENT)
+    permit = permit_deletion(connection.directory, "reset", Caller.USER_CODE)
+    reset.empty(permit, connection, NO_CONTENT)
     assert connection.admin.mock_calls == [
         call.alter_configs("", {}, ["log.retention.ms"], "broker"),
         call.alter_configs("billing", {}, ["share.auto.offset.reset"], "group"),
@@ -98,6 +102,8 @@ def test_a_reset_creates_the_denials_of_the_start_again(connection: Mock, tmp_pa
 
 def test_a_program_that_has_only_attached_cannot_reset_the_cluster(connection: Mock) -> None:
     connection.addresses.return_value = Addresses("", "", 0)
-    cluster = Cluster(_source=Attachment(connection=connection, allows_reset=False))
+    (connection.directory / "cluster.json").unlink()
+    connection.__class__ = LocalConnection
+    cluster = Cluster(_source=Attachment(connection=connection, caller=Caller.ATTACHED_USER_CODE))
     with pytest.raises(UsageError, match="reset would delete all topics"):
         cluster.reset()

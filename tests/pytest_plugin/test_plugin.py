@@ -165,6 +165,29 @@ def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run
     )
 
 
+@pytest.mark.extended
+def test_below_chaos_run_the_shared_fixture_is_refused_and_the_session_keeps_the_scenario(
+    run: Run, pytester: pytest.Pytester
+) -> None:
+    pytester.makepyfile("""
+        def test_shared(kcluster): pass
+        def test_own(kcluster_fresh): pass
+        def test_session(kcluster_session):
+            assert "kcluster-chaos" in kcluster_session.image().topics
+    """)
+    tests = [*python(), "-m", "pytest", "-p", "kcluster.pytest_plugin"]
+    result = pytester.run(*program(), "chaos", "run", "kill-leader", "--", *tests)
+    assert result.ret == 1
+    result.stdout.fnmatch_lines(
+        [
+            "*cannot be reset during scenario kill-leader",
+            "try: *call Cluster.chaos",
+            "*scenario kill-leader does not break this test's own cluster*",
+            "*= 2 passed, 1 warning, 1 error in *",
+        ]
+    )
+
+
 def test_an_unused_plugin_imports_nothing(run: Run, pytester: pytest.Pytester) -> None:
     # This is what pytest does when kcluster is installed.
     pytester.makeconftest("import pytest; pytest.register_assert_rewrite('kcluster')")
@@ -174,7 +197,7 @@ def test_an_unused_plugin_imports_nothing(run: Run, pytester: pytest.Pytester) -
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("example", "tests"),
-    [("billing", 2), ("exactly_once", 1), pytest.param("workers", 1, marks=pytest.mark.long)],
+    [("billing", 3), ("exactly_once", 1), pytest.param("workers", 1, marks=pytest.mark.long)],
 )
 def test_the_examples_pass(run: Run, pytester: pytest.Pytester, example: str, tests: int) -> None:
     shutil.copytree(EXAMPLES / example, pytester.path, dirs_exist_ok=True)

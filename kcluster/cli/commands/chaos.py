@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from kcluster.cli.commands.chaos_run import ls, run, show_scenario
+from kcluster.cli.commands.chaos_run import is_everyday_cluster_of_file, ls, run, show_scenario
 from kcluster.cli.framework import output
 from kcluster.cli.framework.parameters import option
 from kcluster.cli.framework.traits import traits
@@ -21,14 +21,20 @@ app.command(name="show")(show_scenario)
 @app.command()
 @traits(only_reads=True)
 def report(
-    cluster: str | None = option("-c, --cluster NAME", "The last one about this cluster."),
+    context: typer.Context,
+    cluster: str | None = option(
+        "-c, --cluster NAME",
+        "Show the last verdict about this cluster. The key `cluster` for all commands in a config"
+        " file does not count here.",
+    ),
     output_format: VerdictOutput = VerdictFormat.TABLE,
 ) -> None:
     """Show the last verdict again, and the command that repeats the run.
 
     Each kcluster load, chaos run and kill-broker --check stores its verdict: what was lost,
     duplicated, reordered or different between replicas, and why. The exit code is 0 whatever the
-    verdict says. The HTML page has a timeline, and needs no other file.
+    verdict says. After a run that has ended without a verdict, the command fails. The HTML page has
+    a timeline, and needs no other file.
 
     JUnit XML has a failure if the run exited with code 11, the program failed or too few faults
     were triggered, and an error if not everything could be checked. In JSON, the verdict is ok,
@@ -42,6 +48,8 @@ def report(
     from kcluster.supervisor_client.find import recorded_cluster
     from kcluster.tools.chaos.reports import last_verdict
 
+    if is_everyday_cluster_of_file(context):
+        cluster = None
     if cluster is not None:
         recorded_cluster(cluster)  # an error says which clusters exist
     verdict = last_verdict.load_report(cluster)

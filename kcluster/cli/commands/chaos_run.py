@@ -60,6 +60,9 @@ def run(
     producers that use TCP and begin to write during the run, and the keys of about the first 50,000
     records of each topic. JSON has them as program_warnings.
 
+    Nothing may reset the cluster during the run, so tests cannot use the fixture `kcluster` of
+    pytest. Such a test calls Cluster.chaos instead.
+
     A new cluster gets the brokers, topics, records and schemas of ./kcluster.toml, but not its
     users, ACLs and quotas.
 
@@ -85,11 +88,13 @@ def run(
     kcluster chaos run flaky-answers --min-faults 4 -- ./my-service --once
     """
     from kcluster.cluster.chaos import ScenarioOptions, random_seed
+    from kcluster.tools.chaos.reports import last_verdict
     from kcluster.tools.chaos.scenarios import run as engine
 
+    cluster = _cluster_to_break(context, cluster)
+    last_verdict.discard_report(cluster)
     if program:
         require_executable(program, "kcluster chaos run kill-leader -- COMMAND")
-    cluster = _cluster_to_break(context, cluster)
     seed = random_seed() if seed is None else seed
     options = ScenarioOptions(
         scenario=scenario,
@@ -128,22 +133,27 @@ def run(
     return report.program_exit_code or code
 
 
+def is_everyday_cluster_of_file(context: typer.Context) -> bool:
+    """Whether -c comes from the key `cluster` for all commands in a config file.
+
+    That key names the user's everyday cluster, so `chaos run` and `chaos report` ignore it."""
+    if value_source(context, "cluster") != "DEFAULT_MAP":
+        return False
+    in_files = option_defaults.read_values(option_defaults.existing_config_files())
+    return ("chaos", context.info_name, "cluster") not in in_files
+
+
 def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None:
     """Return the name of the cluster to break, or None if the scenario gets a new cluster.
 
-    The top-level key `cluster` of a config file names the user's everyday cluster, so it is
-    ignored. KCLUSTER_CLUSTER may name the everyday cluster too, so a user at a terminal is asked
-    first. Raises UsageError if the user declines.
+    KCLUSTER_CLUSTER may name the user's everyday cluster, so a user at a terminal is asked first.
+    Raises UsageError if the user declines.
     """
-    if cluster is None:
+    if cluster is None or is_everyday_cluster_of_file(context):
         return None
     source = value_source(context, "cluster")
     if source == TYPED:
         return cluster
-    if source == "DEFAULT_MAP":
-        in_files = option_defaults.read_values(option_defaults.existing_config_files())
-        if ("chaos", "run", "cluster") not in in_files:
-            return None
     origin = "a config file" if source == "DEFAULT_MAP" else "KCLUSTER_CLUSTER"
     output.warning(f"the scenario breaks cluster {cluster}, which {origin} names")
     is_everyday = source != "DEFAULT_MAP" and not recorded_cluster(cluster)[1].is_ephemeral

@@ -16,7 +16,6 @@ from kcluster.cli.framework.options import (
     Format,
     IfExists,
     OutputFormat,
-    check_confirmation,
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
@@ -153,12 +152,11 @@ def purge(
         output.note(f"there is no cluster {cluster}")
         return
     directory, _ = recorded_cluster(cluster)
-    project_guard.check_may_delete(context, directory)
-    check_confirmation("purge", cluster, confirm, f"delete cluster {cluster} in {directory}?")
+    permit = project_guard.permit_for_command(context, "purge", directory)
     if lock_holder_pid(directory) is not None:
         stop_cluster(cluster, is_forced=True)
     if directory.exists():  # an ephemeral cluster deletes its directory when it stops
-        Workdir.lock_and_load(cluster, directory).purge()
+        Workdir.lock_and_load(cluster, directory).purge(permit)
     output.success(f"cluster {cluster} is deleted")
 
 

@@ -38,8 +38,9 @@ def learn(
     """Learn in short lessons how Kafka works, on a real cluster.
 
     Each lesson asks you to do something, notices that it happened, and explains it with the figures
-    of your cluster. The lessons use topics of their own, whose names begin with learn-. If the
-    cluster has fewer than three brokers or does not run, a cluster for the course is started.
+    of your cluster. The lessons use topics of their own, whose names begin with learn-, and
+    delete no topic that they have not created. If the cluster has fewer than three brokers or does
+    not run, a cluster for the course is started.
 
     \b
     kcluster learn

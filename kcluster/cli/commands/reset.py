@@ -14,7 +14,6 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    check_confirmation,
 )
 from kcluster.cli.framework.parameters import TYPED, option, value_source
 from kcluster.cli.framework.printer import display
@@ -56,17 +55,15 @@ def reset(
     """
     from kcluster.cluster import Cluster
 
-    is_ephemeral = running_cluster(cluster).is_ephemeral
-    project_guard.check_may_delete(context, cluster_directory(cluster))
+    running_cluster(cluster)
     added = _project_file_to_apply(cluster, is_named=value_source(context, "cluster") == TYPED)
     files = ClusterOrigin.load(cluster_directory(cluster)).files_for_reset(added)
     for file in files:
         output.note(f"the reset applies {file}")
-    if not is_ephemeral or confirm is not None:
-        check_confirmation("reset", cluster, confirm, f"delete all topics of cluster {cluster}?")
-    with Cluster.attach(cluster, allow_reset=True) as running:
+    permit = project_guard.permit_for_command(context, "reset", cluster_directory(cluster))
+    with Cluster.attach(cluster) as running:
         warning = consumers_warning(running.clients)
-        running.reset(file=added)
+        running._reset(permit, added)
         image = running.image()
     if warning:
         output.warning(warning)

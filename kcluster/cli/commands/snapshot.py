@@ -95,10 +95,11 @@ def restore(
     from kcluster.supervisor_client.find import connect
     from kcluster.wire.bus import control as c
 
-    project_guard.check_may_delete(context, cluster_directory(cluster))
+    directory = cluster_directory(cluster)
+    permit = project_guard.permit_for_command(context, "snapshot restore", directory)
     timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control, show_log_recovery(control):
-        control.run_command(c.RestoreSnapshot(name, timeout_ms))
+        control.restore_snapshot(permit, c.RestoreSnapshot(name, timeout_ms))
     output.success(f"snapshot {name} is restored")
 
 
@@ -148,6 +149,6 @@ def rm(
         output.note(f"there is no snapshot {name}")
         return
     directory, _ = recorded_cluster(cluster)
-    project_guard.check_may_delete(context, directory)
-    delete_snapshot(directory, name)
+    permit = project_guard.permit_for_command(context, "snapshot rm", directory)
+    delete_snapshot(permit, name)
     output.success(f"snapshot {name} is deleted")

@@ -49,7 +49,7 @@ from kcluster.cli.framework.start_options import (
 )
 from kcluster.cli.reports.recovery import RecoveryProgressLine
 from kcluster.cluster import starting
-from kcluster.cluster.spec import ClusterSpec, parse_topic_option
+from kcluster.cluster.spec import ClusterSpec, data_dir, parse_topic_option
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
 from kcluster.processes.launch import SupervisorProcess
 
@@ -200,6 +200,9 @@ def up(
         what = "--auth and --no-auth cannot be used together"
         raise InvalidInput(what, why, "kcluster up --auth scram")
     has_tui = not (no_tui or detach or dry_run or output.is_quiet()) and not why_no_tui()
+    requester = None
+    if fresh:
+        requester = project_guard.describe_command_line(context, cluster, data_dir(cluster, dir))
     spec = ClusterSpec(
         name=cluster,
         reader="up",
@@ -215,14 +218,12 @@ def up(
         directory=dir,
         ephemeral=ephemeral,
         in_memory=attached,
-        fresh=fresh,
+        fresh=requester,
         detached=detach or has_tui,
         timeout=parse_duration_ms(timeout) / 1000,
         typed_configs=parse_settings(option_defaults.typed_broker_configs(context)).keys(),
         **cluster_arguments(context) | {"port": port, "auth": "none" if no_auth else auth},
     )
-    if fresh and not attached:
-        project_guard.check_may_delete(context, spec.data_dir)
     if dry_run:
         from kcluster.cli.reports.start_plan import print_plan
 

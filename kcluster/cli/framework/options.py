@@ -10,9 +10,9 @@ from typing import Annotated
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import CONTROLLER_NAMES, COORDINATOR, bus_address_of_id
 from kcluster.basics.quantities import parse_duration_ms
-from kcluster.cli.framework import connection_options, output
+from kcluster.cli.framework import connection_options
 from kcluster.cli.framework.parameters import shared_option
-from kcluster.errors import InvalidInput, UsageError
+from kcluster.errors import InvalidInput
 
 __all__ = ["parse_duration_ms"]
 
@@ -115,18 +115,6 @@ DEFAULT_CLUSTER = "dev"
 def format_cluster_option(cluster: str) -> str:
     """Return " -c NAME" for the command in a hint, or "" for the default cluster."""
     return "" if cluster == DEFAULT_CLUSTER else f" -c {cluster}"
-
-
-def check_confirmation(command: str, cluster: str, confirm: str | None, question: str) -> None:
-    """Raise UsageError unless `--confirm` has the cluster's name, or the user answers yes."""
-    if confirm is not None and confirm != cluster:
-        what = f"--confirm {confirm} is not the name of the cluster"
-        why = f"the cluster to {command} is {cluster}; -c chooses another one"
-        raise InvalidInput(what, why, "kcluster ls")
-    if confirm is None and not output.ask_yes_no(question):
-        what = "nothing was deleted"
-        why = f"{command} deletes data, and has to be confirmed"
-        raise UsageError(what, why, f"kcluster {command} -c {cluster} --confirm {cluster}")
 
 
 def parse_broker_ids(texts: list[str] | None) -> list[int]:

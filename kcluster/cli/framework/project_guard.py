@@ -1,20 +1,22 @@
-"""Keeps the commands of one project from deleting the cluster of another one.
+"""Finds out to which project a command belongs, and which other projects have filled its cluster.
 
-That happens easily: `eval "$(kcluster env)"` chooses a cluster for the whole shell, and all
-projects whose file names no cluster share the default one.
+`supervisor_client/deletion.py` decides from these facts whether the command may delete the cluster.
 """
 
 from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kcluster.basics.command_hints import CHOSEN_CLUSTER_VARIABLE, nearest_project_file
+from kcluster.basics.paths import is_same_directory
 from kcluster.cli.framework import option_defaults, output
 from kcluster.cli.framework.parameters import TYPED, value_source
 from kcluster.cli.framework.traits import traits_of
-from kcluster.errors import UsageError
+
+if TYPE_CHECKING:
+    from kcluster.supervisor_client.deletion import CommandLine, Deletion, DeletionPermit
 
 
 def note_overridden_cluster(context: Any) -> None:
@@ -35,39 +37,34 @@ def note_overridden_cluster(context: Any) -> None:
             tell(f'{param.envvar}={value} overrides cluster = "{project_cluster}" of {file}')
 
 
-def check_may_delete(context: Any, directory: Path) -> None:
-    """Raise UsageError if the command is about to delete the cluster of another project.
-
-    The cluster in this directory belongs to another project if that project's file has filled it.
-    The command may delete the cluster anyway if the user has typed its name, if this project's file
-    names it, or if it is ephemeral.
-    """
+def describe_command_line(context: Any, cluster: str, directory: Path) -> CommandLine:
+    """Return what `permit_deletion` has to know about a command that deletes the cluster of this
+    name and directory."""
     from kcluster.cluster.project.start_options import ClusterOrigin
-    from kcluster.supervisor_client.cluster_file import read_cluster
+    from kcluster.supervisor_client.deletion import CommandLine
 
-    cluster = context.params["cluster"]
-    is_typed = value_source(context, "cluster") == TYPED or context.params.get("confirm")
-    project_cluster = _cluster_in_project_file(context)
-    if is_typed or project_cluster == cluster:
-        return
-    others = [
+    other_projects = [
         file
         for file, applied_in in ClusterOrigin.load(directory).files_with_data.items()
         if not _is_of_this_project(context, Path(file), applied_in)
     ]
-    recorded = read_cluster(directory) if others else None
-    if recorded is None or recorded.is_ephemeral:
-        return
-    why = f"it was filled from {' and '.join(others)}, and its name is not on the command line"
-    hint = f"add -c {cluster} to delete that data anyway"
-    if project_cluster is not None:
-        hint = (
-            f"add -c {project_cluster} for the cluster of this project,"
-            f" or -c {cluster} to delete anyway"
-        )
-    raise UsageError(
-        f"cluster {cluster} has another project's data; nothing was deleted", why, hint
+    return CommandLine(
+        cluster=cluster,
+        is_typed=value_source(context, "cluster") == TYPED,
+        project_cluster=_cluster_in_project_file(context),
+        other_projects=other_projects,
+        confirm=context.params.get("confirm"),
+        ask=output.ask_yes_no,
     )
+
+
+def permit_for_command(context: Any, deletion: Deletion, directory: Path) -> DeletionPermit:
+    """Return the permit for a command to delete the cluster of its option -c, which is in
+    `directory`. Raises UsageError if it may not."""
+    from kcluster.supervisor_client.deletion import permit_deletion
+
+    command = describe_command_line(context, context.params["cluster"], directory)
+    return permit_deletion(directory, deletion, command)
 
 
 def _project_file(context: Any) -> Path:
@@ -91,8 +88,6 @@ def _is_of_this_project(context: Any, file: Path, applied_in: str) -> bool:
     `applied_in` is the working directory of the command that has applied `file`. That command may
     have named the file with --file.
     """
-    from kcluster.supervisor_client.directories import is_same_directory
-
     own_file = _project_file(context)
     if own_file != option_defaults.PROJECT_FILE:
         return own_file.resolve() == file.resolve()

@@ -12,11 +12,11 @@ import copy
 import os
 from pathlib import Path
 
+from kcluster.basics.paths import is_same_directory
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.cluster_file import ClusterFile, has_cluster
+from kcluster.supervisor_client.cluster_file import ClusterFile, foreign_names, has_cluster
 from kcluster.supervisor_client.directories import (
     cluster_directory,
-    is_same_directory,
     list_recorded_clusters,
 )
 from kcluster.supervisor_client.option_names import start_hint
@@ -57,22 +57,13 @@ def _is_still_in_use(directory: Path) -> bool:
 
 
 def check_directory_usable(name: str, directory: Path) -> None:
-    """Raise UsageError unless a new cluster can use the directory.
-
-    It must be missing or empty, or contain only the leftovers of a start that was killed, or that
-    an older version refused."""
+    """Raise UsageError unless a new cluster can use the directory."""
     if not directory.exists():
         return
     if not directory.is_dir():
         hint = start_hint(name=name, directory=directory.with_name(f"{directory.name}.d"))
         raise UsageError(f"{directory} is not a directory", "a file has that name", hint)
-    names = {entry.name for entry in directory.iterdir()}
-    own_names = {"lock", "cluster.json.tmp"}
-    if "lock" in names:
-        # A start creates the lock file first. Without it, somebody else has created these
-        # directories, and they would be deleted with the cluster.
-        own_names |= {"logs", "security"}
-    if foreign_names := sorted(names - own_names):
-        why = f"it contains {', '.join(foreign_names[:3])}"
+    if names := foreign_names(directory):
+        why = f"it contains {', '.join(names[:3])}"
         hint = start_hint(name=name, directory=directory / name)
         raise UsageError(f"{directory} is not empty and has no cluster", why, hint)

@@ -46,6 +46,7 @@ from kcluster.processes.datadir.small_files import make_private, replace_file
 from kcluster.processes.datadir.snapshot_sizes import record_segment_sizes, require_intact_replicas
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
 from kcluster.supervisor_client.cluster_file import BrokerEntry, security_dir
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.supervisor_client.directories import NAME_RULE, is_valid_cluster_name
 from kcluster.world.failpoints_file import FAILPOINTS_FILE
 from kcluster.world.platform import copy_file
@@ -124,8 +125,9 @@ def snapshot_size_bytes(cluster_dir: Path, snapshot: Snapshot) -> int:
     return size
 
 
-def delete_snapshot(cluster_dir: Path, name: str) -> None:
+def delete_snapshot(permit: DeletionPermit, name: str) -> None:
     """Delete the snapshot with this name. Raises UsageError when there is none."""
+    cluster_dir = permit.directory
     find_snapshot(cluster_dir, name)
     _move_to_trash(cluster_dir, cluster_dir / SNAPSHOTS / name)
     empty_trash(cluster_dir)
@@ -331,4 +333,4 @@ def _deleted_on_error(directory: Path) -> Iterator[None]:
 
 
 def _delete_directory(directory: Path) -> None:
-    shutil.rmtree(directory, ignore_errors=True)
+    shutil.rmtree(directory, ignore_errors=True)  # noqa: TID251 - a save or restore has made it

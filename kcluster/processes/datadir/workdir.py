@@ -29,6 +29,7 @@ from pathlib import Path
 import msgspec
 
 from kcluster.basics import clock
+from kcluster.basics.paths import is_same_directory
 from kcluster.basics.process_ids import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.errors import UsageError
 from kcluster.processes.datadir.directory_contents import (
@@ -65,6 +66,7 @@ from kcluster.supervisor_client.cluster_file import (
     read_if_locked,
     security_dir,
 )
+from kcluster.supervisor_client.deletion import Caller, DeletionPermit, permit_deletion
 from kcluster.supervisor_client.directories import (
     ClusterInUse,
     check_cluster_name,
@@ -78,7 +80,7 @@ from kcluster.supervisor_client.option_names import start_hint
 from kcluster.supervisor_client.passwords import make_password, registry_token_file
 from kcluster.wire.security import Security
 from kcluster.world import platform
-from kcluster.world.disk import delete_tree
+from kcluster.world.disk import delete_tree  # noqa: TID251 - used only with a permit
 
 INCARNATION_BLOCK = 100
 """This many incarnation numbers are reserved in cluster.json at once, so that most starts of a
@@ -115,8 +117,8 @@ class Workdir:
         """What this process has last written to cluster.json."""
         self._created_dirs: list[Path] = []
         """Directories that were created for a new cluster, the innermost first."""
-        self._is_new = False
-        """Whether the directory had no cluster before."""
+        self._permit_for_new: DeletionPermit | None = None
+        """The permit to delete the cluster again, if the directory had no cluster before."""
         self._cluster_before = cluster
         """The content of cluster.json before this start."""
         self._is_fresh = False
@@ -165,7 +167,7 @@ class Workdir:
     def _load_cluster_file(self, *, is_fresh: bool) -> None:
         stored = read_cluster(self.directory)
         if stored is None:
-            self._is_new = True
+            self._permit_for_new = permit_deletion(self.directory, "purge", Caller.UNASKED)
             return
         self._cluster_before = stored
         cluster, self.original = adjust_for_move_or_copy(self.cluster.name, self.directory, stored)
@@ -205,7 +207,8 @@ class Workdir:
         self.cluster.directory = str(self.directory)
         finish_interrupted_restore(self.directory)
         if self._is_fresh:
-            _delete_cluster_files(self.directory, is_fresh_start=True)
+            permit = permit_deletion(self.directory, "fresh start", Caller.FRESH_START)
+            _delete_cluster_files(permit, is_fresh_start=True)
         is_copy = self.original is not None
         image = require_current_metadata(self.cluster.name, self.directory, is_copy=is_copy)
         # An earlier version of cluster.json would give out numbers that brokers have had.
@@ -282,7 +285,7 @@ class Workdir:
     def roll_back_start(self) -> None:
         """Restore the previous settings, or delete a new cluster unless a client has created topics
         in it. Call this when the start has failed and all processes have exited."""
-        if self._is_new and not self._has_topics():
+        if self._permit_for_new and not self._has_topics():
             self.abort_start()
             return
         stored = self._cluster_before
@@ -298,8 +301,8 @@ class Workdir:
         self._remove_socket_dir()
         cluster.sockets = cluster.control_endpoint = ""
         cluster.supervisor_pid = 0
-        if is_in_place and cluster.is_ephemeral:
-            self._delete_cluster([self.directory])
+        if is_in_place and cluster.is_ephemeral and self._permit_for_new:
+            self._delete_cluster(self._permit_for_new, [self.directory])
         elif is_in_place:
             self.save_cluster_file()
         self._unlock()
@@ -311,20 +314,21 @@ class Workdir:
         when no process was started."""
         self._remove_socket_dir()
         # Another directory may have this path by now, for example because a disk was mounted there.
-        if self._is_new and self.is_at_original_path():
-            self._delete_cluster(self._created_dirs)
+        if self._permit_for_new and self.is_at_original_path():
+            self._delete_cluster(self._permit_for_new, self._created_dirs)
         self._unlock()
 
-    def purge(self) -> None:
+    def purge(self, permit: DeletionPermit) -> None:
         """Delete the cluster with all its data."""
         self._remove_socket_dir()
-        self._delete_cluster([self.directory])
+        self._delete_cluster(permit, [self.directory])
         self._unlock()
 
-    def _delete_cluster(self, directories: Sequence[Path]) -> None:
+    def _delete_cluster(self, permit: DeletionPermit, directories: Sequence[Path]) -> None:
         """Delete the files of the cluster, and then these directories if they are empty."""
+        assert is_same_directory(permit.directory, self.directory), "the permit is for this cluster"
         forget_directory(self.cluster.name, self.directory)
-        _delete_cluster_files(self.directory)
+        _delete_cluster_files(permit)
         (self.directory / "lock").unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             for path in directories:
@@ -413,7 +417,7 @@ class Workdir:
         self.save_cluster_file(durable=True)
         data_dir = self.data_dir(id)
         if data_dir.is_dir() and not any(data_dir.glob("*-stray")):
-            shutil.rmtree(data_dir, ignore_errors=True)
+            shutil.rmtree(data_dir, ignore_errors=True)  # noqa: TID251 - its replicas have moved
 
     # --- paths and addresses --------------------------------------------------------------
 
@@ -510,11 +514,12 @@ def _write_pid(lock_fd: int) -> None:
     os.pwrite(lock_fd, str(os.getpid()).encode(), 0)
 
 
-def _delete_cluster_files(directory: Path, *, is_fresh_start: bool = False) -> None:
+def _delete_cluster_files(permit: DeletionPermit, *, is_fresh_start: bool = False) -> None:
     """Delete all files of a cluster except the lock file.
 
     Other files stay. When a cluster begins anew at the same place, it keeps its snapshots and
-    certificates."""
+    certificates. cluster.json goes last, because it says whose the other files are."""
+    directory = permit.directory
     own_names = {"coordinator", "logs"}
     if is_fresh_start:
         delete_tree(str(security_dir(directory) / PASSWORDS))
@@ -524,5 +529,5 @@ def _delete_cluster_files(directory: Path, *, is_fresh_start: bool = False) -> N
         is_ours = entry.name in own_names or re.fullmatch(r"broker-\d+", entry.name)
         if is_ours and entry.is_dir():
             delete_tree(str(entry))  # a thread may still delete what a restore has replaced
-        elif entry.name in ("cluster.json", "cluster.json.tmp"):
-            entry.unlink()
+    for name in ("cluster.json.tmp", "cluster.json"):
+        (directory / name).unlink(missing_ok=True)

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -58,7 +57,7 @@ class SocketDirectory:
         return False
 
     def remove(self) -> None:
-        shutil.rmtree(self.path, ignore_errors=True)
+        _remove_if_only_sockets(self.path)
         os.close(self._lock_fd)
 
 
@@ -83,7 +82,7 @@ def remove_orphaned_sockets() -> None:
         with contextlib.suppress(OSError):
             lock_fd = platform.lock_directory(path)
             if lock_fd is not None:
-                shutil.rmtree(path, ignore_errors=True)
+                _remove_if_only_sockets(path)
                 os.close(lock_fd)
 
 
@@ -93,7 +92,18 @@ def remove_legacy_sockets(path: str, supervisor_pid: int) -> None:
     The directory stays when a process has that supervisor's pid, because cluster.json may be a copy
     of the file of a running cluster."""
     if Path(path).name.startswith(OLD_PREFIX) and not process_table.is_alive(supervisor_pid):
-        shutil.rmtree(path, ignore_errors=True)
+        _remove_if_only_sockets(Path(path))
+
+
+def _remove_if_only_sockets(directory: Path) -> None:
+    """Remove a directory with its sockets. A directory with other files is not ours, whatever its
+    name is."""
+    with contextlib.suppress(OSError):
+        paths = list(directory.iterdir())
+        if all(path.is_socket() for path in paths):
+            for path in paths:
+                path.unlink(missing_ok=True)
+            directory.rmdir()
 
 
 def find_legacy_sockets() -> list[Path]:

@@ -110,9 +110,9 @@ def run_test_plan(
         report = _report_without_verdict(histories, profile, error)
     finally:
         # If a trial has several runs, only the reported run keeps its cluster.
-        for name in setup.kept_clusters - reported:
+        for name in setup.kept_clusters.keys() - reported:
             with contextlib.suppress(NotFound):  # The cluster has not started.
-                Workdir.lock_and_load(name).purge()
+                Workdir.lock_and_load(name).purge(setup.kept_clusters[name])
     keeps_histories = plan.keep or report.verdict != "ok"
     report = replace(
         report,

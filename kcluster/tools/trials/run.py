@@ -20,6 +20,8 @@ from kcluster.cluster import Cluster
 from kcluster.cluster.program_env import program_environment
 from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.user_programs import ProgramRunner
+from kcluster.supervisor_client.cluster_file import is_free_for_new_cluster
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.directories import data_home
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
@@ -506,7 +508,9 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
     plan = setup.plan
     is_kept = plan.keep and history.trial is not None
     prefix = history.trial.scenario.name if history.trial else "reference"
-    name = f"{prefix}-{os.getpid()}-{next(_cluster_numbers)}"
+    # An earlier run with the same pid, as in a container, may have kept a cluster of such a name.
+    names = (f"{prefix}-{os.getpid()}-{number}" for number in _cluster_numbers)
+    name = next(name for name in names if is_free_for_new_cluster(data_home() / name))
     spec = copy.copy(setup.cluster_spec)
     spec.name = name
     spec.directory = data_home() / name if is_kept else None
@@ -518,7 +522,8 @@ def open_run(setup: SharedSetup, history: History, pace: Pace) -> Iterator[Progr
             if setup.stops.is_set():
                 raise RunsCancelled
             if is_kept:
-                setup.kept_clusters.add(name)
+                permit = permit_deletion(data_home() / name, "purge", Caller.UNASKED)
+                setup.kept_clusters[name] = permit
             # The program ends first. Otherwise it could join the next cluster on the same ports.
             cluster = stack.enter_context(Cluster._from_spec(spec))
             number = stack.enter_context(setup.reserve_run_number())

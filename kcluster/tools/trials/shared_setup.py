@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from kcluster.cluster.spec import ClusterSpec
+from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.tools.trials.checker.history import Histories
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.dependencies import Dependency
@@ -35,8 +36,9 @@ class SharedSetup(msgspec.Struct, frozen=True, kw_only=True):
     starts: threading.Semaphore
     """Limits how many programs start at once, because a start needs the most processor time."""
     stops: threading.Event = msgspec.field(default_factory=threading.Event)
-    kept_clusters: set[str] = set()
-    """The names of the clusters whose data stays after their run, for `--keep`."""
+    kept_clusters: dict[str, DeletionPermit] = {}
+    """The clusters whose data stays after their run, for `--keep`. Each name has the permit to
+    delete the cluster after all."""
     _run_numbers: set[int] = set()
     """The numbers of the runs that go on now."""
     _numbering: threading.Lock = msgspec.field(default_factory=threading.Lock)

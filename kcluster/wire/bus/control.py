@@ -278,7 +278,7 @@ class Watch(msgspec.Struct, frozen=True, tag=True):
     lease_ms: int = 10_000
 
 
-Command = (
+OrdinaryCommand = (
     Describe
     | Kill
     | Start
@@ -292,12 +292,14 @@ Command = (
     | AddBroker
     | RemoveBroker
     | SaveSnapshot
-    | RestoreSnapshot
     | AdvanceClock
     | Down
     | Follow
     | Watch
 )
+"""The commands that a client may send without a `DeletionPermit`."""
+
+Command = OrdinaryCommand | RestoreSnapshot
 
 
 class ProcessInfo(msgspec.Struct, frozen=True):

@@ -116,8 +116,10 @@ def test_the_guide_leads_from_an_empty_folder_to_a_passing_test(tmp_path: Path) 
     assert "--- PASS" in examples.check_passes([*GO_TEST, "."], tmp_path)
 
 
-def test_actionlint_accepts_the_job_of_the_guide(tmp_path: Path) -> None:
+def test_actionlint_accepts_the_jobs_of_the_guide(tmp_path: Path) -> None:
     install.need("actionlint")
-    (job,) = [block.text for block in blocks(DOCS / "guides/ci.md") if "runs-on:" in block.text]
-    (tmp_path / "test.yml").write_text(job)
-    examples.check_passes(["actionlint", "test.yml"], tmp_path)
+    jobs = [block.text for block in blocks(DOCS / "guides/ci.md") if "runs-on:" in block.text]
+    assert len(jobs) == 2
+    for job in jobs:
+        (tmp_path / "test.yml").write_text(job)
+        examples.check_passes(["actionlint", "test.yml"], tmp_path)

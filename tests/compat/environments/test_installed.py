@@ -6,6 +6,8 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -14,6 +16,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+
+from tests.support.pages import DOCS, blocks
 
 pytestmark = [pytest.mark.environments, pytest.mark.timeout(1200)]
 
@@ -161,3 +165,13 @@ def test_a_project_with_fastapi_jupyter_and_typer_keeps_its_packages(
     notebook = {"cells": [cell], "metadata": {}, "nbformat": 4, "nbformat_minor": 5}
     (environment.folder / "orders.ipynb").write_text(json.dumps(notebook))
     environment.run("jupyter", "execute", "orders.ipynb")
+
+
+def test_the_workflow_for_python_passes_with_the_example(
+    environment: Environment, wheel: str
+) -> None:
+    shutil.copytree(ROOT / "examples" / "billing", environment.folder, dirs_exist_ok=True)
+    (job,) = [block.text for block in blocks(DOCS / "guides/ci.md") if "setup-python" in block.text]
+    for line in re.findall(r"- run: (.*)", job):
+        output = environment.run(*shlex.split(line.replace("git+ADDRESS", wheel)))
+    assert "3 passed" in output

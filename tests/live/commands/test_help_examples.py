@@ -8,19 +8,17 @@ Variables such as KCLUSTER_LOAD_DURATION shorten what would take minutes.
 from __future__ import annotations
 
 import ast
-import inspect
 import json
 import re
 import textwrap
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client import Consumer, MembershipSettings, Producer
-from tests.support.cli.parsing import ROOT
+from tests.support.cli.parsing import ROOT, examples_of
 from tests.support.live import example_app
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.example_shell import Shell, shell
@@ -42,18 +40,6 @@ TUI_READS_KEYS = r"(?s)\x1b\[\?1000h.*"
 """The TUI shows its first picture before it reads keys, and turns on the mouse afterwards."""
 
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}
-
-
-def examples_of(command: Any) -> Iterator[str]:
-    """Yield the examples of a command and of those below it, without their comments. These are the
-    lines that begin with `kcluster`, and all lines of a literal paragraph that are not indented."""
-    for text in (command.help, command.epilog):
-        for paragraph in inspect.cleandoc(text or "").split("\n\n"):
-            for line in paragraph.splitlines():
-                if line.startswith("kcluster ") or ("\b" in paragraph and re.match(r"\w", line)):
-                    yield re.sub(r"\s+# .*", "", line)
-    for below in getattr(command, "commands", {}).values():
-        yield from examples_of(below)
 
 
 def test_each_example_has_a_test_or_a_reason() -> None:

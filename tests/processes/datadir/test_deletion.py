@@ -15,6 +15,7 @@ from kcluster.processes.datadir import snapshot_files
 from kcluster.processes.datadir.leftovers import remove_left_over_data
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.supervisor_client.cluster_file import BrokerEntry, read_cluster
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.directories import (
     ClusterInUse,
     cluster_directory,
@@ -62,7 +63,9 @@ def test_a_purge_deletes_all_files_of_the_cluster_and_no_others() -> None:
     users_files = {"notes/todo.txt", "broker-1.backup/records", "broker-2"}
     create_files(directory, *users_files)
     create_files(directory, "coordinator/log", "logs/log", "security/key", "snapshots/one/log")
-    Workdir.lock_and_load("dev").purge()
+    Workdir.lock_and_load("dev").purge(
+        permit_deletion(cluster_directory("dev"), "purge", Caller.USER_CODE)
+    )
     assert files_in(directory) == users_files
 
 
@@ -345,3 +348,10 @@ def test_a_cluster_whose_file_is_damaged_is_not_taken_for_a_leftover(tmp_path: P
     (directory / "cluster.json").write_text("{")
     remove_left_over_data()
     assert has_records(directory)
+
+
+def test_a_cluster_whose_file_is_missing_is_not_taken_for_a_leftover(tmp_path: Path) -> None:
+    directory = stopped_cluster("dev", tmp_path / "temporary" / LIKE_EPHEMERAL)
+    (directory / "cluster.json").unlink()
+    remove_left_over_data()
+    assert (directory / SEGMENT).exists()

@@ -12,7 +12,8 @@ import pytest
 
 from kcluster.processes.datadir import leftovers
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.supervisor_client import ephemeral
+from kcluster.supervisor_client import ephemeral, removal
+from kcluster.world import disk
 from kcluster.world.disk import delete_tree
 
 
@@ -84,8 +85,8 @@ def test_a_removal_that_was_interrupted_is_finished_by_the_next_start(
         delete_tree(path)
 
     with monkeypatch.context() as patch:
-        patch.setattr(leftovers, "PAUSES_S", (0, 0))
-        patch.setattr(leftovers, "delete_tree", delete_all_but_logs)
+        patch.setattr(removal, "PAUSES_S", (0, 0))
+        patch.setattr(disk, "delete_tree", delete_all_but_logs)
         leftovers.remove_left_over_data()
         assert left.directory.exists()
     leftovers.remove_left_over_data()

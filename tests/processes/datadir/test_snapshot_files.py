@@ -26,6 +26,7 @@ from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir import snapshot_files as files
 from kcluster.processes.datadir.small_files import replace_file
 from kcluster.processes.servers.shutdown_marker import detect_restart_kind
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
 from kcluster.supervisor_client.passwords import write_password
 
 SEALED = "orders-0/00000000000000000000.log"
@@ -117,7 +118,7 @@ def test_snapshots_are_listed_and_deleted_by_name(cluster: Path) -> None:
     saved = save(cluster)
     assert files.list_snapshots(cluster) == [saved] == [files.find_snapshot(cluster, "before")]
     assert files.snapshot_size_bytes(cluster, saved) > len(b"sealedactive")
-    files.delete_snapshot(cluster, "before")
+    files.delete_snapshot(permit_deletion(cluster, "snapshot rm", Caller.USER_CODE), "before")
     assert list((cluster / "snapshots").iterdir()) == []
     with pytest.raises(UsageError, match="invalid snapshot name"):
         files.check_snapshot_name("../before")
@@ -126,7 +127,9 @@ def test_snapshots_are_listed_and_deleted_by_name(cluster: Path) -> None:
 def test_the_name_of_a_snapshot_cannot_be_a_path_to_other_data(cluster: Path) -> None:
     save(cluster)
     with pytest.raises(UsageError, match="there is no snapshot"):
-        files.delete_snapshot(cluster, "../broker-1")
+        files.delete_snapshot(
+            permit_deletion(cluster, "snapshot rm", Caller.USER_CODE), "../broker-1"
+        )
     assert read(cluster / "broker-1") == BROKER
 
 

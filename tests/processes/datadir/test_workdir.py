@@ -18,6 +18,7 @@ from kcluster.processes.network import ports
 from kcluster.processes.servers import shutdown_marker
 from kcluster.supervisor_client import directories
 from kcluster.supervisor_client.cluster_file import BrokerEntry, lock_holder_pid, read_cluster
+from kcluster.supervisor_client.deletion import Caller, permit_deletion
 
 
 def claimed(name: str = "dev", **options: object) -> Workdir:
@@ -235,7 +236,7 @@ def test_purge_deletes_only_files_of_the_cluster(tmp_path: Path) -> None:
     workdir = claimed(directory=tmp_path / "data")
     (tmp_path / "data" / "broker-1").mkdir()
     (tmp_path / "data" / "notes.txt").touch()
-    workdir.purge()
+    workdir.purge(permit_deletion(workdir.directory, "purge", Caller.USER_CODE))
     assert [entry.name for entry in (tmp_path / "data").iterdir()] == ["notes.txt"]
     assert directories.list_clusters() == []
 
@@ -444,7 +445,7 @@ def test_a_cluster_in_another_directory_needs_no_data_home(unwritable_home: Path
     claimed(directory=directory).release()
     assert directories.cluster_directory("dev") == directory
     assert directories.list_clusters() == [("dev", directory)]
-    Workdir.lock_and_load("dev").purge()
+    Workdir.lock_and_load("dev").purge(permit_deletion(directory, "purge", Caller.USER_CODE))
     assert directories.list_clusters() == []
     ephemeral = claimed(is_ephemeral=True)
     assert directories.cluster_directory("dev") == ephemeral.directory

@@ -79,3 +79,11 @@ def test_old_directories_in_which_no_process_listens_are_reported(base: Path) ->
         gone.close()
         (base / "kc-other").mkdir()
         assert socket_directory.find_legacy_sockets() == [dead]
+
+
+def test_a_directory_with_other_files_stays_whatever_its_name_is(base: Path) -> None:
+    notes = base / f"{socket_directory.PREFIX}abcdefgh" / "notes.txt"
+    notes.parent.mkdir()
+    notes.touch()
+    socket_directory.remove_orphaned_sockets()
+    assert notes.exists()

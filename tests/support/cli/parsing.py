@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 import shlex
 from collections.abc import Iterator
@@ -49,3 +50,15 @@ def examples(path: tuple[str, ...]) -> list[list[str]]:
         if match:
             command_lines.append(shlex.split(match[1], comments=True))
     return command_lines
+
+
+def examples_of(command: Any) -> Iterator[str]:
+    """Yield the examples of a command and of those below it, without their comments. These are the
+    lines that begin with `kcluster`, and all lines of a literal paragraph that are not indented."""
+    for text in (command.help, command.epilog):
+        for paragraph in inspect.cleandoc(text or "").split("\n\n"):
+            for line in paragraph.splitlines():
+                if line.startswith("kcluster ") or ("\b" in paragraph and re.match(r"\w", line)):
+                    yield re.sub(r"\s+# .*", "", line)
+    for below in getattr(command, "commands", {}).values():
+        yield from examples_of(below)

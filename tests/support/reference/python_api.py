@@ -10,7 +10,7 @@ from typing import Any
 
 import kcluster
 from kcluster import client, cluster, errors, pytest_plugin
-from kcluster.cluster import asynchronous, faults
+from kcluster.cluster import asynchronous, chaos, faults
 from kcluster.supervisor_client.client_settings import ClientSettings
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, prose, table
@@ -21,7 +21,14 @@ This page has the signatures and docstrings of the public names. The guides to \
 [pytest](../guides/pytest.md) and to [the Python client](../guides/python-client.md) show them in \
 use."""
 
-CLUSTER = (cluster.Cluster, cluster.Topic, faults.Faults, faults.InjectedFault, ClientSettings)
+CLUSTER = (
+    cluster.Cluster,
+    cluster.Topic,
+    faults.Faults,
+    faults.InjectedFault,
+    chaos.Chaos,
+    ClientSettings,
+)
 CLIENTS = (client.Producer, client.Consumer, client.ShareConsumer, client.Admin)
 """The classes whose methods get headings."""
 
@@ -47,7 +54,10 @@ def text() -> str:
     parts = [INTRODUCTION, "## pytest fixtures", *_fixtures()]
 
     parts += ["## Clusters", _imports("kcluster", kcluster.__all__)]
-    parts.append("`Faults` and `InjectedFault` are in the module `kcluster.cluster.faults`.")
+    parts.append(
+        "`Faults` and `InjectedFault` are in the module `kcluster.cluster.faults`, and `Chaos` is"
+        " in `kcluster.cluster.chaos`."
+    )
     for cls in CLUSTER:
         parts += _class(cls)
     for name in kcluster.__all__:

@@ -39,6 +39,7 @@ from kcluster.tools.chaos.load.status_files import LoadStatusPublisher
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
 from kcluster.tools.chaos.load.writer import NonTransactionalWriter
+from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport, LoadSettings
 
 if TYPE_CHECKING:
@@ -101,6 +102,7 @@ class CheckedLoad:
     def prepare(self) -> None:
         """Create the topic if it does not exist. Raises UsageError if that fails."""
         plan = self.plan
+        last_verdict.discard_report(self._cluster if self._is_local else None)
         with connect_admin(self._target) as admin:
             partitions = self._topic.create_if_missing(admin, plan)
             begins = self._topic.end_offsets_when_ready(admin, partitions)

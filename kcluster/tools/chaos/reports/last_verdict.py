@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,14 @@ from kcluster.supervisor_client.directories import cluster_directory, data_home
 from kcluster.tools.chaos.reports.report import LoadReport
 
 FILE: Final = "verdict.json"
+
+
+def discard_report(cluster: str | None) -> None:
+    """Remove the last report of all, and the one about this cluster. A run does that when it
+    begins, so that an older report is not taken for its own if it ends without one."""
+    for path in (_report_path(None), _report_path(cluster)):
+        with contextlib.suppress(OSError):  # `save_report` reports a file that cannot be changed.
+            path.unlink()
 
 
 def save_report(report: LoadReport, cluster: str, bootstrap: str | None) -> str:
@@ -42,7 +51,10 @@ def load_report(cluster: str | None) -> LoadReport:
         return msgspec.json.decode(path.read_bytes(), type=LoadReport)
     except (FileNotFoundError, NotADirectoryError):
         where = "" if cluster is None else f" about cluster {cluster}"
-        why = "kcluster load, kcluster chaos run and kcluster kill-broker --check store one"
+        why = (
+            "kcluster load, kcluster chaos run and kcluster kill-broker --check store one at their"
+            " end; none has run, or the last one has failed before that or still runs"
+        )
         raise NotFound(f"there is no verdict{where}", why, "kcluster load") from None
     except (OSError, msgspec.DecodeError) as error:
         raise UsageError(f"{path} cannot be read", str(error), "kcluster load") from error

@@ -21,10 +21,11 @@ from kcluster.basics import clock
 from kcluster.basics.clock import wall_ms
 from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cluster import Cluster
-from kcluster.cluster.chaos import ScenarioOptions
+from kcluster.cluster.chaos import RunGoesOn, ScenarioOptions
 from kcluster.cluster.program_env import program_environment
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.errors import Unhealthy, UsageError
 from kcluster.observe.files.verify import verify_cluster
 from kcluster.observe.files.verify_target import load_verify_target
 from kcluster.processes.user_programs import ProgramRunner
@@ -76,7 +77,7 @@ class LogVerifyProgress(msgspec.Struct, frozen=True):
     total_bytes: int
 
 
-Progress = ScenarioStarted | StepRan | LogVerifyProgress | str
+Progress = ScenarioStarted | RunGoesOn | StepRan | LogVerifyProgress | str
 """A progress report of `run_scenario`. A string is a note for the user."""
 
 
@@ -93,6 +94,7 @@ def run_scenario(
         cluster = stack.enter_context(_open_cluster(options, scenario, on_progress))
         load = CheckedLoad(_make_load_plan(options, scenario), cluster.name, options.command)
         load.prepare()
+        topic_id = _load_topic_id(cluster)
         end = _RunEndWatcher()
 
         def on_step(at_ms: int, command: str, problem: str) -> None:
@@ -118,7 +120,7 @@ def run_scenario(
             programs = stack.enter_context(contextlib.closing(ProgramRunner()))
             program = programs.start(
                 options.program,
-                program_environment(cluster),
+                program_environment(cluster, scenario=options.scenario),
                 in_foreground=True,
                 stdout=None if options.shares_stdout else sys.stderr,
             )
@@ -133,11 +135,16 @@ def run_scenario(
             has_exited = program is not None and program.poll() is not None
             return has_exited or interrupted.is_set() or time.monotonic() >= ends_s
 
+        def report_time_and_check_end() -> bool:
+            on_progress(RunGoesOn(load.metrics.begun_ms, end.seen_ms))
+            return end.at_ms is not None
+
         end.watch(should_end_run)
-        steps.run(lambda: end.at_ms is not None)
+        steps.run(report_time_and_check_end)
         has_lasted = time.monotonic() >= ends_s
         code = None if program is None else programs.terminate(program)
         steps.repair_cluster()
+        _require_same_topic(cluster, topic_id)
         # A program may exit at once, and a partition without records makes the verdict incomplete.
         enough = load.generator.partitions * load.plan.producers
         clock.wait_until(lambda: load.metrics.sent >= enough, FIRST_RECORDS_S, WATCH_S)
@@ -182,6 +189,25 @@ def _open_cluster(
     return Cluster._from_spec(spec.with_min_isr_and_defaults())
 
 
+def _load_topic_id(cluster: Cluster) -> bytes | None:
+    topic = cluster.image().topics.get(TOPIC)
+    return topic.id if topic is not None else None
+
+
+def _require_same_topic(cluster: Cluster, topic_id: bytes | None) -> None:
+    """Raise Unhealthy if the load's topic was deleted, as by tests that delete all topics."""
+    try:
+        is_deleted = _load_topic_id(cluster) != topic_id
+    except UsageError:
+        return  # The verdict says what could not be checked.
+    if is_deleted:
+        raise Unhealthy(
+            f"topic {TOPIC} was deleted during the run, so there is no verdict",
+            "the faults of the scenario aim at that topic, and the load writes to it",
+            f"let the program keep {TOPIC}; in Python, call Cluster.chaos after the clean-up",
+        )
+
+
 def _make_load_plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
     load = scenario.load
     return LoadPlan(
@@ -205,6 +231,8 @@ class _RunEndWatcher:
     def __init__(self) -> None:
         self.at_ms: int | None = None
         """When the run ended, by the wall clock, or None while it goes on."""
+        self.seen_ms = 0
+        """The last time at which the run was seen to go on. `at_ms` is never earlier."""
 
     def watch(self, is_over: Callable[[], bool]) -> None:
         """Start a thread that polls `is_over`, and then sets `at_ms` to the last time at which the
@@ -212,13 +240,12 @@ class _RunEndWatcher:
         delayed."""
 
         def wait_and_record_end_time() -> None:
-            seen_ms = 0
             now_ms = wall_ms()
             while not is_over():
                 time.sleep(WATCH_S)
-                seen_ms = now_ms
+                self.seen_ms = now_ms
                 now_ms = wall_ms()
-            self.at_ms = seen_ms
+            self.at_ms = self.seen_ms
 
         threading.Thread(
             target=wait_and_record_end_time, name="end of the run", daemon=True

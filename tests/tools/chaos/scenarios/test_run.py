@@ -14,7 +14,7 @@ import pytest
 
 from kcluster.basics import clock
 from kcluster.cluster.chaos import ScenarioOptions
-from kcluster.errors import UsageError
+from kcluster.errors import NotFound, Unhealthy, UsageError
 from kcluster.observe.files.checked_replica import Damage
 from kcluster.tools.chaos.load.send_outcomes import OK
 from kcluster.tools.chaos.reports import last_verdict
@@ -97,10 +97,11 @@ class ScriptedRun:
         self.steps = FakeSteps()
         self.program = FakeProgram()
         self.topics = [TOPIC, "__consumer_offsets"]
+        self.topic_id = b"first"
         self.damage: list[Damage] = []
         self.interrupted = threading.Event()
         self.progress: list[Progress] = []
-        cluster = SimpleNamespace(name=CLUSTER, status=self._status)
+        cluster = SimpleNamespace(name=CLUSTER, status=self._status, image=self._image)
         cluster_file = SimpleNamespace(name=CLUSTER, brokers=2, like_kafka="4.0")
         stand_ins = {
             "TOPIC": TOPIC,
@@ -110,7 +111,7 @@ class ScriptedRun:
             "Cluster": SimpleNamespace(attach=lambda name: contextlib.nullcontext(cluster)),
             "StepRunner": self.steps.create,
             "ProgramRunner": lambda: self.program,
-            "program_environment": lambda cluster: {},
+            "program_environment": lambda cluster, scenario: {},
             "ProducerConnectionWatcher": contextlib.nullcontext,
             "find_hazards": lambda cluster, watcher: [],
             "load_verify_target": lambda name: None,
@@ -118,6 +119,9 @@ class ScriptedRun:
         }
         for name, stand_in in stand_ins.items():
             monkeypatch.setattr(run_module, name, stand_in)
+
+    def _image(self) -> SimpleNamespace:
+        return SimpleNamespace(topics={run_module.TOPIC: SimpleNamespace(id=self.topic_id)})
 
     def _status(self) -> SimpleNamespace:
         return SimpleNamespace(partitions=[SimpleNamespace(topic=name) for name in self.topics])
@@ -153,6 +157,35 @@ def test_the_cluster_is_repaired_before_the_load_ends(run: ScriptedRun) -> None:
     run.steps.at_repair = lambda: running_clients.extend(client.name for client in run.load.running)
     run.report()
     assert running_clients == ["reader-0", "writer-0"]
+
+
+def test_a_run_whose_topic_was_deleted_fails_and_leaves_no_older_verdict(run: ScriptedRun) -> None:
+    run.report()
+    run.steps.at_start = lambda: setattr(run, "topic_id", b"created again")
+    with pytest.raises(Unhealthy, match="was deleted during the run"):
+        run.report()
+    for cluster in (None, CLUSTER):
+        with pytest.raises(NotFound):
+            last_verdict.load_report(cluster)
+
+
+def test_the_report_counts_each_fault_of_the_period_that_the_progress_names(
+    run: ScriptedRun,
+) -> None:
+    """`Chaos.faults_struck` counts in that period. The block ends as soon as it has the fault."""
+    run.scenario = Scenario(steps=[STEP, STEP], duration="1m")
+
+    def run_steps(is_over: Callable[[], bool]) -> None:
+        run.kill_broker()
+        killed_ms = run.progress[-1].at_ms
+        while not run.interrupted.is_set():
+            is_over()
+            if run.progress[-1].begun_ms <= killed_ms <= run.progress[-1].until_ms:
+                run.interrupted.set()
+        assert clock.wait_until(is_over, 10, 0.001)
+
+    run.steps.run = run_steps
+    assert run.report(min_faults=1).verdict == "ok"
 
 
 # --- the steps
