@@ -74,13 +74,16 @@ def sweep(setting: str, lines: list[str], home: Path) -> dict[str, Outcome]:
     # The first process of the namespace is a shell, because it has to wait for orphans.
     script = 'ip link set lo up && "$@"; exit $?'
     command = [*NAMESPACES, "sh", "-c", script, "sh", *module]
-    subprocess.run(command, check=True)
+    exit_code = subprocess.run(command, check=False).returncode
+    assert exit_code == 0
     outcomes = json.loads((home / "outcomes.json").read_text())
     return {line: Outcome(*outcome) for line, outcome in outcomes.items()}
 
 
 def _enter_home(home: Path) -> None:
-    for name in [name for name in os.environ if name.startswith(("KCLUSTER_", "XDG_", "PYTEST_"))]:
+    # The fork servers of the test process would run the commands outside the namespaces.
+    inherited = ("KCLUSTER_", "XDG_", "PYTEST_", "TESTS_SUPPORT_")
+    for name in [name for name in os.environ if name.startswith(inherited)]:
         del os.environ[name]
     os.environ.update(SHORT_RUNS, HOME=str(home), KCLUSTER_HOME=str(home / "data"))
     os.environ["PATH"] = f"{home / 'bin'}{os.pathsep}{os.environ['PATH']}"
