@@ -75,6 +75,17 @@ def test_a_half_made_environment_is_made_anew_and_other_files_stay(clone: Path) 
 
 def test_the_environment_of_an_earlier_release_is_made_anew(clone: Path) -> None:
     create(clone / ".venv" / ".kcluster-run")
+    create(clone / ".venv" / "bin" / "kcluster")
     package = create(clone / ".venv" / "lib" / "package.py")
     assert make_setup(clone).returncode == 0
     assert not package.exists()
+
+
+def test_a_directory_is_the_users_again_when_they_have_emptied_and_filled_it(clone: Path) -> None:
+    empty = ["sh", "-c", "rm -r .venv/*"]
+    for _ in range(2):
+        assert make_setup(clone).returncode == 0
+        subprocess.run(empty, cwd=clone, check=True)
+    package = create(clone / ".venv" / "lib" / "package.py")
+    assert make_setup(clone).returncode
+    assert package.exists()

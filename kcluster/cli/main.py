@@ -70,6 +70,10 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
     arguments = command_hints.resolve_aliases(arguments)
     command = _command_name(arguments)
     command_hints.remember_command_line(arguments)
+    if arguments[:2] == ["chaos", "run"] and not is_help:
+        from kcluster.tools.chaos.reports import last_verdict
+
+        last_verdict.discard_report(None)  # The options may be refused before the command runs.
     try:
         code = _run_command(command, arguments, program, {} if root_cache is None else root_cache)
         sys.stdout.flush()

@@ -141,7 +141,8 @@ class Chaos:
 
     @property
     def faults_struck(self) -> int:
-        """How many faults have been triggered so far. The report counts at least these.
+        """How many faults have been triggered so far. The report counts at least these. A fault
+        counts when it is injected, so a request of the program may not have met it yet.
 
         When the scenario has ended, it raises UsageError as `wait` does, so that a loop does not
         wait for faults that cannot come."""

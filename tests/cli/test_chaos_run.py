@@ -34,7 +34,9 @@ def test_report_shows_the_last_run_also_where_the_projects_file_names_a_cluster(
     assert "<failure" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("words", [["kil-leader"], ["kill-leader", "--", "./missing"]])
+@pytest.mark.parametrize(
+    "words", [["kil-leader"], ["kill-leader", "--", "./missing"], ["split", "--min-fault", "3"]]
+)
 def test_report_fails_after_a_run_that_has_no_verdict(words):
     last_verdict.save_report(small(), "chaos-1", None)
     assert main.run(["chaos", "run", *words]) != 0
@@ -73,7 +75,7 @@ def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
 ) -> None:
     report = with_program_result(lost(is_promised=False), 3, [], [])
     assert (exit_code(report), report.program_exit_code) == (11, 3)
-    assert report.notes == ["the program exited with code 3"]
+    assert report.notes[-1] == "the program exited with code 3"
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
     assert 'exit code of the program</dt><dd class="bad">3' in html_page.render_html(report)
     print_verdict(report, VerdictFormat.TABLE)
@@ -127,9 +129,15 @@ def test_too_few_faults_do_not_hide_lost_records() -> None:
     assert failed_cases(report) == [junit.FAULTS, "no acknowledged record is lost"]
 
 
+def test_the_verdict_says_when_the_program_has_no_topic_in_the_cluster() -> None:
+    for topics in ([], ["theirs"]):
+        notes = with_program_result(small(), 0, topics, []).notes
+        assert ("has no topic" in str(notes)) == (not topics)
+
+
 def test_a_program_that_was_stopped_has_not_failed() -> None:
     report = with_program_result(small(), None, [], [])
-    assert report.notes == ["the program still ran at the end, and was stopped"]
+    assert report.notes[-1] == "the program still ran at the end, and was stopped"
     assert failed_cases(report) == []
     [suite] = ET.fromstring(junit.render_junit(with_fault_count(report, 1, 0, has_program=True)))
     assert (suite[-1].get("name"), suite[-1][0].tag) == (junit.PROGRAM, "skipped")

@@ -168,6 +168,15 @@ def test_a_variable_does_not_let_a_project_delete_the_cluster_of_another_one(
     assert REFUSAL in run("up --fresh", "billing")
 
 
+def test_a_scenario_file_does_not_run_on_the_cluster_of_another_project(
+    run: Run, shop_cluster: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_file(tmp_path / "billing" / "mine.toml")
+    monkeypatch.setenv("KCLUSTER_CLUSTER", "dev")
+    assert REFUSAL in run("chaos run mine.toml", "billing")
+    assert REFUSAL not in run("chaos run mine.toml -c dev", "billing")
+
+
 def test_the_option_file_decides_which_project_a_start_belongs_to(
     run: Run, shop_cluster: Path, tmp_path: Path
 ) -> None:

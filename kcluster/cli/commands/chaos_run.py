@@ -12,6 +12,7 @@ from kcluster.cli.framework import option_defaults, output
 from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, parse_duration_ms
 from kcluster.cli.framework.parameters import TYPED, argument, option, value_source
 from kcluster.cli.framework.printer import Table, display
+from kcluster.cli.framework.project_guard import permit_for_command
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.start_options import Brokers, LikeKafka
 from kcluster.cli.reports.verdict import (
@@ -90,9 +91,12 @@ def run(
     from kcluster.cluster.chaos import ScenarioOptions, random_seed
     from kcluster.tools.chaos.reports import last_verdict
     from kcluster.tools.chaos.scenarios import run as engine
+    from kcluster.tools.chaos.scenarios.scenario import SHIPPED, scenario_path
 
     cluster = _cluster_to_break(context, cluster)
     last_verdict.discard_report(cluster)
+    if cluster is not None and scenario_path(scenario).parent != SHIPPED:
+        permit_for_command(context, "scenario", recorded_cluster(cluster)[0])
     if program:
         require_executable(program, "kcluster chaos run kill-leader -- COMMAND")
     seed = random_seed() if seed is None else seed

@@ -74,9 +74,13 @@ def run(
     from kcluster.cluster.program_env import parse_address_variables, program_environment
     from kcluster.cluster.spec import ClusterSpec, parse_topic_option
     from kcluster.processes.user_programs import ProgramRunner, shell_exit_code
+    from kcluster.supervisor_client.inherited_run import read_inherited_run
 
     require_executable(program, "kcluster run -- COMMAND")
     parse_address_variables(env or ())
+    outer_run = read_inherited_run()
+    if outer_run is not None and outer_run.scenario:
+        output.warning(f"scenario {outer_run.scenario} does not break the cluster of kcluster run")
     spec = ClusterSpec(
         name=name or f"run-{os.getpid()}",
         reader="run",

@@ -116,7 +116,8 @@ class LastingCluster:
                     if offset >= COMMITTED:  # A consumer may go on.
                         data.add(f"offset {group} {tp.topic}")
         registry = local_registry_client(self.name)
-        assert registry is not None
+        if registry is None:  # `up --fresh` has started the cluster without one.
+            return data
         with registry:
             return data | {f"schema {subject}" for subject in registry.subjects()}
 

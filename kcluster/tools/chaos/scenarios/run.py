@@ -287,6 +287,8 @@ def with_program_result(
             f"topics of the program ({names}): all replicas are equal and undamaged; only the"
             " program knows which records were acknowledged"
         )
+    else:
+        notes.append("the program has no topic in this cluster, so it may have used another one")
     return replace(report, notes=[*notes, describe_exit(code)], program_exit_code=code)
 
 
