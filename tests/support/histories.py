@@ -14,16 +14,21 @@ from types import SimpleNamespace
 
 from kcluster.tools.trials.checker import history as events
 from kcluster.tools.trials.checker.check import check
-from kcluster.tools.trials.checker.fault_points import PointFault, Target, TargetKind
+from kcluster.tools.trials.checker.fault_points import PointFault, Target
 from kcluster.tools.trials.checker.history import CommitExtent, History
 from kcluster.tools.trials.checker.libraries import ClientProfile
 from kcluster.tools.trials.checker.options import CheckOptions, InputText, Line
 from kcluster.tools.trials.checker.profile import Profile, learn_profile
 from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultRecord, Results
-from kcluster.tools.trials.checker.run_comparison import find_reference, needed_references
-from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.checker.run_comparison import (
+    RunComparison,
+    find_reference,
+    needed_references,
+)
+from kcluster.tools.trials.checker.scenarios import SCENARIOS, Trial
 from kcluster.tools.trials.checker.waiting import Pace, Progress
 from kcluster.tools.trials.finishing import finish_run
+from kcluster.tools.trials.reference_runs import portions_for
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.trial_planning import InputPhases
 
@@ -107,6 +112,18 @@ def reference_history(
     return history
 
 
+def answer_history(
+    question: events.Question, profile: Profile, results_of: Callable[[Sequence[Line]], Results]
+) -> History:
+    """Return the reference that answers a question. `results_of` gets some lines twice."""
+    history = History(question=question)
+    for lines in portions_for(question, profile):
+        history.events.append(events.InputGiven(at_s=0, lines=lines))
+        history.results = results_of(history.lines_given())
+        history.events.append(events.ResultsRead(at_s=0, results=history.results))
+    return history
+
+
 class SimulatedRun:
     """Stands in for the `ProgramRun` of a trial. Each start of the program has the next life."""
 
@@ -117,7 +134,8 @@ class SimulatedRun:
         self.pace = pace
         self.progress = Progress()
         self.now_s = 0.0
-        self.recorder = self.instance = self
+        self.recorder = self.instance = self.feeder = self
+        self.dependencies = SimpleNamespace(relays={})
         self.instances = [self]
         self.plan = SimpleNamespace(inputs=["in"], settle=SETTLE_S)
         self.setup = SimpleNamespace(cluster_spec=SimpleNamespace(seed_records={}))
@@ -204,6 +222,13 @@ class SimulatedRun:
         return self._outputs.get(output, [])
 
     results_so_far = read_results
+
+    def uncommitted_lines(self) -> list[Line]:
+        committed = []
+        for event in self.history.events:
+            if isinstance(event, events.Committed) and event.extent is CommitExtent.ALL:
+                committed = self.history.lines_given(before=event)
+        return self.history.lines_given()[len(committed) :]
 
     def output_tail(self) -> list[str]:
         return self._printed
@@ -296,9 +321,13 @@ class Program:
         ]
 
     @property
-    def profile(self) -> Profile:
+    def options_for_checker(self) -> CheckOptions:
         fields = {"timeout_s": TIMEOUT_S, "settle_s": SETTLE_S, **self.options}
-        return learn_profile(CheckOptions(inputs=list(self.inputs), **fields), self.references[:2])
+        return CheckOptions(inputs=list(self.inputs), **fields)
+
+    @property
+    def profile(self) -> Profile:
+        return learn_profile(self.options_for_checker, self.references[:2])
 
     def results_of(self, lines: Iterable[Line]) -> Results:
         by_line = {record.line: record for record in self.inputs}
@@ -371,14 +400,22 @@ class Program:
             events.Started(at_s=100, cause="restart"),
             events.Ended(at_s=200),
         ]
-        target = Target(TargetKind.TOPIC, "out")
+        target = Target(next(iter(SCENARIOS[scenario].targets)), "out")
         trial = Trial(scenario, target, is_single=is_single, point_fault=point_fault)
         return History(trial=trial, events=steps, results=results)
 
-    def check(self, history: History) -> TrialReport:
+    def add_references_for(self, history: History) -> None:
+        """Add the references that the engine would run for this history."""
         profile = self.profile
         self._add_references(needed_references(history, profile))
-        return check(history, profile, self.references)
+        while not history.abandoned and (
+            question := RunComparison(history, profile, self.references).open_question()
+        ):
+            self.references.append(answer_history(question, profile, self.results_of))
+
+    def check(self, history: History) -> TrialReport:
+        self.add_references_for(history)
+        return check(history, self.profile, self.references).report
 
     def outcome(self, *lifetimes: Sequence[At], **more) -> set[str]:
         return summary(self.check(self.history(*lifetimes, **more)))

@@ -94,7 +94,7 @@ class Scripted:
     def crashes(self, trial: str, prints: str = "") -> None:
         self.lifetimes(trial, *forever([At(1, exits=1, prints=prints)]))
 
-    def raises(self, trial: str, error: Exception, times: int = 2) -> None:
+    def raises(self, trial: str, error: BaseException, times: int = 2) -> None:
         self.tries[trial] = iter([error] * times)
 
     def run_reference(
@@ -135,6 +135,14 @@ class Scripted:
         history.refused_requests = self.refused
         return history
 
+    def ask_program(self, setup, profile, question) -> History:
+        def results_of(lines: Sequence[Line]) -> Results:
+            reference = self.references[0]
+            return {"out": [reference[line - 1] for _, line in lines if line <= len(reference)]}
+
+        self.started.append(question)
+        return histories.answer_history(question, profile, results_of)
+
     def run_scenario(self, setup, profile, history, phases, *, is_second_try) -> None:
         trial = history.trial
         self.started.append(trial.scenario.name)
@@ -142,7 +150,7 @@ class Scripted:
         # Unless the results are equal, the run with a single record has no script of its own.
         is_scripted = not trial.is_single or profile.covering
         script = next(self.tries.get(trial.title, iter(())), {}) if is_scripted else {}
-        if isinstance(script, Exception):
+        if isinstance(script, BaseException):
             raise script
         references = setup.histories.references
         under = [] if trial.scenario.aborts_input else phases.under
@@ -207,6 +215,7 @@ def app(
     Path("in.jsonl").write_text("".join(f'{{"id": {n}}}\n' for n in range(COUNT)))
     monkeypatch.setattr(engine, "run_reference", scripted.run_reference)
     monkeypatch.setattr(trial_runner, "run_reference", scripted.run_reference)
+    monkeypatch.setattr(trial_runner, "ask_program", scripted.ask_program)
     monkeypatch.setattr(trial_runner, "run_scenario", scripted.run_scenario)
     monkeypatch.setattr(trial_runner, "trace_requests", scripted.trace_requests)
     monkeypatch.setattr(sweeps, "open_run", scripted.open_run)

@@ -168,8 +168,8 @@ def test_app(
     The exit code is 11 if the expectation is broken, and 10 if there is no verdict. A lost record
     breaks at-least-once. Duplicates, wrong totals and processed records of aborted transactions
     also break exactly-once. Other findings are warnings. A trial that could not have shown a loss,
-    or whose results were not compared, has not passed. With -o wide, each finding is explained,
-    also those with the same cause.
+    whose results were not compared, or that has results which no input explains, has not passed.
+    With -o wide, each finding is explained, also those with the same cause.
 
     The clusters take the options of `kcluster run`, and the program gets the same variables. By
     default, topics have 2 partitions, and min.insync.replicas is 2. Each instance of the program
@@ -183,7 +183,7 @@ def test_app(
     kcluster test-app -i in=orders.jsonl --http-sink WEBHOOK_URL -- node notify.js
     kcluster test-app -i in=orders.jsonl --trial hold-one --keep -- python app.py
     """
-    from kcluster.tools.trials.engine import run_test_plan
+    from kcluster.tools.trials.engine import Interrupted, run_test_plan
     from kcluster.tools.trials.plan import EXAMPLE, TrialPlan
 
     require_executable(program, EXAMPLE)
@@ -215,8 +215,12 @@ def test_app(
         jobs=jobs,
         keep=keep,
     )
-    with handle_signals(ENDING_SIGNALS, signal.default_int_handler):
-        report = run_test_plan(plan, output.note, output.warning)
+    try:
+        with handle_signals(ENDING_SIGNALS, signal.default_int_handler):
+            report = run_test_plan(plan, output.note, output.warning)
+    except Interrupted as interrupt:
+        _print_report(interrupt.report, output_format)
+        raise
     _print_report(report, output_format)
     if report.histories_file:
         output.note(f"for a bug report, the histories of all runs are in {report.histories_file}")
@@ -252,7 +256,7 @@ def _print_report(report: Report, output_format: VerdictFormat) -> None:
             is_wide = output_format is VerdictFormat.WIDE
             lines = list(report_formats.report_lines(report, is_wide=is_wide))
             conclusion = report_formats.verdict_sentence(report)
-            lines = [conclusion, *lines] if report.problem else [*lines, conclusion]
+            lines = [*lines, conclusion] if report.trials else [conclusion, *lines]
             for line in lines:
                 output.print_line(line)
 

@@ -3,6 +3,26 @@
 The program runs twice without faults, and then once for each trial, each time on a new cluster.
 Each run records a history, and `checker/` judges the histories without any process.
 
+The package has these words of its own:
+
+reference   a run without faults; the checker looks up there what an input should give
+portion     a part of the input that the program gets at once
+result      a record, a request to the HTTP sink, or a line of --state
+output      a topic, the HTTP sink or the state: a place with results
+row         a result that later input or a repetition changes
+profile     what the first two references show of the program
+scenario    one kind of failure, such as `hold-one`
+trial       a scenario together with its target: a topic, a dependency or the commits
+point       one request of one record, at which a fault can strike
+sweep       the runs that make one point after the other fail in the same way
+history     all that has happened in a run, without any judgement
+ledger      which input records of a run are required, optional or forbidden
+account     the reason for each result of a run; what has none is the remainder
+obstacle    why a run does not show that the program has withstood its fault
+finding     a loss, a duplicate or another problem, as the report names it
+
+Its files are:
+
 engine            runs the references, then the trials, and reports the verdict: begin here
 trial_runner      runs the trials and the sweeps in parallel
 checker/          the histories, and the pure functions from them to a verdict
@@ -10,6 +30,7 @@ plan              what the user has asked for, and the records of the input file
 shared_setup      what all runs share
 reference_runs    runs the program without faults
 trial_planning    chooses the trials, and divides the input around the fault of each
+record_kinds      sorts the input into kinds that the program may treat differently
 tracing           learns the requests that one record causes, which are the fault points
 sweeps            fails one fault point after the other
 scenario_steps/   which fault each scenario triggers, and at which moment

@@ -3,6 +3,7 @@ judge the histories of these runs.
 
     two references --> the profile --> all trials --> a third reference, if a trial has new values
 
+However the runs end, `judge` makes the report from those that are over.
 """
 
 from __future__ import annotations
@@ -26,13 +27,13 @@ from kcluster.basics.wording import printable, similar_names
 from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import Cluster
 from kcluster.cluster.spec import ClusterSpec, parse_topic_option
-from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy, UsageError
+from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy
 from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.tools.trials import dependencies, report_formats
-from kcluster.tools.trials.checker import refusals, verdict
-from kcluster.tools.trials.checker.history import Histories, History
-from kcluster.tools.trials.checker.profile import Profile, initial_pace, learn_profile
+from kcluster.tools.trials.checker import verdict
+from kcluster.tools.trials.checker.history import Histories, History, Problem
+from kcluster.tools.trials.checker.profile import initial_pace, learn_profile
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.history_file import save_histories
 from kcluster.tools.trials.plan import TrialPlan, read_input_file
@@ -61,6 +62,14 @@ _QUOTING_FIELDS: Final = frozenset({"program", "problem", "examples", "reason", 
 """The fields of a report that can quote the program, its results or the user's commands."""
 
 
+class Interrupted(KeyboardInterrupt):
+    """Ctrl-C has ended all runs. `report` has what was proved until then."""
+
+    def __init__(self, report: Report) -> None:
+        super().__init__()
+        self.report = report
+
+
 def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **options: Any) -> Report:
     """Do what `kcluster test-app` does. `inputs` has a file for each topic that the program reads,
     and `options` are the fields of `TrialPlan`, such as `expect="exactly-once"`. The others are
@@ -85,29 +94,25 @@ def run_test_plan(
     warn: Callable[[str], object] = lambda message: None,
 ) -> Report:
     """Run the program without faults and in all chosen trials, and return the report. Raises
-    UsageError for an invalid plan. KeyboardInterrupt ends all runs first."""
+    UsageError for an invalid plan, and `Interrupted` after Ctrl-C."""
     begun_s = time.monotonic()
     plan.check()
     names = dict.fromkeys(map(_parse_trial_name, plan.trials or NAMES))
     scenario_ids = [key for name in names for key in SCENARIOS if SCENARIOS[key].name == name]
     setup = _prepare(plan, on_progress, warn)
     histories = setup.histories
-    profile = None
     reported: set[str] = set()
+    interrupt = None
     try:
-        on_progress("running the program twice without faults")
-        is_alone = _run_first_references(setup)
-        profile = learn_profile(histories.options, histories.references)
-        jobs = 1 if is_alone else _max_parallel_runs(setup, profile.first)
-        stop_s = math.inf if plan.trials else begun_s + STOP_AFTER_LOSS_S
-        TrialRunner(setup, profile, stop_s).run_all(scenario_ids, jobs)
-        if verdict.needs_third_reference(histories, profile):
-            on_progress("some values are new; running the program once more without faults")
-            histories.references.append(run_reference(setup, profile.pace, number=2))
+        try:
+            _run_all(setup, scenario_ids, begun_s)
+        except (Unhealthy, TimedOut) as error:
+            histories.problem = verdict.describe_problem(error, histories)
+        except KeyboardInterrupt as error:
+            histories.problem = Problem("the command was interrupted")
+            interrupt = error
         report = verdict.judge(histories)
-        reported = {trial.cluster for trial in report.trials}
-    except (Unhealthy, TimedOut) as error:
-        report = _report_without_verdict(histories, profile, error)
+        reported = {trial.cluster for trial in report.trials if interrupt is None}
     finally:
         # If a trial has several runs, only the reported run keeps its cluster.
         for name in setup.kept_clusters.keys() - reported:
@@ -121,7 +126,24 @@ def run_test_plan(
         seconds=round(time.monotonic() - begun_s, 1),
     )
     masked = setup.mask.hide_in_fields(msgspec.to_builtins(report), _QUOTING_FIELDS)
-    return msgspec.convert(masked, Report)
+    report = msgspec.convert(masked, Report)
+    if interrupt is not None:
+        raise Interrupted(report) from interrupt
+    return report
+
+
+def _run_all(setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float) -> None:
+    """Make the references and the runs of all trials, and add them to the histories."""
+    histories = setup.histories
+    setup.on_progress("running the program twice without faults")
+    is_alone = _run_first_references(setup)
+    profile = learn_profile(histories.options, histories.references)
+    jobs = 1 if is_alone else _max_parallel_runs(setup, profile.first)
+    stop_s = math.inf if setup.plan.trials else begun_s + STOP_AFTER_LOSS_S
+    TrialRunner(setup, profile, stop_s).run_all(scenario_ids, jobs)
+    if verdict.needs_third_reference(histories, profile):
+        setup.on_progress("some values are new; running the program once more without faults")
+        histories.references.append(run_reference(setup, profile.pace, number=2))
 
 
 def _prepare(
@@ -174,26 +196,6 @@ def _parse_trial_name(name: str) -> str:
         why = f"there are {', '.join(NAMES)}"
         raise InvalidInput(f"there is no trial {name!r}", why, f"--trial {near}").about(name)
     return normalized
-
-
-def _report_without_verdict(
-    histories: Histories, profile: Profile | None, error: UsageError | TimedOut
-) -> Report:
-    """Return the report for an error that has ended all runs.
-
-    If the brokers have refused a request that a run without faults needs, the report names the
-    refusal as the problem, because the error only follows from the refusal.
-    """
-    lines = [error.what, error.why]
-    hint = error.hint
-    failed = [history for history in histories.discarded if history.trial is None]
-    if needed := [
-        refusal for history in failed for refusal in refusals.refusals_that_hide_losses(history)
-    ]:
-        lines.insert(0, refusals.refusal_text(needed))
-        hint = refusals.refusal_hint(needed)
-    problem = "\n".join(dict.fromkeys(filter(None, lines)))
-    return replace(verdict.describe_program(histories, profile), problem=problem, hint=hint)
 
 
 def _keep_histories(setup: SharedSetup) -> str:

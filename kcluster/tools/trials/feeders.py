@@ -56,6 +56,8 @@ class TopicFeeder:
         self._firsts: dict[TopicPartition, int] = {}
         """For each partition, the first offset of the last portion that wrote to the partition."""
         self._ends: dict[TopicPartition, int] = {}
+        self._places: dict[Line, tuple[TopicPartition, int]] = {}
+        """The partition and the offset of each input record."""
         self.groups: list[Group] = []
         self.position: dict[tuple[str, TopicPartition], int] = {}
         """The highest offsets that were committed, by group and partition, or -1. A zombie may
@@ -85,7 +87,10 @@ class TopicFeeder:
         self._cluster._own_admin.delete_records(dict.fromkeys(partitions, SKIPPED))
 
     def send(self, items: Iterable[Item], *, is_after_fault: bool = False) -> None:
+        items = list(items)
         written = self._write_records(self._cluster._own_producer, items)
+        lines = ((topic, record.number) for topic, record in items)
+        self._places.update(zip(lines, written, strict=True))
         self._firsts |= dict(reversed(written))
         self._ends |= {tp: offset + 1 for tp, offset in written}
 
@@ -195,6 +200,13 @@ class TopicFeeder:
             at >= min_offsets[tp] for tp, at in positions
         )
 
+    def uncommitted_lines(self) -> list[Line]:
+        return [
+            line
+            for line, (tp, offset) in self._places.items()
+            if not self._has_committed({tp: offset + 1})
+        ]
+
     def commit_extent(self, *, has_markers: bool) -> CommitExtent:
         """Return how much of its input the program has committed.
 
@@ -297,6 +309,10 @@ class CommandFeeder:
     @property
     def has_acknowledged(self) -> bool:
         return self._acknowledged_count > 0
+
+    def uncommitted_lines(self) -> list[Line]:
+        """Return nothing, because `take_rejected` has the inputs that were not acknowledged."""
+        return []
 
     def commit_extent(self, *, has_markers: bool) -> CommitExtent:
         """An input counts when its command has finished, with or without success."""

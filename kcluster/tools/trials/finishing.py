@@ -53,7 +53,12 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
         elif status not in reported and run.progress.quiet_s(run.recorder.now_s) > 2 * READ_S:
             reported.add(status)
             _report_wait(run, status)
-    run.record(Ended, run.with_offsets("the trial ends"), printed=run.instance.output_tail())
+    run.record(
+        Ended,
+        run.with_offsets("the trial ends"),
+        printed=run.instance.output_tail(),
+        uncommitted=[] if status is Status.DONE else run.feeder.uncommitted_lines(),
+    )
     run.recorder.observe_clients()
 
 

@@ -6,6 +6,7 @@ input comes. What differs in their results then is left out of the comparison.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from typing import Final
 
@@ -19,12 +20,15 @@ from kcluster.tools.trials.checker.history import (
     CommitExtent,
     Ended,
     History,
+    InputGiven,
     InputRejected,
+    Question,
     ResultsRead,
 )
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import (
     COMMIT_PROBE_S,
+    Profile,
     commit_interval_s,
     may_have_dead_letters,
     result_topics,
@@ -32,11 +36,20 @@ from kcluster.tools.trials.checker.profile import (
 from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.waiting import Pace
 from kcluster.tools.trials.feeders import SKIPPED, CommandFeeder, TopicFeeder
+from kcluster.tools.trials.record_kinds import portions_by_kind
 from kcluster.tools.trials.run import QUIET_S, ProgramRun, never, open_run
 from kcluster.tools.trials.shared_setup import SharedSetup
 
 BORDERS: Final = (0.2, 0.55, 0.35)
 """The share of the input in the first portion of each reference that has the whole input."""
+
+KINDS_MAX: Final = 5
+"""The reference "repetition" gets the records of at most this many kinds again."""
+
+_PROGRESS: Final[dict[Question, str]] = {
+    "repetition": "some results differ; running the program with records that come twice",
+    "later part": "running the program without its first records, to see which numbers are totals",
+}
 
 OFFSET_ZERO_WARNING: Final = (
     f"the program asks for offset 0, and fails in the run whose log begins at {SKIPPED},"
@@ -74,6 +87,30 @@ def run_reference(
         setup.warn(OFFSET_ZERO_WARNING)
         return run_reference(setup, pace, number, lines)
     return history
+
+
+def ask_program(setup: SharedSetup, profile: Profile, question: Question) -> History:
+    """Make the reference that answers a question of `checker/repetition.py`. A program that fails
+    on this input has answered too, with what it has shown until then. Raises Unhealthy if the
+    program does not start."""
+    setup.on_progress(_PROGRESS[question])
+    history = History(question=question)
+    with open_run(setup, history, profile.pace) as run:
+        run.start_first_time()
+        with contextlib.suppress(Unhealthy):
+            for lines in portions_for(question, profile):
+                run.send_input(lines)
+                finish_reference(run)
+                run.record(ResultsRead, results=history.results)
+    return history
+
+
+def portions_for(question: Question, profile: Profile) -> list[list[Line]]:
+    first_fifth, later_part = (event.lines for event in profile.first.events_of(InputGiven))
+    if question == "later part":
+        return [later_part]
+    kinds = portions_by_kind(profile.options.inputs)[:KINDS_MAX]
+    return [first_fifth + later_part, later_part, *kinds]
 
 
 def _needs_offset_zero(setup: SharedSetup) -> bool:

@@ -85,6 +85,7 @@ class TcpRelay:
         self._failure: RelayFailure | None = None
         self._is_due: Callable[[], bool] | None = None
         self._selector: RequestSelector | None = None
+        self._failed_digest: int | None = None
         self._watched: list[RequestShape] = []
         self._deciding = asyncio.Lock()
         self._held: dict[asyncio.Task[Any], asyncio.Event] = {}
@@ -99,6 +100,12 @@ class TcpRelay:
         self._thread = threading.Thread(target=self._loop.run_forever, name="relay", daemon=True)
         self._thread.start()
         self.end_failure()
+
+    @property
+    def has_abandoned_request(self) -> bool:
+        """Whether the relay has kept a selected request from the server, and has got no request of
+        that shape since."""
+        return self._failed_digest is not None
 
     def watch(self) -> list[RequestShape]:
         """Return a list to which the relay adds the requests from now on, until the next call."""
@@ -120,6 +127,7 @@ class TcpRelay:
         the selector picks fail, and only their connections.
         """
         self.hit_count = 0
+        self._failed_digest = None
         self._is_due = is_due
         self._selector = selector
         self._failure = failure
@@ -221,9 +229,15 @@ class TcpRelay:
         self.is_opaque |= link.shapes.is_opaque
         if shape and len(self._watched) < WATCHED_MAX:
             self._watched.append(shape)
+        if shape and shape.digest == self._failed_digest:
+            self._failed_digest = None
         if self._failure is None or self._selector is None:
             return self._failure
-        return self._failure if shape and self._selector.selects(shape, chunk) else None
+        if not (shape and self._selector.selects(shape, chunk)):
+            return None
+        if self._failure not in (RelayFailure.LOSE_RESPONSE, RelayFailure.HOLD_RESPONSE):
+            self._failed_digest = shape.digest
+        return self._failure
 
     async def _hold(self, link: _Link) -> None:
         await self._held.setdefault(link.task, asyncio.Event()).wait()

@@ -9,6 +9,8 @@ import msgspec
 from kcluster.tools.trials.checker.options import Expectation
 from kcluster.tools.trials.checker.results import FindingKind
 
+OutcomeName = Literal["same", "differs", "not-provoked", "inconclusive", "not-applicable"]
+
 
 class Step(msgspec.Struct, frozen=True):
     at_s: float
@@ -38,9 +40,9 @@ class TrialFinding(msgspec.Struct, frozen=True):
 class TrialReport(msgspec.Struct, frozen=True):
     name: str
     about: str
-    outcome: Literal["same", "differs", "not-provoked", "inconclusive", "not-applicable"]
+    outcome: OutcomeName
     reason: str = ""
-    """Why the trial was not triggered, could not have shown a loss, or does not apply."""
+    """Why the trial was not triggered, is inconclusive, or does not apply."""
     is_needed: bool = False
     """Whether there is no verdict, because this trial has neither passed nor failed."""
     findings: list[TrialFinding] = []
@@ -117,7 +119,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     expect: Expectation
     program: list[str]
     problem: str = ""
-    """Why no trial was run, or why their results cannot be compared."""
+    """The error or the interrupt that has ended the runs. `trials` has those that were over."""
     hint: str = ""
     groups: list[str] = []
     commit_s: float = 0
@@ -139,7 +141,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     point_gaps: list[str] = []
     """Why some requests are no fault points."""
     omitted_trials: list[str] = []
-    """The trials that `--trial` leaves out."""
+    """The trials that `--trial` leaves out, or that have not run because of the `problem`."""
     seconds: float = 0
     histories_file: str = ""
     """The file with the histories of all runs, if they were kept."""

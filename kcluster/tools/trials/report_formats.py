@@ -81,7 +81,7 @@ def _junit_status(trial: TrialReport) -> str:
 
 
 def verdict_sentence(report: Report) -> str:
-    if report.problem:
+    if report.problem and report.verdict != "broken":
         return f"no verdict: {report.problem.splitlines()[0]}"
     names: dict[str, list[str]] = {status: [] for status in MARKS}
     for trial in report.trials:
@@ -181,7 +181,9 @@ def describe_coverage(report: Report) -> Iterator[str]:
     for reason, sentence in UNCOMPARED.items():
         if names := [topic.name for topic in report.uncompared if topic.reason == reason]:
             gaps.append(sentence.format(join_truncated(names, FIELDS_NAMED)))
-    if report.omitted_trials:
+    if report.problem:
+        gaps.append("the runs were ended before all had their outcome")
+    elif report.omitted_trials:
         gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
     yield f"NOT covered: {'; '.join(gaps)}"
 
@@ -209,7 +211,8 @@ def _describe_program(report: Report) -> Iterator[str]:
         if request not in report.problem:
             yield f"without a fault, the brokers have refused {request}"
     yield from map(_describe_output, report.outputs)
-    yield from report.problem.splitlines()[1:]
+    # Without a verdict, the conclusion has the first line.
+    yield from report.problem.splitlines()[report.verdict != "broken" :]
     if report.hint:
         yield f"try: {report.hint}"
 

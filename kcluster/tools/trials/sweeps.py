@@ -14,7 +14,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.check import pace_of
+from kcluster.tools.trials.checker.decision import Obstacle
 from kcluster.tools.trials.checker.fault_points import (
     FaultPoint,
     PointFailure,
@@ -102,14 +104,17 @@ class SweepRunner:
         setup: SharedSetup,
         profile: Profile,
         trace: Trace,
-        judge: Callable[[History], TrialReport | None],
+        is_ready_for_check: Callable[[History], bool],
+        judge: Callable[[History], TrialReport],
     ) -> None:
         """Prepare a sweep.
 
-        `judge` takes the finished history of a point, and returns its report. `judge` returns None
-        if the report needs a further reference run, which may have to wait until the sweep's run
-        has ended.
+        `judge` takes the finished history of a point, and returns its report. Unless the history
+        `is_ready_for_check`, that needs a further reference, which has to wait until the sweep's
+        run has ended.
         """
+        self._is_ready_for_check = is_ready_for_check
+        self._unjudged: History | None = None
         self._sweep = sweep
         self._setup = setup
         self._profile = profile
@@ -122,25 +127,45 @@ class SweepRunner:
         `--refuse-for` at one of the target's points."""
 
     def run(self) -> None:
-        limit = self._trace.affordable_count
-        self.leave_out("the program commits too rarely for so many points", keep_count=limit)
+        for point in list(self._open.values()):
+            if self._sweep.failure.takes_effect and point.sends_data_later:
+                text = "its data follows its first response, so nothing had taken effect"
+                self._leave_out_point(point, Abandoned(Obstacle.NOT_TRIGGERED, text))
+        too_many = Abandoned(
+            Obstacle.NOT_TRIGGERED, "the program commits too rarely for so many points"
+        )
+        self.leave_out(too_many, keep_count=self._trace.affordable_count)
         while self._open:
-            trial = self._sweep.trial_at(next(iter(self._open.values())))
-            with open_run(self._setup, History(trial=trial), self._profile.pace) as run:
-                run.start_first_time()
-                for record in self._trace.records:
-                    point = next(
-                        (point for point in record.path if point.identity in self._open), None
-                    )
-                    is_ahead = record.index >= len(run.history.lines_given())
-                    if point and is_ahead and not self._try_point(run, record, point):
-                        break
+            self._try_points_in_one_run()
+            if self._unjudged is not None:
+                self._judge_point(self._unjudged)
+                self._unjudged = None
 
-    def leave_out(self, reason: str, keep_count: int = 0) -> None:
+    def _try_points_in_one_run(self) -> None:
+        trial = self._sweep.trial_at(next(iter(self._open.values())))
+        with open_run(self._setup, History(trial=trial), self._profile.pace) as run:
+            run.start_first_time()
+            for record in self._trace.records:
+                point = next((point for point in record.path if point.identity in self._open), None)
+                is_ahead = record.index >= len(run.history.lines_given())
+                if point and is_ahead and not self._try_point(run, record, point):
+                    break
+
+    def leave_out(self, why: Abandoned, keep_count: int = 0) -> None:
         """Keep the first `keep_count` open points, and record the other points as not tried."""
-        for identity in list(self._open)[keep_count:]:
-            trial = self._sweep.trial_at(self._open.pop(identity))
-            self._judge(History(trial=trial, abandoned=Abandoned("not-provoked", reason)))
+        for point in list(self._open.values())[keep_count:]:
+            self._leave_out_point(point, why)
+
+    def _leave_out_point(self, point: FaultPoint, why: Abandoned) -> None:
+        del self._open[point.identity]
+        self._judge(History(trial=self._sweep.trial_at(point), abandoned=why))
+
+    def _judge_point(self, history: History) -> TrialReport:
+        report = self._judge(history)
+        if not report.is_compared or any(finding.fails for finding in report.findings):
+            text = "the trial has not passed at an earlier point"
+            self.leave_out(Abandoned(Obstacle.NOT_TRIGGERED, text))
+        return report
 
     def _try_point(self, run: ProgramRun, record: TracedRecord, point: FaultPoint) -> bool:
         """Fail the point with this record, and return whether the run can go on with another."""
@@ -161,19 +186,25 @@ class SweepRunner:
         try:
             fail_point(context, self._patience_at(point))
         except FaultNotTriggered as error:
-            history.abandoned = Abandoned("not-provoked", str(error))
+            history.abandoned = Abandoned(Obstacle.NOT_TRIGGERED, str(error))
             if self._tries[point.identity] >= TRIES_PER_POINT:
                 del self._open[point.identity]
                 self._judge(history)
             return run.is_all_committed and not run.progress.has_crashed
         if context.refusal and context.refusal.is_outlasted:
             self._outlasted.add(point.target)
-        finish_run(run, self._profile, self._setup.histories.references)
+        try:
+            finish_run(run, self._profile, self._setup.histories.references)
+        except Unhealthy as error:
+            self._leave_out_point(point, Abandoned(Obstacle.ENDED_EARLY, error.what))
+            raise
+        if relay := run.dependencies.relays.get(point.target.name):
+            history.has_abandoned_request = relay.has_abandoned_request
         del self._open[point.identity]
-        report = self._judge(history)
-        if report and (not report.is_compared or any(finding.fails for finding in report.findings)):
-            self.leave_out("the trial has not passed at an earlier point")
-        return report is not None and self._can_go_on(run, report)
+        if not self._is_ready_for_check(history):
+            self._unjudged = history
+            return False
+        return self._can_go_on(run, self._judge_point(history))
 
     def _catch_up(self, run: ProgramRun, trial: Trial, lines: Sequence[Line]) -> None:
         """Let the program process, without a fault, the records that it has not been given yet."""

@@ -22,9 +22,9 @@ from kcluster.tools.trials.checker.fault_points import (
     TargetKind,
 )
 from kcluster.tools.trials.checker.history import History, InputGiven
-from kcluster.tools.trials.checker.options import InputText, Line
+from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.record_kinds import first_of_other_kinds
 from kcluster.tools.trials.reference_runs import finish_reference
 from kcluster.tools.trials.relay import WATCHED_MAX
 from kcluster.tools.trials.request_shapes import RequestShape
@@ -42,8 +42,6 @@ TRIES_MAX: Final = 12
 """The most records in a row that are sent, if some change no result."""
 OTHER_KINDS_MAX: Final = 3
 """How many later records are traced too, because they may take another path."""
-KIND_VALUES_MAX: Final = 4
-"""A field with at most this many values, such as `type`, may choose the path of a record."""
 OCCURRENCES_MAX: Final = 3
 """If a record causes more equal requests, as with a poller, only this many of them, the first ones,
 are fault points."""
@@ -53,6 +51,11 @@ BATCH_POINTS_MAX: Final = 8
 SWEEP_COMMITS_S: Final = 120
 """Each record of a trace or a sweep takes a commit interval. All these records together get this
 long."""
+
+_NO_TLS: Final = (
+    "sslmode=disable turns it off for PostgreSQL, and sslMode=DISABLED or --ssl-mode=DISABLED for"
+    " MySQL; Redis and HTTP need redis:// and http://"
+)
 
 _PROBE_DELAY_S: Final = 0.001
 """A fault with this delay only counts requests."""
@@ -81,6 +84,27 @@ class Trace(msgspec.Struct, frozen=True):
         return _affordable_count(self.commit_s)
 
 
+def describe_gaps(trace: Trace) -> list[str]:
+    """Return a sentence for each kind of failure of single requests that is not tried."""
+    gaps = [
+        f"the requests to {name} cannot be told apart, as with TLS, so none failed alone"
+        f" ({_NO_TLS})"
+        for name in trace.opaque
+    ]
+    points = [point for record in trace.records for point in record.path]
+    databases = {point.target.name for point in points if point.target.kind is TargetKind.TCP}
+    gaps += [
+        f"{name} returned no error on a healthy connection, such as a deadlock"
+        for name in sorted(databases)
+    ]
+    repetitive = {point.target.name for point in points if point.equal_count > OCCURRENCES_MAX}
+    gaps += [
+        f"of equal requests of a record to {name}, only the first {OCCURRENCES_MAX} failed"
+        for name in sorted(repetitive)
+    ]
+    return gaps
+
+
 def _affordable_count(commit_s: float) -> int:
     """Return for how many records, one after the other, a run waits for a commit."""
     return max(int(SWEEP_COMMITS_S / max(commit_s, 1)), 2)
@@ -105,7 +129,7 @@ def trace_requests(setup: SharedSetup, profile: Profile) -> Trace:
                 break
         by_line = {record.line: record for record in profile.options.inputs}
         inputs = [by_line[line] for line in lines]
-        later = _other_kinds(inputs, range(len(first_fifth), tracer.given_count))
+        later = first_of_other_kinds(inputs, range(len(first_fifth), tracer.given_count))
         for index in later[: min(OTHER_KINDS_MAX, tracer.spare_count // 2)]:
             tracer.send_until(index)
             tracer.trace(index)
@@ -229,6 +253,7 @@ class _Tracer:
 
 def _points_of(target: Target, shapes: Sequence[RequestShape]) -> Iterator[FaultPoint]:
     """Yield the fault points of the requests that one record has caused to a target."""
+    totals = Counter(shape.digest for shape in shapes)
     counts: Counter[int] = Counter()
     for position, shape in enumerate(shapes, 1):
         counts[shape.digest] += 1
@@ -240,31 +265,5 @@ def _points_of(target: Target, shapes: Sequence[RequestShape]) -> Iterator[Fault
                 occurrence=counts[shape.digest],
                 position=position,
                 request_count=len(shapes),
+                equal_count=totals[shape.digest],
             )
-
-
-def _other_kinds(inputs: Sequence[InputText], traced: range) -> list[int]:
-    """Return the indexes of the records after `traced` that may take another path.
-
-    Such a record is the first to have a certain topic, a certain field, or one of the few values of
-    a field.
-    """
-    fields = [ResultRecord.from_value(record.value or "null").fields for record in inputs]
-    value_counts = Counter(
-        name for name, _ in {item for record_fields in fields for item in record_fields.items()}
-    )
-
-    def traits_of(index: int) -> set[object]:
-        traits: set[object] = {("topic", inputs[index].line[0])}
-        for name, value in fields[index].items():
-            if "[" not in name.removeprefix("value["):  # The length of a list chooses nothing.
-                traits.add((name, value) if value_counts[name] <= KIND_VALUES_MAX else name)
-        return traits
-
-    traced_traits = {trait for index in traced for trait in traits_of(index)}
-    others = []
-    for index in range(traced.stop, len(inputs)):
-        if new := traits_of(index) - traced_traits:
-            traced_traits |= new
-            others.append(index)
-    return others

@@ -17,26 +17,29 @@ from msgspec.structs import replace
 
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials import report_formats
-from kcluster.tools.trials.checker.check import check
+from kcluster.tools.trials.checker.check import CheckedRun, check
+from kcluster.tools.trials.checker.decision import Obstacle
 from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
-from kcluster.tools.trials.checker.history import STOPPED, Abandoned, History
+from kcluster.tools.trials.checker.history import STOPPED, Abandoned, History, Question
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import FindingKind, Results
 from kcluster.tools.trials.checker.run_comparison import (
     RunComparison,
+    find_answer,
     find_reference,
+    has_references,
     needed_references,
 )
 from kcluster.tools.trials.checker.scenarios import Trial
-from kcluster.tools.trials.reference_runs import run_reference
+from kcluster.tools.trials.reference_runs import ask_program, run_reference
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.run import POLL_S, ProgramExited, RunsCancelled, never, run_title
 from kcluster.tools.trials.scenario_steps import run_scenario
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from kcluster.tools.trials.shared_setup import SharedSetup
 from kcluster.tools.trials.sweeps import Sweep, SweepRunner, sweeps_of
-from kcluster.tools.trials.tracing import Trace, trace_requests
+from kcluster.tools.trials.tracing import Trace, describe_gaps, trace_requests
 from kcluster.tools.trials.trial_planning import (
     InputPhases,
     TrialInconclusive,
@@ -86,10 +89,12 @@ class TrialRunner:
         ]
         # The longest sweep begins first, and learns the fault points while the trials run.
         parallel_calls = [*sweep_calls[:1], *trial_calls, *sweep_calls[1:]]
-        self._run_calls("trials of --break", serial_calls, jobs=1)
-        self._run_calls("trials", parallel_calls, jobs=jobs)
+        try:
+            self._run_calls("trials of --break", serial_calls, jobs=1)
+            self._run_calls("trials", parallel_calls, jobs=jobs)
+        finally:
+            self._setup.histories.trials.sort(key=partial(_position_in_report, trials=trials))
         self._setup.stops.clear()
-        self._setup.histories.trials.sort(key=lambda history: _position_in_report(history, trials))
 
     def _plan_sweeps(
         self, scenario_ids: Sequence[str], trials: Sequence[Trial]
@@ -133,41 +138,60 @@ class TrialRunner:
                 self._references.append(reference)
         return reference.results
 
+    def _ask(self, question: Question) -> None:
+        """Make the reference that answers this question. Trials share it."""
+        with self._locks.setdefault(question, threading.Lock()):
+            if find_answer(self._references, question) is None:
+                self._references.append(ask_program(self._setup, self._profile, question))
+
+    def _open_question(self, history: History) -> Question | None:
+        if history.abandoned:
+            return None
+        return RunComparison(history, self._profile, self._references).open_question()
+
+    def _is_ready_for_check(self, history: History) -> bool:
+        is_comparable = has_references(history, self._profile, self._references)
+        return is_comparable and self._open_question(history) is None
+
     def _add_needed_references(self, history: History) -> None:
         """Run the references that the checker needs for a finished run. They do not run beside it,
         because the program may be unable to run twice at once."""
         try:
             for lines in needed_references(history, self._profile):
                 self._results_without_faults(lines)
-        except (ProgramExited, RunsCancelled) as error:
+            while question := self._open_question(history):
+                self._ask(question)
+        except Unhealthy as error:  # The checker sees that the reference is missing.
+            self._setup.warn(error.what)
+        except RunsCancelled as error:
             history.abandoned = self._abandoned_by(error)
 
     def _abandoned_by(self, error: Exception) -> Abandoned:
         """Return why a run has ended early. Raises RunsCancelled unless a loss has stopped it."""
         if not isinstance(error, RunsCancelled):
-            return Abandoned("not-provoked", str(error))
+            return Abandoned(Obstacle.NOT_TRIGGERED, str(error))
         if not self._is_stopped:
             raise error
-        return Abandoned("not-provoked", STOPPED)
+        return STOPPED
 
-    def _report(self, history: History) -> TrialReport:
+    def _report(self, history: History) -> CheckedRun:
         """Keep the history of a run, and show its outcome as progress."""
         setup = self._setup
         setup.histories.trials.append(history)
-        report = check(history, self._profile, self._references)
-        if any(finding.kind is FindingKind.LOST for finding in report.findings):
+        checked = check(history, self._profile, self._references)
+        if FindingKind.LOST in checked.outcome.finding_kinds:
             comparison = RunComparison(history, self._profile, self._references)
             # A finding with unexpected values may be withdrawn.
             self._has_loss |= not comparison.has_unexpected_values()
-        text = f"{run_title(history)}: {report_formats.describe_outcome(report)}"
+        text = f"{run_title(history)}: {report_formats.describe_outcome(checked.report)}"
         if self._trace and history.trial and history.trial.point_fault:
             self._finished_points.append(history)
             done_count = len(self._finished_points)
             total = sum(len(sweep.points(self._trace)) for sweep in self._sweeps)
             text += f" (faults at points: {done_count} done, {total - done_count} left)"
-        if report.reason != STOPPED:
+        if history.abandoned != STOPPED:
             setup.on_progress(text)
-        return report
+        return checked
 
     # --- trials ---------------------------------------------------------------------------
 
@@ -182,9 +206,11 @@ class TrialRunner:
                 setup.histories.discarded.append(history)
                 history = self._try(trial, phases, is_second_try=True)
         except TrialNotApplicable as error:
-            history = History(trial=trial, abandoned=Abandoned("not-applicable", str(error)))
+            history = History(trial=trial, abandoned=Abandoned(Obstacle.NOT_APPLICABLE, str(error)))
         except TrialInconclusive as error:
-            history = History(trial=trial, abandoned=Abandoned("inconclusive", str(error)))
+            history = History(
+                trial=trial, abandoned=Abandoned(Obstacle.TOO_LITTLE_INPUT, str(error))
+            )
         except (ProgramExited, RunsCancelled) as error:
             history = History(trial=trial, abandoned=self._abandoned_by(error))
         self._report(history)
@@ -215,45 +241,40 @@ class TrialRunner:
                 self._trace = trace_requests(self._setup, self._profile)
             except (Unhealthy, RunsCancelled) as error:
                 self._trace = Trace()
-                reason = self._abandoned_by(error).reason.splitlines()[0]
+                reason = self._abandoned_by(error).text.splitlines()[0]
                 gaps.append(f"the requests of single records are unknown ({reason})")
             else:
                 if not self._trace.records:
                     gaps.append(
                         "no request failed alone, because no single record changed a result"
                     )
-            gaps += [
-                f"the requests to {name} cannot be told apart, as with TLS, so none failed alone"
-                for name in self._trace.opaque
-            ]
+            gaps += describe_gaps(self._trace)
             return self._trace
 
     def _run_sweep(self, sweep: Sweep, singles: Sequence[Trial]) -> None:
         """Run a sweep. Then run each trial in `singles` if the sweep has compared nothing at that
         trial's target."""
         compared = set()
-        unjudged = []
 
-        def judge(history: History) -> TrialReport | None:
-            needed = needed_references(history, self._profile)
-            if not all(find_reference(self._references, lines) for lines in needed):
-                unjudged.append(history)
-                return None
-            report = self._report(history)
-            if history.trial and not report.reason:
-                compared.add(history.trial.fault_target)
-            return report
+        def judge(history: History) -> TrialReport:
+            self._add_needed_references(history)
+            checked = self._report(history)
+            if not checked.report.reason:
+                compared.add(checked.outcome.trial.fault_target)
+            return checked.report
 
         runner = SweepRunner(
-            sweep, setup=self._setup, profile=self._profile, trace=self._traced(), judge=judge
+            sweep,
+            setup=self._setup,
+            profile=self._profile,
+            trace=self._traced(),
+            is_ready_for_check=self._is_ready_for_check,
+            judge=judge,
         )
         try:
             runner.run()
         except (Unhealthy, RunsCancelled) as error:
-            runner.leave_out(self._abandoned_by(error).reason)
-        for history in list(unjudged):
-            self._add_needed_references(history)
-            judge(history)
+            runner.leave_out(self._abandoned_by(error))
         for trial in singles:
             if trial.target not in compared:
                 self._run_trial(trial)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from tests.live.trials.catalogue_entry import (
     ALL,
+    BRIEFLY,
     BROKEN,
     FIVE,
     HELD,
@@ -293,4 +294,35 @@ EASILY_MISJUDGED = [
 ]  # fmt: skip
 """The services that look right and are wrong, or the other way round, and their twins."""
 
-CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED + AT_EACH_POINT
+ALONE = f"--jobs 1 {SOON} {BRIEFLY}"
+
+WITH_A_REMAINDER = [
+    # A text may differ only as it does when the service gets a record twice.
+    Entry(
+        "after ignore-updates stored-then-paid redis one-by-one", BROKEN, "refuse", "lost", BRIEFLY,
+        says="the 2nd of 2 requests",
+    ),
+    Entry("after exit stored-then-paid redis one-by-one", HELD, "refuse", "", BRIEFLY),
+    Entry("after exit created-or-updated", HELD, "no-commit hold-one", "wrong-totals"),
+    # The malformed record excuses only a result of its own.
+    Entry("after exit records fails-batch", BROKEN, "garbage", "lost"),
+    Entry("after exit records reports-malformed", HELD, "garbage", "", "--strict"),
+    # Missing results prevent a pass, also in a trial that need not be triggered.
+    Entry(
+        "after error-topic records times-out", NO_VERDICT, "outage aborted",
+        says="results are missing",
+    ),
+    Entry("after exit records times-out", HELD, "outage aborted"),
+    # So do results that nothing explains.
+    Entry(
+        "after exit totals invents-key", NO_VERDICT, "hold-one aborted", "", LAST,
+        says="no input explains",
+    ),
+    Entry("after exit totals", HELD, "hold-one aborted", "", LAST),
+    # A loss stays in the report when the service does not start in a later run.
+    Entry("after ignore records hangs-after-failure", BROKEN, "refuse aborted", "lost", ALONE),
+    Entry("after exit records hangs-after-failure", NO_VERDICT, "refuse aborted", "", ALONE),
+]  # fmt: skip
+"""The services with a result that is missing or has no reason, and their twins."""
+
+CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED + WITH_A_REMAINDER + AT_EACH_POINT

@@ -31,6 +31,7 @@ IN_DATABASE = (
     "unique-rows",
     "upserts",
     "rare-upserts",
+    "created-or-updated",
     "first-seen",
     "counters",
     "balances",

@@ -26,7 +26,15 @@ from pathlib import Path
 from tests.support.live import service_old_requests, stores, stores_in_steps
 from tests.support.live.service_habits import HABITS
 from tests.support.live.service_inputs import FORMS, form_name
-from tests.support.live.service_shapes import CHANGELOG, SHAPES, STORE, Write, database, is_refund
+from tests.support.live.service_shapes import (
+    CHANGELOG,
+    SHAPES,
+    STORE,
+    Write,
+    database,
+    is_refund,
+    is_update,
+)
 
 RETRIES = 10
 PATIENCE_S = 20
@@ -40,6 +48,10 @@ GRACE_PERIOD_S = 8
 SLOW_ATTEMPT_S = 6
 COMMIT_INTERVALS_MS = {"auto": 500, "every-5s": 5_000, "every-30s": 30_000}
 """With these words for COMMIT, librdkafka commits in the background."""
+
+FAILED = json.dumps({"status": "failed"})
+HAS_FAILED = Path("orders.jsonl").resolve().with_name("has-failed")
+"""A file that all runs share. The directory of a run has only a link to the input."""
 
 
 def listening_brokers():
@@ -78,6 +90,8 @@ class Service:
             Path("service.lock").touch(exist_ok=False)
         self.is_restarted = Path("started").exists()
         Path("started").touch()
+        if "hangs-after-failure" in habits and HAS_FAILED.exists() and not self.is_restarted:
+            threading.Event().wait()
         self.lacks_lock = self.is_restarted and "waits-for-lock" in habits
         if self.is_restarted and "slow-restart" in habits:
             time.sleep(SLOW_RESTART_S)
@@ -105,6 +119,8 @@ class Service:
             settings = {"enable.idempotence": True}
         if "no-retries" in self.habits:
             settings = {"retries": 0, "max.in.flight": 1}
+        if "times-out" in self.habits:
+            settings = {"message.timeout.ms": 7000}
         if self.commit.startswith("transaction"):
             settings = {"transactional.id": self.transactional_id}
         self.producer = Producer(self.brokers | settings | {"linger.ms": 1})
@@ -160,6 +176,8 @@ class Service:
                 self.producer.flush()
         elif failed := self.try_writes(writes):
             self.has_failed_write = True
+            if "hangs-after-failure" in self.habits:
+                HAS_FAILED.touch()
             ERRORS[self.errors](self, failed)
         while "needs-all-brokers" in self.habits and self.needed_brokers - listening_brokers():
             time.sleep(0.5)
@@ -216,6 +234,11 @@ class Service:
                     threading.Event().wait()
                 if "drops-batch" in self.habits:
                     return
+                if "fails-batch" in self.habits:
+                    self.write([Write("out", other, FAILED) for other, _ in keys_and_values])
+                    return
+                if "reports-malformed" in self.habits:
+                    self.write([Write("out", key, FAILED)])
         writes = [write for order in orders for write in self.writes_of(order)]
         if self.shape == "late-topic":
             self.write([write for write in writes if write.topic == "out"])
@@ -445,6 +468,8 @@ class Service:
     def run(self):
         if "seeds-input" in self.habits:
             self.seed_input()
+        if "invents-key" in self.habits and self.is_restarted:
+            self.write([Write("out", b"nobody", json.dumps({"total": 1}))])
         if self.shape == "outbox":
             threading.Thread(target=self.relay, daemon=True).start()
         for _ in range({"worker": 1, "workers": 3}.get(self.commit, 0)):
@@ -488,6 +513,7 @@ ERRORS = {
     "slow-skip": lambda service, failed: service.retry(failed, range(4), PATIENCE_S / 4),
     "slow-attempts": lambda service, failed: service.retry(failed, range(9), SLOW_ATTEMPT_S),
     "ignore-refunds": lambda service, failed: all(map(is_refund, failed)) or os._exit(1),
+    "ignore-updates": lambda service, failed: all(map(is_update, failed)) or os._exit(1),
     "forever": lambda service, failed: service.retry(failed, itertools.count(), 1),
     "exit": lambda service, failed: os._exit(1),
     "hang": lambda service, failed: threading.Event().wait(),

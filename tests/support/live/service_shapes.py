@@ -110,6 +110,15 @@ def with_refund(service, order):
     return writes
 
 
+def stored_then_paid(service, order):
+    return to_store("once", order.id, "new") + to_store("replace", order.id, "paid")
+
+
+def is_update(write):
+    _name, _value, mode = write.value
+    return mode == "replace"
+
+
 def is_refund(write):
     name, _value, _mode = write.value
     return name.startswith("refund-")
@@ -137,6 +146,9 @@ SHAPES = {
     "rare-upserts": lambda service, order: (
         service.store(order.user, order.id, REPLACE) if order.id % 8 == 2 else None
     ),
+    "created-or-updated": lambda service, order: service.store(
+        order.id, "created", "update set value = 'updated'"
+    ),
     "first-seen": lambda service, order: service.store(order.user, "seen"),
     "counters": lambda service, order: service.store(order.user, 1, ADD),
     "balances": lambda service, order: service.store(order.user, order.amount, ADD),
@@ -147,6 +159,7 @@ SHAPES = {
     "stored-upserts": lambda service, order: to_store("replace", order.user, order.id),
     "stored-counters": lambda service, order: to_store("add", order.user, 1),
     "stored-refunds": with_refund,
+    "stored-then-paid": stored_then_paid,
     "stored-and-written": lambda service, order: [
         *to_store("once", order.id, order.id),
         record(service, order),

@@ -23,12 +23,14 @@ from kcluster.tools.trials.run import ProgramExited, RunsCancelled
 from kcluster.tools.trials.scenario_steps import STEPS
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from kcluster.tools.trials.trial_runner import run_in_parallel
-from tests.support.histories import At, finishes
+from tests.support.histories import At, finishes, forever
 from tests.support.trials import COUNT, Scripted, results, setup_of
 from tests.support.waiting import wait_until
 
 ALL = range(COUNT)
 OPTIONAL = ("deploy", "outage", "evict")
+FIRST_PORTION = At(0, results={"out": results(ALL[: COUNT // 5])})
+"""The program has the results of the input that it has committed before the fault."""
 MISSED = FaultNotTriggered("the program wrote nothing in time")
 
 
@@ -41,13 +43,12 @@ def leaving(numbers: Iterable[int], dead_letters: list[ResultRecord] | None = No
 FINDINGS: dict[FindingKind, tuple[str, list[list[At]]]] = {
     FindingKind.LOST: ("hold-one", [leaving(ALL[1:])]),
     FindingKind.ABORTED: ("aborted", [leaving(ALL)]),
-    FindingKind.WRONG_TOTALS: ("no-commit", [leaving([400, *ALL[1:]])]),
     FindingKind.DUPLICATES: ("no-commit", [leaving([0, *ALL])]),
     FindingKind.REORDERED: ("overtake", [leaving([4, 0, 1, 2, 3, *ALL[5:]])]),
     FindingKind.STALE: ("zombie", [leaving([*ALL, 0])]),
     FindingKind.DEAD_LETTERS: ("refuse", [leaving(ALL[2:], results(ALL[:2]))]),
     FindingKind.STUCK: ("refuse", [[], leaving(ALL)]),
-    FindingKind.CRASH_LOOP: ("garbage", [[At(1, exits=1)]] * 3),
+    FindingKind.CRASH_LOOP: ("garbage", [[FIRST_PORTION, At(1, exits=1)]] * 3),
     FindingKind.REBALANCE_EXIT: ("deploy", [[At(1, exits=1)], leaving(ALL)]),
 }
 """For each kind: a trial that finds it, and what the program does after each start."""
@@ -78,12 +79,11 @@ def test_a_program_with_the_same_results_passes_all_trials(app: Scripted) -> Non
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("kind", FindingKind)
+@pytest.mark.parametrize("kind", FINDINGS)
 def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: FindingKind) -> None:
     exactly_once = (
         FindingKind.LOST,
         FindingKind.DUPLICATES,
-        FindingKind.WRONG_TOTALS,
         FindingKind.ABORTED,
     )
     for options, fails in (
@@ -236,10 +236,8 @@ def test_input_that_is_not_json_gets_only_the_tombstone(app: Scripted) -> None:
 def test_only_the_malformed_record_may_keep_a_program_from_finishing(
     app: Scripted, name: str, kind: FindingKind
 ) -> None:
-    if kind is FindingKind.STUCK:
-        app.lifetimes(name)
-    else:
-        app.crashes(name)
+    exit_code = 1 if kind is FindingKind.CRASH_LOOP else None
+    app.lifetimes(name, *forever([FIRST_PORTION, At(1, exits=exit_code)]))
     code, printed, _ = app.command()
     assert code == (0 if name == "garbage" else 10)
     assert f"in {name}, the program did not finish its work" in printed.splitlines()[-1]
@@ -361,6 +359,27 @@ def test_no_trial_runs_without_references_that_agree(
     assert (code, report["verdict"], report["trials"]) == (10, "incomplete", [])
     assert problem in report["problem"]
     assert set(app.started) == {"reference"}
+
+
+@pytest.mark.parametrize(
+    ("error", "code_with_loss", "code_without"),
+    [(Unhealthy("no group reads in-0"), 11, 10), (KeyboardInterrupt(), 130, 130)],
+    ids=["failed start", "Ctrl-C"],
+)
+def test_what_was_proved_stays_in_the_report_when_all_runs_are_ended(
+    app: Scripted, error: BaseException, code_with_loss: int, code_without: int
+) -> None:
+    options = ("--trial", "hold-one", "--trial", "aborted", "--jobs", "1")
+    app.raises("aborted", error)
+    code, report = app.report(*options)
+    assert (code, report["verdict"]) == (code_without, "incomplete")
+    assert of_trial(report, "hold-one")["outcome"] == "same"
+
+    finds(app, FindingKind.LOST)
+    code, report = app.report(*options)
+    assert (code, report["verdict"]) == (code_with_loss, "broken")
+    assert kinds(report, "hold-one") == {"lost": True}
+    assert report["problem"]
 
 
 @pytest.mark.parametrize("option", ["--results", "--last-value"])

@@ -100,6 +100,9 @@ def test_one_request_fails_while_all_others_work(relay, sink, send, failure, sto
         with pytest.raises(ConnectionError):
             status(failing)
     assert (bodies(sink)[2:], relay.hit_count) == (stored, 1)
+    assert relay.has_abandoned_request is ("2" not in stored)
+    assert status(send("2", target="PUT /b")) == 200
+    assert not relay.has_abandoned_request
 
 
 def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink, send) -> None:

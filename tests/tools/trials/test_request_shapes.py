@@ -193,6 +193,11 @@ def test_postgres_statement_keeps_its_shape_when_it_is_prepared():
     assert shapes == [shape, shape, None, shape, shape]
 
 
+def test_postgres_copy_has_a_request_that_ends_its_data():
+    data = message(b"d", b"1\n") + message(b"c", b"")
+    assert read_names(*POSTGRES, query(b"COPY t FROM STDIN"), data)[1:] == ["COPY", "CopyDone"]
+
+
 def test_postgres_name_stands_for_its_latest_statement():
     first = parse(b"a", b"BEGIN")
     close = message(b"C", b"Sa\0")

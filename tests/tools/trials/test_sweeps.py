@@ -15,6 +15,7 @@ from kcluster.tools.trials.checker.fault_points import (
 )
 from kcluster.tools.trials.checker.history import CommitExtent, Refusal
 from kcluster.tools.trials.checker.options import InputText
+from kcluster.tools.trials.record_kinds import first_of_other_kinds
 from kcluster.tools.trials.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered, Patience
@@ -235,6 +236,20 @@ def test_a_run_with_one_record_stays_only_where_no_point_takes_its_place(app: Sc
     assert (code, "refuse with one record" in notes) == (0, False)
     assert ("refuse ($DB) with one record" in notes) is is_opaque
     assert ("the requests to $DB cannot be told apart" in printed) is is_opaque
+    assert ("sslmode=disable" in printed) is is_opaque
+
+
+def test_the_report_names_the_failures_that_no_point_has(app: Scripted):
+    app.paths = [path("INSERT", "INSERT", "INSERT", "INSERT")] * 3
+    printed = app.command("--trial", "lost-answer")[1]
+    assert "$DB returned no error on a healthy connection, such as a deadlock" in printed
+    assert "of equal requests of a record to $DB, only the first 3 failed" in printed
+
+
+def test_a_copy_whose_data_has_not_come_has_not_taken_effect(app: Scripted):
+    app.paths = [path("COPY", "CopyDone")] * 3
+    points = app.report("--trial", "lost-answer")[1]["points"]
+    assert [len(point["tried"]) for point in points] == [0, 1]
 
 
 def test_a_program_that_commits_rarely_has_fewer_points_and_the_others_are_listed(app, monkeypatch):
@@ -310,4 +325,4 @@ def test_later_records_that_may_take_another_path_are_traced_too():
     inputs[13] = order(13, id=13, kind="refund")
     inputs[20] = order(20, id=20, kind="sale", coupon="x")
     inputs[25] = InputText(("other", 1), None, inputs[25].value)
-    assert tracing._other_kinds(inputs, range(6, 9)) == [12, 20, 25]
+    assert first_of_other_kinds(inputs, range(6, 9)) == [12, 20, 25]

@@ -137,7 +137,12 @@ IGNORED_STATUS: Final = FindingCause(
 )
 FALLBACK: Final = FindingCause(
     "the program wrote different results while its dependency was failing",
-    f"if these values are not right, then {_RETRY}",
+    f"if these values are not right, then {_RETRY}; otherwise give their fields to --ignore",
+)
+UNEXPLAINED: Final = FindingCause(
+    "the program wrote results that it writes neither for its input nor for a repetition of it",
+    "if they are right, write them to a topic of their own, or give --ignore the fields in which"
+    " they differ from a result without faults",
 )
 UNSTORED: Final = FindingCause(
     "input is committed although its results could not be stored",

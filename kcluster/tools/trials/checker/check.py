@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Literal
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from kcluster.basics.wording import pluralize
 from kcluster.tools.trials.checker import causes, refusals
+from kcluster.tools.trials.checker.account import Account
 from kcluster.tools.trials.checker.comparison import (
     ResultDifference,
 )
+from kcluster.tools.trials.checker.decision import Obstacle, RunOutcome
 from kcluster.tools.trials.checker.diagnosis import diagnose
 from kcluster.tools.trials.checker.fault_points import COORDINATORS
 from kcluster.tools.trials.checker.history import (
@@ -25,10 +28,10 @@ from kcluster.tools.trials.checker.history import (
 from kcluster.tools.trials.checker.libraries import identify_clients
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import FindingKind
-from kcluster.tools.trials.checker.run_comparison import RunComparison, find_loss
+from kcluster.tools.trials.checker.run_comparison import RunComparison, find_loss, has_references
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.checker.waiting import Pace, Progress, Status, assess
-from kcluster.tools.trials.report import Step, TrialFinding, TrialReport
+from kcluster.tools.trials.report import OutcomeName, Step, TrialFinding, TrialReport
 
 
 def pace_of(trial: Trial, profile: Profile) -> Pace:
@@ -40,49 +43,139 @@ def pace_of(trial: Trial, profile: Profile) -> Pace:
     return pace
 
 
-def check(history: History, profile: Profile, references: Sequence[History]) -> TrialReport:
-    """Return the report of one run of a trial, with its findings."""
-    report = _report_without_findings(history)
-    if history.abandoned:
-        return replace(report, outcome=history.abandoned.outcome, reason=history.abandoned.reason)
-    comparison = RunComparison(history, profile, references)
-    progress = Progress.from_events(history.events)
-    [end] = history.events_of(Ended)
+class CheckedRun(NamedTuple):
+    history: History
+    outcome: RunOutcome
+    """What the verdict follows from."""
+    report: TrialReport
+    """What the user reads."""
+
+
+class _Assessment(NamedTuple):
+    obstacle: Obstacle | None = None
+    text: str = ""
+    """Describes the obstacle."""
+    accounts: Sequence[Account] = ()
+    differences: Sequence[ResultDifference] = ()
+
+
+NO_EFFECT: Final = (
+    "all results came in spite of the failure, so none of that input's results depends on it; if"
+    " the program stores results there, --state has to print them"
+)
+
+
+def check(
+    history: History, profile: Profile, references: Sequence[History], *, may_vary: bool = False
+) -> CheckedRun:
+    """Return the outcome and the report of one run of a trial. `may_vary` says that no third
+    reference will show whether new values vary without faults too."""
     trial = history.trial
     assert trial is not None
-    pace = pace_of(trial, profile)
-    status = assess(progress, pace, comparison.shortfall().completeness, end.at_s)
-    reason = ""
-    outcome: Literal["inconclusive", "not-provoked"] = "inconclusive"
-    if status is Status.DONE:
-        differences = comparison.differences(history.results)
-        differences += _stall(progress, comparison, has_loss=bool(find_loss(differences)))
-        if reason := comparison.why_losses_are_unclear(differences):
-            differences = [
-                difference for difference in differences if difference.kind is not FindingKind.LOST
-            ]
-        elif not find_loss(differences):
-            reason = _why_refusals_hide_losses(history)
-            untried = comparison.why_fault_had_no_effect() or comparison.why_loss_is_covered()
-            if untried and trial.point_fault and not reason:
-                outcome = "not-provoked"  # A single fault point does not prevent a verdict.
-            reason = reason or untried
-    elif status in (Status.STUCK, Status.CRASH_LOOP):
-        kind = FindingKind.STUCK if status is Status.STUCK else FindingKind.CRASH_LOOP
-        differences = [ResultDifference(kind, "", 0, end.printed)]
-        report = replace(report, is_compared=False)
+    if history.abandoned:
+        assessment = _Assessment(history.abandoned.obstacle, history.abandoned.text)
+    elif has_references(history, profile, references):
+        comparison = RunComparison(history, profile, references)
+        assessment = _assess_results(history, profile, comparison, may_vary=may_vary)
     else:
-        differences = []
-        reason = "the run ended before the program had used up its time"
-    differences += _exits_at_rebalance(history)
+        text = "a run without faults that the comparison needs has failed"
+        assessment = _Assessment(Obstacle.NO_REFERENCE, text)
+    obstacle, text, accounts, differences = assessment
+    requests = refusals.refusals_that_hide_losses(history)
+    if requests and not find_loss(differences) and obstacle is not Obstacle.UNFINISHED:
+        obstacle = Obstacle.REFUSED_REQUESTS
+        text = f"{refusals.refusal_text(requests)}, so a loss could go unnoticed"
+    report = _report_without_findings(history)
+    if not history.abandoned:
+        differences = [*differences, *_exits_at_rebalance(history)]
     findings = [_make_finding(difference, history, profile) for difference in differences]
     if fault := trial.point_fault:
         findings = [
             replace(finding, point=fault.description, steps=report.steps) for finding in findings
         ]
-    if reason:
-        return replace(report, outcome=outcome, reason=reason, findings=findings)
-    return replace(report, outcome="differs" if findings else "same", findings=findings)
+    outcome = RunOutcome(
+        trial=trial,
+        obstacle=obstacle,
+        accounts=accounts,
+        finding_kinds={finding.kind for finding in findings},
+        has_failed=any(finding.fails for finding in findings),
+    )
+    report = replace(
+        report,
+        outcome=_name_of_outcome(outcome),
+        reason=text,
+        findings=findings,
+        is_compared=obstacle not in (Obstacle.UNFINISHED, Obstacle.STUCK_AT_MALFORMED),
+    )
+    return CheckedRun(history, outcome, report)
+
+
+def _name_of_outcome(outcome: RunOutcome) -> OutcomeName:
+    """Return the word that JSON has for the outcome."""
+    match outcome.obstacle:
+        case None | Obstacle.UNFINISHED | Obstacle.STUCK_AT_MALFORMED:
+            return "differs" if outcome.finding_kinds else "same"
+        case Obstacle.NOT_APPLICABLE:
+            return "not-applicable"
+        case Obstacle.NOT_TRIGGERED | Obstacle.STOPPED:
+            return "not-provoked"
+        case _:
+            return "not-provoked" if outcome.is_needless else "inconclusive"
+
+
+def _assess_results(
+    history: History, profile: Profile, comparison: RunComparison, *, may_vary: bool
+) -> _Assessment:
+    assert history.trial is not None
+    progress = Progress.from_events(history.events)
+    [end] = history.events_of(Ended)
+    pace = pace_of(history.trial, profile)
+    status = assess(progress, pace, comparison.shortfall().completeness, end.at_s)
+    compared = comparison.compare(history.results)
+    accounts = [of_output.account for of_output in compared]
+    differences = [difference for of_output in compared for difference in of_output.differences]
+    if status in (Status.STUCK, Status.CRASH_LOOP):
+        kind = FindingKind.STUCK if status is Status.STUCK else FindingKind.CRASH_LOOP
+        stall = [ResultDifference(kind, "", 0, end.printed)]
+        if not comparison.ledger.malformed_count:
+            return _Assessment(Obstacle.UNFINISHED, "", accounts, stall)
+        obstacle, text = _describe_remainder(differences) or (Obstacle.STUCK_AT_MALFORMED, "")
+        return _Assessment(obstacle, text, accounts, stall)
+    if status is not Status.DONE:
+        text = "the run ended before the program had used up its time"
+        return _Assessment(Obstacle.ENDED_EARLY, text, accounts)
+    if comparison.open_question() or (may_vary and comparison.has_unexpected_values()):
+        text = "some values are new, and no run without faults has checked them"
+        return _Assessment(Obstacle.NO_REFERENCE, text, accounts)
+    differences += _stall(progress, comparison, has_loss=bool(find_loss(differences)))
+    if count := comparison.count_letters_for(differences):
+        text = (
+            f"results are missing, and {pluralize(count, 'record')} went to another topic, without"
+            " showing for which input"
+        )
+        others = [found for found in differences if found.kind is not FindingKind.LOST]
+        return _Assessment(Obstacle.RESULTS_MISSING, text, accounts, others)
+    if find_loss(differences):
+        return _Assessment(None, "", accounts, differences)
+    if remainder := _describe_remainder(differences):
+        return _Assessment(*remainder, accounts, differences)
+    if comparison.had_all_results_under_fault():
+        return _Assessment(Obstacle.NO_EFFECT, NO_EFFECT, accounts, differences)
+    if comparison.may_have_overwritten_loss():
+        text = "later records have followed, which can hide a loss"
+        return _Assessment(Obstacle.OVERWRITTEN, text, accounts, differences)
+    return _Assessment(None, "", accounts, differences)
+
+
+def _describe_remainder(differences: Sequence[ResultDifference]) -> tuple[Obstacle, str] | None:
+    if loss := find_loss(differences):
+        text = f"results of committed records are missing in {loss.output}"
+        return Obstacle.RESULTS_MISSING, f"{text}, such as {loss.examples[0]}"
+    for difference in differences:
+        if difference.has_new_values:
+            text = f"no input explains some results in {difference.output}"
+            return Obstacle.UNEXPLAINED_RESULTS, f"{text}, such as {difference.examples[0]}"
+    return None
 
 
 def _stall(
@@ -110,12 +203,6 @@ def _exits_at_rebalance(history: History) -> list[ResultDifference]:
             if printed is not None:
                 return [ResultDifference(FindingKind.REBALANCE_EXIT, "", 0, printed)]
     return []
-
-
-def _why_refusals_hide_losses(history: History) -> str:
-    if requests := refusals.refusals_that_hide_losses(history):
-        return f"{refusals.refusal_text(requests)}, so a loss could go unnoticed"
-    return ""
 
 
 def _fails(difference: ResultDifference, profile: Profile) -> bool:

@@ -40,7 +40,12 @@ def diagnose(
         case FindingKind.ABORTED:
             return causes.UNCOMMITTED
         case FindingKind.LOST:
+            is_written_once = difference.output not in {STATE, *profile.covering}
+            if difference.has_new_values and is_written_once and trial.fault_target.is_dependency:
+                return causes.FALLBACK
             return _cause_of_loss(history, profile, writers)
+        case _ if difference.has_new_values:
+            return causes.UNEXPLAINED
         case _:
             return _cause_of_surplus(difference, history, profile, writers)
 
@@ -85,13 +90,6 @@ def _cause_of_surplus(
     assert trial is not None
     kind = difference.kind
     is_dependency = trial.fault_target.is_dependency
-    # If each record has a result of its own, processing the record again gives that result no other
-    # values.
-    has_other_values = (
-        kind is FindingKind.WRONG_TOTALS and difference.output not in profile.covering
-    )
-    if is_dependency and has_other_values:
-        return causes.FALLBACK
     if difference.count <= _written_at_restarts(difference.output, history, profile):
         return causes.WRITTEN_AT_START
     if difference.output not in profile.output_topics:

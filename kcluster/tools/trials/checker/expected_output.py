@@ -7,12 +7,11 @@ A program that aggregates writes other intermediate values when its input comes 
 as it does in the references. Only the last value of each key is compared then.
 
 A *row* is a result that later input changes: the last value of a key, or a row of a database that
-is updated. A row that is *behind* the references lacks some input, which is a loss.
+is updated.
 """
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import re
 from collections import Counter
@@ -27,6 +26,7 @@ from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.batches import Batching
 from kcluster.tools.trials.checker.results import (
     ResultRecord,
+    change_direction,
     group_by_key,
     is_partitioned_by_key,
     last_values,
@@ -63,9 +63,6 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
     that only shrinks, and 0 for other fields. Empty if the results are no rows."""
     earlier: frozenset[ComparedFields] = frozenset()
     """Rows that the references had before their end, and that only a loss can bring back."""
-    increments: frozenset[tuple[object, str, float]] = frozenset()
-    """(row, field, amount) for each number that the single record of a trial changes. A total that
-    equals its amount has forgotten all earlier input."""
     batching: Batching = Batching()
     """`results` has the elements of these batches."""
     if_batched: ExpectedOutput | None = None
@@ -93,45 +90,42 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
             )
         return result.key if "key" in self.stable else None
 
-    def is_older_version(self, result: ResultRecord, expected: ResultRecord) -> bool:
-        """Whether `result` is an older version of the row `expected`, so some input was lost."""
-        row = self.row_identity(result)
-        return self.compared_fields(result) in self.earlier or any(
-            (row, field, _numeric_field(result, field)) in self.increments
-            or trend * _change_direction(result, expected, field) > 0
+    @property
+    def has_rows(self) -> bool:
+        """Whether later input changes results, and does not only add some."""
+        return self.by_last_value or bool(self.trends)
+
+    def has_less_input(self, result: ResultRecord, other: ResultRecord) -> bool:
+        """Whether a number shows that `result` is an older version of its row than `other`."""
+        return any(
+            trend * change_direction(result, other, field) > 0
             for field, trend in self.trends.items()
         )
 
-    def is_newer_version(self, result: ResultRecord, expected: ResultRecord) -> bool:
-        """Whether `result` has gone past the row `expected`, so no further input can mend it."""
-        return any(
-            trend * _change_direction(expected, result, field) > 0
-            for field, trend in self.trends.items()
-        )
+    def differing_fields(self, result: ResultRecord, other: ResultRecord) -> list[str]:
+        fields = (field for field in result.fields | other.fields if field in self.stable)
+        return [field for field in fields if result.fields.get(field) != other.fields.get(field)]
 
     def with_results(self, results: list[ResultRecord]) -> ExpectedOutput:
         """Return this output with the results that a reference run has for another input."""
         return replace(self, results=last_values(results) if self.by_last_value else results)
 
-    def for_single_record_trial(self, before: list[ResultRecord]) -> ExpectedOutput:
-        """Return the expected output for a trial that sends a single record during the fault.
-        `before` has the results without that record, so a row that still has its value from
-        `before` has lost the record."""
-        before = self.with_results(before).results
-        earlier = self.count_by_fields(before).keys() - self.count_by_fields(self.results).keys()
-        output = with_row_trends(self, [before, self.results])
-        old = {output.row_identity(result): result for result in before}
-        increments = {
-            (row, field, total - previous)
-            for result in self.results
-            if (row := output.row_identity(result)) in old
-            for field in output.trends
-            # A duplicate leads from a total of 0 to the amount too.
-            if (total := _numeric_field(result, field))
-            if (previous := _numeric_field(old[row], field))
-            if total != previous
-        }
-        return replace(output, earlier=frozenset(earlier), increments=frozenset(increments))
+    def final_results(self, by_output: Mapping[str, list[ResultRecord]]) -> list[ResultRecord]:
+        """Return the results that a run has in this output, without overwritten values."""
+        return self.with_results(self.results_in(by_output)).results
+
+    def subtract(
+        self, results: Iterable[ResultRecord], others: Iterable[ResultRecord]
+    ) -> list[ResultRecord]:
+        """Return the results that are left after an equal one is removed for each of `others`."""
+        counts = self.count_by_fields(others)
+        left = []
+        for result in results:
+            fields = self.compared_fields(result)
+            counts[fields] -= 1
+            if counts[fields] < 0:
+                left.append(result)
+        return left
 
     def count_by_fields(self, results: Iterable[ResultRecord]) -> Counter[ComparedFields]:
         return Counter(map(self.compared_fields, results))
@@ -140,7 +134,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         self, by_output: Mapping[str, list[ResultRecord]]
     ) -> Counter[ComparedFields]:
         """Count the results that a run has in this output, by their compared fields."""
-        return self.count_by_fields(self.with_results(self.results_in(by_output)).results)
+        return self.count_by_fields(self.final_results(by_output))
 
     def sequences_by_key(
         self, results: Iterable[ResultRecord]
@@ -161,10 +155,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
 
     def describe_difference(self, result: ResultRecord, word: str, other: ResultRecord) -> str:
         """Describe two results with the same key by the first fields in which they differ."""
-        fields = [field for field in result.fields | other.fields if field in self.stable]
-        differing = [
-            field for field in fields if result.fields.get(field) != other.fields.get(field)
-        ]
+        differing = self.differing_fields(result, other)
         shown_fields = differing[:FIELDS_CONTRASTED]
 
         def format_result(result: ResultRecord) -> str:
@@ -266,7 +257,7 @@ def with_row_trends(
     for result in itertools.chain(*history, output.results):
         values.setdefault(output.row_identity(result), []).append(result)
     pairs = [pair for key_results in values.values() for pair in itertools.pairwise(key_results)]
-    directions = {field: {_change_direction(*pair, field) for pair in pairs} for field in changing}
+    directions = {field: {change_direction(*pair, field) for pair in pairs} for field in changing}
     trends = {field: sum(directions[field]) for field in changing}
     # A duplicate can bring a number back to an earlier value, but not a text.
     texts = [field for field in changing if not any(directions[field])]
@@ -288,23 +279,6 @@ def _ordered_resources(
         for resource, sequence in first.items()
         if all(other.get(resource) == sequence for other in others)
     )
-
-
-def _change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:
-    """1 if the field is a number that has grown, -1 if it has shrunk, and otherwise 0."""
-    before = _numeric_field(old, field)
-    after = _numeric_field(new, field)
-    if before is None or after is None:
-        return 0
-    if after > before:
-        return 1
-    return -1 if after < before else 0
-
-
-def _numeric_field(result: ResultRecord, field: str) -> float | None:
-    with contextlib.suppress(KeyError, ValueError):
-        return float(result.fields[field].strip("' "))
-    return None
 
 
 def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord]]) -> bool:

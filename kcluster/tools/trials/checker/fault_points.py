@@ -62,6 +62,8 @@ class FaultPoint(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The number of this request, from 1, among the record's requests to the target."""
     request_count: int = 1
     """How many requests the record causes to the target."""
+    equal_count: int = 1
+    """How many of them have this name and digest."""
     is_in_batch: bool = False
     """Whether the request is caused by many records that the program gets at once."""
 
@@ -70,6 +72,12 @@ class FaultPoint(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """A key that is equal for the same request, also if it is a part of two different paths."""
         request = self.digest if self.target.has_relay else self.name
         return self.target, request, self.occurrence, self.is_in_batch
+
+    @property
+    def sends_data_later(self) -> bool:
+        """Whether the first response to the request only asks for its data, as that to COPY FROM
+        STDIN of PostgreSQL or to LOAD DATA LOCAL of MySQL does."""
+        return not {"COPY", "LOAD"}.isdisjoint(self.name.split("+"))
 
     @property
     def description(self) -> str:
@@ -101,6 +109,10 @@ class PointFailure(enum.StrEnum):
     @property
     def is_lasting(self) -> bool:
         return self in (PointFailure.ALWAYS, PointFailure.UNAVAILABLE)
+
+    @property
+    def takes_effect(self) -> bool:
+        return self in (PointFailure.RESPONSE_LOST, PointFailure.KILL_AFTER)
 
     @property
     def kills(self) -> bool:

@@ -10,6 +10,7 @@ from typing import Final, Literal, TypeVar
 
 import msgspec
 
+from kcluster.tools.trials.checker.decision import Obstacle
 from kcluster.tools.trials.checker.fault_points import Target
 from kcluster.tools.trials.checker.libraries import ClientProfile
 from kcluster.tools.trials.checker.options import CheckOptions, Line
@@ -113,8 +114,8 @@ class NewResults(_Event, frozen=True, kw_only=True):
 
 
 class ResultsRead(_Event, frozen=True, kw_only=True):
-    """The results in the middle of a run: after the first portion of a reference, or at the end of
-    a dependency's failure during which the program has committed its input."""
+    """The results in the middle of a run: after a portion of a reference, or at the end of a
+    dependency's failure during which the program has committed its input."""
 
     results: Results
 
@@ -144,6 +145,13 @@ class Rebalanced(_Event, frozen=True, kw_only=True):
     """The last lines that the first instance has printed, if it exited when the second joined."""
 
 
+class OldInstanceResumes(_Event, frozen=True, kw_only=True):
+    """An instance goes on with its writes, although a second one has taken over its work."""
+
+    results: Results
+    """The state before that."""
+
+
 class TransactionsLeftOpen(_Event, frozen=True, kw_only=True):
     """The program has open transactions when it ends, or when its results are overdue."""
 
@@ -156,6 +164,8 @@ class Ended(_Event, frozen=True, kw_only=True):
     """The run ends, and has read the results for the last time."""
 
     printed: list[str] = []
+    uncommitted: list[Line] = []
+    """The input that a program which has not finished its work has not committed."""
 
 
 Event = (
@@ -175,6 +185,7 @@ Event = (
     | FaultBegan
     | FaultEnded
     | Rebalanced
+    | OldInstanceResumes
     | TransactionsLeftOpen
     | TransactionsEnded
     | Ended
@@ -185,17 +196,28 @@ E = TypeVar("E", bound=_Event)
 class Abandoned(msgspec.Struct, frozen=True):
     """Why a run has not come to its end, or was not begun."""
 
-    outcome: Literal["not-provoked", "inconclusive", "not-applicable"]
-    reason: str
+    obstacle: Obstacle = msgspec.field(name="outcome")
+    text: str = msgspec.field(name="reason")
+    """The details, for the report."""
 
 
-STOPPED: Final = "kcluster has stopped, because a record was lost"
-"""The reason of each run that a loss in another run has ended."""
+STOPPED: Final = Abandoned(Obstacle.STOPPED, "kcluster has stopped, because a record was lost")
+
+Question = Literal["repetition", "later part"]
+"""What a reference with unusual input finds out; see `repetition.py`."""
+
+
+class Problem(msgspec.Struct, frozen=True):
+    """An error or an interrupt that has ended all runs."""
+
+    text: str
+    hint: str = ""
 
 
 class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     trial: Trial | None = None
     """None for a run without faults."""
+    question: Question | None = None
     abandoned: Abandoned | None = None
     events: list[Event] = []
     is_job: bool = False
@@ -210,6 +232,8 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The records in the topics that may be dead-letter topics."""
     initial_state: list[ResultRecord] = []
     """What the command of `--state` has printed before any input."""
+    has_abandoned_request: bool = False
+    """Whether the request that has failed at a fault point has never reached its dependency."""
     written: dict[str, int] = {}
     """For each topic, how many offsets the program has used."""
     written_at_start: dict[str, int] = {}
@@ -266,3 +290,4 @@ class Histories(msgspec.Struct, kw_only=True):
     discarded: list[History] = []
     """The runs without faults that have failed, and the first tries of trials that were not
     triggered. They only show which requests the brokers have refused."""
+    problem: Problem | None = None

@@ -9,7 +9,13 @@ from __future__ import annotations
 import msgspec
 
 from kcluster.tools.trials.checker.dead_letters import match_dead_letters
-from kcluster.tools.trials.checker.history import History, InputAborted, InputGiven, InputRejected
+from kcluster.tools.trials.checker.history import (
+    Ended,
+    History,
+    InputAborted,
+    InputGiven,
+    InputRejected,
+)
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import ResultRecord
@@ -22,6 +28,8 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
     """The records that are optional because the program has not acknowledged them to `--feed`."""
     dead_lettered: set[Line]
     """The records that are optional because a dead letter names them."""
+    uncommitted: set[Line]
+    """The records that are optional because the malformed record has kept them uncommitted."""
     letters: list[ResultRecord]
     """The dead letters that name a record. They do not count as results, even in a topic that has
     letters without faults."""
@@ -35,7 +43,7 @@ class Ledger(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def optional(self) -> set[Line]:
-        return self.rejected | self.dead_lettered
+        return self.rejected | self.dead_lettered | self.uncommitted
 
     @property
     def required(self) -> list[Line]:
@@ -51,12 +59,15 @@ def build_ledger(history: History, profile: Profile) -> Ledger:
     matches = match_dead_letters(letters, given_inputs)
     usual = {line for lines in profile.usual_letters.values() for line in lines}
     naming = [(letter, line) for letter, line in matches.naming if line not in usual]
+    malformed_count = sum(event.has_malformed for event in history.events_of(InputGiven))
+    ends = history.events_of(Ended) if malformed_count else []
     return Ledger(
         given=given_lines,
         rejected={event.line for event in history.events_of(InputRejected)},
         dead_lettered={line for _, line in naming},
         letters=[letter for letter, _ in naming],
-        malformed_count=sum(event.has_malformed for event in history.events_of(InputGiven)),
+        uncommitted={line for end in ends for line in end.uncommitted},
+        malformed_count=malformed_count,
         forbidden={line for event in history.events_of(InputAborted) for line in event.lines},
         unclear_letters=matches.unclear,
     )

@@ -115,8 +115,12 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
 
         A third reference may show further fields that vary.
         """
-        whole = [history for history in references if history.events_of(ResultsRead)]
-        return replace(self, outputs=_expected_outputs(self.options, whole))
+        return replace(self, outputs=_expected_outputs(self.options, whole_references(references)))
+
+
+def whole_references(references: Sequence[History]) -> list[History]:
+    """Return the references that had the whole input once, in two portions."""
+    return [run for run in references if run.events_of(ResultsRead) and run.question is None]
 
 
 def learn_profile(options: CheckOptions, references: Sequence[History]) -> Profile:

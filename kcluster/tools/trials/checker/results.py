@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import enum
 import json
+import math
 import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
@@ -73,6 +74,13 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True):
         """Parse a result that has no key, headers or partition, such as a row of a database."""
         return cls.parse(0, None, value, {})
 
+    def number(self, field: str) -> float | None:
+        """Return the value of a field if it is a finite number, and otherwise None."""
+        with contextlib.suppress(KeyError, ValueError):
+            number = float(self.fields[field].strip("' "))
+            return number if math.isfinite(number) else None
+        return None
+
     @property
     def text(self) -> str:
         return shorten(("" if self.key is None else f"{self.key}: ") + (self.value or "null"))
@@ -135,6 +143,19 @@ def _flatten_json(path: str, value: object) -> Iterator[tuple[str, str]]:
             yield from _flatten_json(f"{path}[{index}]", inner)
     else:
         yield path, repr(value)
+
+
+def change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:
+    """Return 1 if the field is a number that has grown, -1 if it has shrunk, and otherwise 0."""
+    before = old.number(field)
+    after = new.number(field)
+    if before is None or after is None or before == after:
+        return 0
+    return 1 if after > before else -1
+
+
+def words_of(text: str) -> set[str]:
+    return set(re.findall(r"[^\W_]+", text.casefold()))
 
 
 def group_by_key(results: Iterable[ResultRecord]) -> dict[str | None, list[ResultRecord]]:

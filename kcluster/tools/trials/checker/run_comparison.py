@@ -1,4 +1,4 @@
-"""Compares the results of one run with those that its ledger requires and allows.
+"""Collects the evidence for each output of one run, and compares the run's results on it.
 
 The checker cannot compute the results of a record. It looks them up in a reference that had the
 same input, and `needed_references` says which inputs these are.
@@ -6,36 +6,41 @@ same input, and `needed_references` says which inputs these are.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import Final
+import dataclasses
+import functools
+import itertools
+from collections.abc import Sequence
 
 import msgspec
-from msgspec.structs import replace
 
-from kcluster.basics.wording import pluralize
 from kcluster.tools.trials.checker.batch_inference import has_other_batches
 from kcluster.tools.trials.checker.comparison import (
+    Comparison,
     ResultDifference,
     compare_results,
     has_unexpected_values,
-    subtract_results,
 )
-from kcluster.tools.trials.checker.expected_output import ExpectedOutput
+from kcluster.tools.trials.checker.evidence import Evidence
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput, with_row_trends
 from kcluster.tools.trials.checker.history import (
     History,
     InputGiven,
+    OldInstanceResumes,
+    Question,
     ResultsRead,
 )
 from kcluster.tools.trials.checker.ledger import Ledger, build_ledger
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import FindingKind, ResultRecord, Results
-from kcluster.tools.trials.checker.waiting import Completeness
-
-NO_EFFECT: Final = (
-    "all results came in spite of the failure, so none of that input's results depends on it; if"
-    " the program stores results there, --state has to print them"
+from kcluster.tools.trials.checker.repetition import Repetition, learn_repetition
+from kcluster.tools.trials.checker.results import (
+    FindingKind,
+    ResultRecord,
+    Results,
+    last_values,
+    words_of,
 )
+from kcluster.tools.trials.checker.waiting import Completeness
 
 
 class Shortfall(msgspec.Struct, frozen=True):
@@ -46,11 +51,16 @@ class Shortfall(msgspec.Struct, frozen=True):
 
 
 def find_reference(references: Sequence[History], lines: Sequence[Line]) -> History | None:
-    """Return the first run without faults that had exactly this input."""
+    """Return the first run without faults that had exactly this input, and each record once."""
     wanted_lines = set(lines)
+    ordinary = (history for history in references if history.question is None)
     return next(
-        (history for history in references if set(history.lines_given()) == wanted_lines), None
+        (history for history in ordinary if set(history.lines_given()) == wanted_lines), None
     )
+
+
+def find_answer(references: Sequence[History], question: Question) -> History | None:
+    return next((history for history in references if history.question == question), None)
 
 
 def needed_references(history: History, profile: Profile) -> list[list[Line]]:
@@ -63,7 +73,11 @@ def needed_references(history: History, profile: Profile) -> list[list[Line]]:
         inputs.append(history.events_of(InputGiven)[0].lines)
     if not ledger.optional:
         inputs += [history.lines_given(before=event) for event in history.events_of(ResultsRead)]
-    return inputs
+    return [lines for lines in inputs if lines]
+
+
+def has_references(history: History, profile: Profile, references: Sequence[History]) -> bool:
+    return all(find_reference(references, lines) for lines in needed_references(history, profile))
 
 
 class RunComparison:
@@ -80,7 +94,11 @@ class RunComparison:
         """The input before the single record, if the run has got only one further portion."""
         self._outputs = list(map(self._allowed_results, profile.outputs))
 
+    # --- the evidence ---------------------------------------------------------------------
+
     def _results_without_faults(self, lines: Sequence[Line]) -> Results:
+        if not lines:
+            return {}
         reference = find_reference(self._references, lines)
         assert reference is not None, "see needed_references"
         return reference.results
@@ -88,120 +106,111 @@ class RunComparison:
     def _allowed_results(self, output: ExpectedOutput) -> ExpectedOutput:
         """Return the output with the results of the required and the optional records."""
         allowed = self._results_without_faults(self.ledger.given)
-        runs = (self._history, *self._references)
+        runs = [run for run in (self._history, *self._references) if run.question is None]
         if output.if_batched and any(
             has_other_batches(output, output.results_in(run.results)) for run in runs
         ):
             output = output.if_batched
-        output = output.with_results(output.results_in(allowed))
+        return output.with_results(output.results_in(allowed))
+
+    def _evidence(
+        self, output: ExpectedOutput, required_lines: Sequence[Line], results: list[ResultRecord]
+    ) -> Evidence:
+        """Return the evidence for the `results` of an output, if these records are required."""
+        ledger = self.ledger
+        of_required = output.results_in(self._results_without_faults(required_lines))
+        required = output.with_results(of_required).results
+        before = output.final_results(self._results_without_faults(self._before or ()))
+        with_aborted = output.final_results(self._profile.first.results) if ledger.forbidden else []
+        # These pairs of references may show further fields that later input changes.
+        trends = dict(output.trends)
+        for less, more in ((before, output.results), (required, with_aborted or output.results)):
+            if less and less != more:
+                trends = with_row_trends(output.with_results(more), [less]).trends | trends
+        output = msgspec.structs.replace(output, trends=trends)
+        return Evidence(
+            output=output,
+            required=required,
+            optional_count=len(ledger.given) - len(required_lines),
+            aborted_count=len(ledger.forbidden),
+            with_aborted=with_aborted,
+            malformed_results_max=self._results_of(ledger.malformed_count, output),
+            before=before,
+            earlier_versions=self._earlier_versions(output, results, of_required),
+            repetition=self._repetition(output),
+            has_abandoned_request=self._history.has_abandoned_request,
+            known_words=lambda: self._known_words,
+        )
+
+    def _earlier_versions(
+        self, output: ExpectedOutput, results: list[ResultRecord], of_required: list[ResultRecord]
+    ) -> list[ResultRecord]:
+        """Return the rows that a late write may have overwritten: the intermediate values of a
+        topic that the reference lacks, or the state before an old instance has resumed. A single
+        record has no other write that could be late."""
         if self._before is not None:
-            before = self._results_without_faults(self._before)
-            output = output.for_single_record_trial(output.results_in(before))
-        return output
+            return []
+        if output.by_last_value:
+            usual = output.subtract(of_required, last_values(of_required))
+            return output.subtract(results, [*usual, *last_values(results)])
+        resumptions = self._history.events_of(OldInstanceResumes)
+        return [row for event in resumptions for row in output.results_in(event.results)]
+
+    def _repetition(self, output: ExpectedOutput) -> Repetition:
+        def readings_of(question: Question) -> list[list[ResultRecord]]:
+            answer = find_answer(self._references, question)
+            events = answer.events_of(ResultsRead) if answer is not None else []
+            return [output.final_results(event.results) for event in events]
+
+        growing = readings_of("later part")
+        if growing:
+            growing.append(output.final_results(self._profile.first.results))
+        return learn_repetition(output, readings_of("repetition"), growing)
+
+    @functools.cached_property
+    def _known_words(self) -> set[str]:
+        results = [
+            ResultRecord.parse(0, record.key, record.value, dict(record.headers))
+            for record in self._profile.options.inputs
+        ]
+        for reference in self._references:
+            readings = [event.results for event in reference.events_of(ResultsRead)]
+            for reading in (reference.results, *readings):
+                results += itertools.chain(*reading.values())
+        texts = {text for result in results for text in result.fields.values()}
+        return words_of(" ".join(texts))
+
+    def _results_of(self, record_count: int, output: ExpectedOutput) -> int:
+        """Return how many results so many input records have at most, if all have equally many."""
+        per_record = -(-len(output.results) // len(self.ledger.given))  # rounded up
+        return record_count * max(per_record, 1)
+
+    # --- the results ----------------------------------------------------------------------
 
     def _results_of_input(self, output: ExpectedOutput, results: Results) -> list[ResultRecord]:
         """Return the results in an output that have to be compared.
 
-        The repetitions of earlier fault points and the dead letters are left out. So is the result
-        that a malformed record may have, which is taken to be the first new result.
+        The repetitions of earlier fault points and the dead letters are left out.
         """
         output_results = output.results_in(results)
         earlier = output.results_in(self._history.earlier_results)
         if earlier and output.name not in self._profile.covering:
-            surplus = subtract_results(output, output_results, output.results)
-            old_surplus = subtract_results(output, earlier, output.results)
-            new_surplus = subtract_results(output, surplus, old_surplus)
-            carried = subtract_results(output, surplus, new_surplus)
+            surplus = output.subtract(output_results, output.results)
+            old_surplus = output.subtract(earlier, output.results)
+            new_surplus = output.subtract(surplus, old_surplus)
+            carried = output.subtract(surplus, new_surplus)
             # The order of all requests to a resource shows which of them are repetitions.
             carried = [result for result in carried if result.resource is None]
-            output_results = subtract_results(output, output_results[::-1], carried)[::-1]
+            # A row that the record should have deleted is no repetition.
+            expected_counts = output.count_by_fields(output.results)
+            carried = [row for row in carried if output.compared_fields(row) in expected_counts]
+            output_results = output.subtract(output_results[::-1], carried)[::-1]
         if output.name in self._profile.usual_letters:
             letters = set(map(output.compared_fields, output.batching.split(self.ledger.letters)))
             output_results = [
                 result for result in output_results if output.compared_fields(result) not in letters
             ]
-        if not self.ledger.malformed_count or output.by_last_value:
-            return output_results
-        identify = output.row_identity if output.trends else output.compared_fields
-        expected_ids = set(map(identify, output.results))
-        new = next(
-            (result for result in output_results if identify(result) not in expected_ids), None
-        )
-        return [result for result in output_results if result is not new]
-
-    def _results_of(self, record_count: int, output: ExpectedOutput) -> int:
-        """Return how many results so many input records have at most, if all have equally many."""
-        per_record = -(-len(output.results) // len(self.ledger.given))  # rounded up
-        return record_count * per_record
-
-    def shortfall(self) -> Shortfall:
-        """Compare the results with all results that are allowed.
-
-        The comparison needs no reference run of the required records, so a run can call this method
-        while it waits. Such a reference is at hand only for a trial with a single record.
-        """
-        if self.ledger.required == self._before:
-            if loss := find_loss(self.differences(self._history.results)):
-                return Shortfall(loss.count, Completeness.MISSING)
-            return Shortfall(0, Completeness.COMPLETE)
-        excuse_count = len(self.ledger.optional) + len(self.ledger.unclear_letters)
-        missing_count = 0
-        is_excusable = True
-        for output in self._outputs:
-            results = self._results_of_input(output, self._history.results)
-            count = sum(difference.missing_count for difference in compare_results(output, results))
-            missing_count += count
-            is_excusable &= count <= self._results_of(excuse_count, output)
-        if not missing_count:
-            return Shortfall(0, Completeness.COMPLETE)
-        completeness = Completeness.EXCUSABLE if is_excusable else Completeness.MISSING
-        return Shortfall(missing_count, completeness)
-
-    def has_unexpected_values(self) -> bool:
-        """Whether the run has values that the references lack. They may also vary without faults,
-        which a third reference shows."""
-        return any(
-            has_unexpected_values(output, self._results_of_input(output, self._history.results))
-            for output in self._outputs
-        )
-
-    def differences(self, results: Results) -> list[ResultDifference]:
-        return [
-            difference
-            for output in self._outputs
-            for difference in self._differences_in(output, results)
-        ]
-
-    def _differences_in(
-        self, output: ExpectedOutput, results: Results
-    ) -> Iterator[ResultDifference]:
-        ledger = self.ledger
-        if not (self._trial.scenario.can_skip_input or self._before is not None):
-            output = replace(output, trends={}, earlier=frozenset())
-        input_results = self._results_of_input(output, results)
-        required = None
-        if ledger.optional:
-            required = output.results_in(self._results_without_faults(ledger.required))
-        # A dead letter may also be a result that could not be written.
-        unwritten = output.batching.split(self._unwritten_results(output))
-        differences = compare_results(output, input_results, required)
-        differences_with_letters = differences
-        if unwritten:
-            differences_with_letters = compare_results(output, input_results + unwritten, required)
-        if loss := find_loss(differences_with_letters):
-            yield loss
-        elif ledger.dead_lettered or unwritten:
-            absent = find_loss(compare_results(output, input_results))
-            if absent:
-                yield replace(absent, kind=FindingKind.DEAD_LETTERS)
-        # A program that counts records also counts the malformed one.
-        excused = {FindingKind.WRONG_TOTALS} if ledger.malformed_count else set()
-        for difference in differences:
-            is_surplus = difference.kind in (FindingKind.DUPLICATES, FindingKind.WRONG_TOTALS)
-            if is_surplus and ledger.forbidden:
-                yield replace(difference, kind=FindingKind.ABORTED)
-            elif difference.kind not in {FindingKind.LOST, *excused}:
-                yield difference
+        return output_results
 
     def _unwritten_results(self, output: ExpectedOutput) -> list[ResultRecord]:
         """Return the dead letters that name no input record, and equal a result of this output."""
@@ -215,11 +224,90 @@ class RunComparison:
             if output.count_by_fields(elements).keys() <= expected_counts.keys()
         ]
 
-    def why_losses_are_unclear(self, differences: Sequence[ResultDifference]) -> str:
-        """Return a reason if there are enough unclear dead letters for the missing results.
+    # --- comparing ------------------------------------------------------------------------
 
-        It is then not known whether the letters stand for these results.
+    def _compare_with_all_input(self, output: ExpectedOutput, results: Results) -> Comparison:
+        """Compare as if no record were optional. That needs no further reference."""
+        input_results = self._results_of_input(output, results)
+        evidence = self._evidence(output, self.ledger.given, input_results)
+        return compare_results(input_results, evidence)
+
+    def compare(self, results: Results) -> list[Comparison]:
+        """Return the account and the differences of each output."""
+        return [self._compare(output, results) for output in self._outputs]
+
+    def _compare(self, output: ExpectedOutput, results: Results) -> Comparison:
+        input_results = self._results_of_input(output, results)
+        evidence = self._evidence(output, self.ledger.required, input_results)
+        # A dead letter may also be a result that could not be written.
+        letters = output.batching.split(self._unwritten_results(output))
+        absent = output.subtract(evidence.required, output.with_results(input_results).results)
+        unwritten = output.subtract(absent, output.subtract(absent, letters))
+        if unwritten:  # A letter has no place in the order of the output.
+            unordered = msgspec.structs.replace(evidence.output, has_order=False)
+            evidence = dataclasses.replace(evidence, output=unordered)
+        account, differences = compare_results(input_results + unwritten, evidence)
+        if not account.missing and (self.ledger.dead_lettered or unwritten):
+            diverted = find_loss(self._compare_with_all_input(output, results).differences)
+            if diverted:
+                kind = FindingKind.DEAD_LETTERS
+                differences.append(
+                    ResultDifference(kind, output.name, diverted.count, diverted.examples)
+                )
+        return Comparison(account, differences)
+
+    def differences(self, results: Results) -> list[ResultDifference]:
+        return [found for comparison in self.compare(results) for found in comparison.differences]
+
+    def shortfall(self) -> Shortfall:
+        """Compare the results with all results that are allowed.
+
+        The comparison needs no reference run of the required records, so a run can call this method
+        while it waits. Such a reference is at hand only for a trial with a single record.
         """
+        if self.ledger.required == self._before:
+            loss = find_loss(self.differences(self._history.results))
+            if loss and loss.missing_count:
+                return Shortfall(loss.missing_count, Completeness.MISSING)
+            return Shortfall(0, Completeness.COMPLETE)
+        excuse_count = len(self.ledger.optional) + len(self.ledger.unclear_letters)
+        missing_count = 0
+        is_excusable = True
+        for output in self._outputs:
+            differences = self._compare_with_all_input(output, self._history.results).differences
+            count = sum(difference.missing_count for difference in differences)
+            missing_count += count
+            is_excusable &= count <= self._results_of(excuse_count, output)
+        if not missing_count:
+            return Shortfall(0, Completeness.COMPLETE)
+        completeness = Completeness.EXCUSABLE if is_excusable else Completeness.MISSING
+        return Shortfall(missing_count, completeness)
+
+    # --- what a further reference could change --------------------------------------------
+
+    def open_question(self) -> Question | None:
+        """Return what the program has to be asked before the run's remainder is final."""
+        accounts = [comparison.account for comparison in self.compare(self._history.results)]
+        is_asked: dict[Question, bool] = {
+            "repetition": any(account.unexplained for account in accounts),
+            "later part": any(account.unexplained and account.missing for account in accounts),
+        }
+        questions = (question for question in is_asked if is_asked[question])
+        return next((q for q in questions if find_answer(self._references, q) is None), None)
+
+    def has_unexpected_values(self) -> bool:
+        """Whether the run has values that the references lack. They may also vary without faults,
+        which a third reference shows."""
+        return any(
+            has_unexpected_values(output, self._results_of_input(output, self._history.results))
+            for output in self._outputs
+        )
+
+    # --- what keeps a loss from being proved, or from showing -----------------------------
+
+    def count_letters_for(self, differences: Sequence[ResultDifference]) -> int:
+        """Return the number of unclear dead letters if they are enough for all missing results, and
+        otherwise 0. It is then not known whether the letters stand for these results."""
         losses = {
             difference.output: difference.count
             for difference in differences
@@ -227,32 +315,26 @@ class RunComparison:
         }
         unwritten = {id(letter) for out in self._outputs for letter in self._unwritten_results(out)}
         count = len(self.ledger.unclear_letters) - len(unwritten) - self.ledger.malformed_count
-        if not losses or any(
-            losses.get(output.name, 0) > self._results_of(max(count, 0), output)
+        are_enough = all(
+            losses.get(output.name, 0) <= self._results_of(count, output)
             for output in self._outputs
-        ):
-            return ""
-        return (
-            f"results are missing, and {pluralize(count, 'record')} went to another topic, without"
-            " showing for which input"
         )
+        return count if losses and are_enough else 0
 
-    def why_fault_had_no_effect(self) -> str:
-        """Return a reason if all results were there while a dependency was failing."""
+    def had_all_results_under_fault(self) -> bool:
+        """Whether all results were there while a dependency was failing."""
         if self.ledger.optional:
-            return ""
+            return False
         for event in self._history.events_of(ResultsRead):
             expected = self._results_without_faults(self._history.lines_given(before=event))
             if all(_has_all(output, event.results, expected) for output in self._outputs):
-                return NO_EFFECT
-        return ""
+                return True
+        return False
 
-    def why_loss_is_covered(self) -> str:
-        """Return a reason if later records have followed the record of a fault point, and may have
-        overwritten that record's results."""
-        if self._trial.point_fault and self._before is None and self._profile.covering:
-            return "later records have followed, which can hide a loss"
-        return ""
+    def may_have_overwritten_loss(self) -> bool:
+        """Whether later records have followed the record of a fault point, and may have overwritten
+        that record's results."""
+        return bool(self._trial.point_fault and self._before is None and self._profile.covering)
 
 
 def _has_all(output: ExpectedOutput, results: Results, expected: Results) -> bool:

@@ -81,10 +81,6 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     """If `is_safe` returns True for all clients, the verdict does not need the trial either."""
     is_optional: bool = False
     """Whether the verdict never needs the trial to be triggered."""
-    can_skip_input: bool = False
-    """Whether the program can pass over input under the fault. A total that is too low counts as a
-    loss only if this flag is set, or in a run with a single record. Otherwise, a zombie or a
-    duplicate with a negative amount may have lowered the total."""
 
     losing_acks: Collection[int] = (0,)
     """With these values of `acks`, the producer itself is the cause of a loss."""
@@ -179,7 +175,6 @@ _REFUSE: Final = Scenario(
     can_end_before_commit=True,
     point_failures=(PointFailure.ALWAYS, PointFailure.ONCE),
     finds=FindingKind.LOST,
-    can_skip_input=True,
     findings_of_resending=(),
 )
 _GARBAGE: Final = Scenario(
@@ -188,7 +183,6 @@ _GARBAGE: Final = Scenario(
     needs=(Requirement.INPUT_TOPIC, Requirement.JSON),
     has_single_run=True,
     finds=FindingKind.CRASH_LOOP,
-    can_skip_input=True,
     losing_acks=(),
     cause_of_stall=causes.MALFORMED,
     cause_of_crash_loop=causes.MALFORMED,
@@ -204,7 +198,6 @@ _SIGTERM: Final = Scenario(
     needs=_CONSUMING_SERVICE,
     finds=FindingKind.LOST,
     is_optional=True,
-    can_skip_input=True,
 )
 _BROKER_DOWN: Final = Scenario(
     name="outage",
@@ -213,7 +206,6 @@ _BROKER_DOWN: Final = Scenario(
     needs_later_input=True,
     finds=FindingKind.STUCK,
     is_optional=True,
-    can_skip_input=True,
     losing_acks=(0, 1),
     cause_of_stall=causes.NO_FAILOVER,
 )
@@ -231,7 +223,6 @@ SCENARIOS: Final = {
         fails_dependency=True,
         has_single_run=True,
         point_failures=(PointFailure.KILL_BEFORE,),
-        can_skip_input=True,
     ),
     "no-commit": Scenario(
         name="no-commit",
@@ -276,7 +267,6 @@ SCENARIOS: Final = {
         has_single_run=True,
         finds=FindingKind.LOST,
         is_safe=lambda client: client.acks in (None, -1),
-        can_skip_input=True,
         losing_acks=(0, 1),
         findings_of_resending=_RESENT,
     ),
@@ -311,7 +301,6 @@ SCENARIOS: Final = {
         targets=_on(_OUTPUTS, "killed before its first commit", causes.LATEST),
         needs=_CONSUMING_SERVICE,
         finds=FindingKind.LOST,
-        can_skip_input=True,
         losing_acks=(),
     ),
     "deploy": Scenario(
@@ -337,7 +326,6 @@ SCENARIOS: Final = {
         needs_later_input=True,
         finds=FindingKind.STUCK,
         is_optional=True,
-        can_skip_input=True,
         losing_acks=(0, 1),
     ),
     "leader-down": replace(
@@ -359,7 +347,6 @@ SCENARIOS: Final = {
         needs=_GROUP_MEMBER,
         finds=FindingKind.STUCK,
         is_optional=True,
-        can_skip_input=True,
     ),
 }
 

@@ -1,4 +1,4 @@
-"""Turns the histories of all runs into the report, with its verdict."""
+"""Turns the histories of all runs into the report. `decision.py` gives it its verdict."""
 
 from __future__ import annotations
 
@@ -6,16 +6,17 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from kcluster.errors import TimedOut, Unhealthy, UsageError
 from kcluster.tools.trials.checker import refusals
-from kcluster.tools.trials.checker.check import check
+from kcluster.tools.trials.checker.check import NO_EFFECT, CheckedRun, check
+from kcluster.tools.trials.checker.decision import Circumstances, Obstacle, allows_pass, decide
 from kcluster.tools.trials.checker.fault_points import PointFault
 from kcluster.tools.trials.checker.history import (
-    STOPPED,
     CommitExtent,
     FaultEnded,
     Histories,
     History,
-    InputGiven,
+    Problem,
 )
 from kcluster.tools.trials.checker.libraries import describe_clients, identify_clients
 from kcluster.tools.trials.checker.profile import (
@@ -23,115 +24,135 @@ from kcluster.tools.trials.checker.profile import (
     is_library_topic,
     learn_profile,
     result_topics,
+    whole_references,
 )
 from kcluster.tools.trials.checker.results import FindingKind
-from kcluster.tools.trials.checker.run_comparison import NO_EFFECT, RunComparison
+from kcluster.tools.trials.checker.run_comparison import RunComparison, has_references
 from kcluster.tools.trials.checker.scenarios import NAMES, Trial
 from kcluster.tools.trials.report import (
     DependencyReport,
     OutputReport,
     PointReport,
     Report,
-    TrialReport,
     UncomparedTopic,
 )
 
 
 def needs_third_reference(histories: Histories, profile: Profile) -> bool:
     """Whether a trial has values that the first two references lack."""
+    references = histories.references
     return any(
-        RunComparison(history, profile, histories.references).has_unexpected_values()
+        RunComparison(history, profile, references).has_unexpected_values()
         for history in histories.trials
-        if not history.abandoned
+        if not history.abandoned and has_references(history, profile, references)
     )
 
 
 def judge(histories: Histories) -> Report:
-    """Return the report of all runs. Raises Unhealthy if the references give nothing to compare."""
-    profile = learn_profile(histories.options, histories.references[:2])
-    profile = profile.with_outputs_of(histories.references)
-    runs = [
-        (history, check(history, profile, histories.references)) for history in histories.trials
-    ]
-    runs_by_title: dict[str, list[tuple[History, TrialReport]]] = {}
-    for history, run in runs:
-        # The single record may be one that needs no request.
-        trial = _trial_of(history)
-        may_need_no_request = trial.point_fault or (trial.target.is_dependency and trial.is_single)
-        is_needless = may_need_no_request and run.outcome == "not-provoked"
-        if run.findings or run.reason == STOPPED or not is_needless:
-            runs_by_title.setdefault(run.title, []).append((history, run))
-    worst_runs = [_combine(of_trial) for of_trial in runs_by_title.values()]
-    findings = [finding for _, run in worst_runs for finding in run.findings]
-    found_kinds = {finding.kind for finding in findings}
-    trials = [
-        replace(run, is_needed=_blocks_verdict(history, run, profile, found_kinds))
-        for history, run in worst_runs
-    ]
-    passed = [
-        _trial_of(history) for history, run in worst_runs if run.is_compared and not run.reason
-    ]
-    report = describe_program(histories, profile, passed)
-    report = replace(
-        report,
-        trials=trials,
+    """Return the report of all runs that are over, also if a problem has ended the others."""
+    references = histories.references
+    problem = histories.problem
+    profile = None
+    is_confirmed = False
+    try:
+        if len(references) >= 2:
+            profile = learn_profile(histories.options, references[:2])
+            profile = profile.with_outputs_of(references)
+            is_confirmed = len(whole_references(references)) > 2
+    except Unhealthy as error:
+        problem = problem or describe_problem(error, histories)
+    runs = []
+    if profile is not None:
+        may_vary = problem is not None and not is_confirmed
+        runs = [check(run, profile, references, may_vary=may_vary) for run in histories.trials]
+    circumstances = Circumstances(
+        has_run_to_end=problem is None,
+        finding_kinds={kind for run in runs for kind in run.outcome.finding_kinds},
+        clients=profile.first.clients if profile else (),
+        smaller_topics=profile.output_topics[1:] if profile else (),
+    )
+    trials = _combine_by_trial(runs, circumstances)
+    passed = [run.outcome.trial for run in trials if run.outcome.obstacle is None]
+    names = {run.report.name for run in trials}
+    return replace(
+        _describe_program(histories, profile, passed),
+        verdict=decide([run.outcome for run in runs], circumstances),
+        problem=problem.text if problem else "",
+        hint=problem.hint if problem else "",
+        trials=[run.report for run in trials],
         points=_point_reports(runs),
         point_gaps=histories.point_gaps,
-        omitted_trials=[name for name in NAMES if all(trial.name != name for trial in trials)],
+        omitted_trials=[name for name in NAMES if trials and name not in names],
     )
-    if any(finding.fails for finding in findings):
-        return replace(report, verdict="broken")
-    is_triggered = any(not trial.reason for trial in trials)
-    is_complete = is_triggered and not any(trial.is_needed for trial in trials)
-    return replace(report, verdict="ok" if is_complete else "incomplete")
 
 
-def _trial_of(history: History) -> Trial:
-    assert history.trial is not None
-    return history.trial
+def describe_problem(error: UsageError | TimedOut, histories: Histories) -> Problem:
+    """Describe an error that has ended all runs.
+
+    If the brokers have refused a request that a run without faults needs, the refusal comes first,
+    because the error only follows from it.
+    """
+    lines = [error.what, error.why]
+    hint = error.hint
+    failed = [history for history in histories.discarded if history.trial is None]
+    if needed := [
+        refusal for history in failed for refusal in refusals.refusals_that_hide_losses(history)
+    ]:
+        lines.insert(0, refusals.refusal_text(needed))
+        hint = refusals.refusal_hint(needed)
+    return Problem("\n".join(dict.fromkeys(filter(None, lines))), hint)
 
 
-def _combine(runs: Sequence[tuple[History, TrialReport]]) -> tuple[History, TrialReport]:
+def _combine_by_trial(runs: Sequence[CheckedRun], circumstances: Circumstances) -> list[CheckedRun]:
+    """Return the worst run of each trial, with the findings at the trial's fault points."""
+    runs_by_title: dict[str, list[CheckedRun]] = {}
+    for run in runs:
+        is_needed = not run.outcome.has_failed and not allows_pass(run.outcome, circumstances)
+        if run.report.findings or is_needed or not run.outcome.is_needless:
+            marked = run._replace(report=replace(run.report, is_needed=is_needed))
+            runs_by_title.setdefault(run.report.title, []).append(marked)
+    return list(map(_combine, runs_by_title.values()))
+
+
+def _combine(runs: Sequence[CheckedRun]) -> CheckedRun:
     """Return the worst run of a trial. Its findings name the first fault point that has shown them,
     and the other kinds of findings at fault points are added."""
-    history, worst = min(runs, key=lambda run: _rank(*run))
-    if _trial_of(history).point_fault and worst.outcome == "not-provoked" and worst.findings:
-        # The run counts only for its findings.
-        worst = replace(worst, outcome="differs", reason="")
-    findings = {(finding.kind, finding.output): finding for finding in worst.findings}
-    for _, run in runs:
-        for finding in run.findings:
+    worst = min(runs, key=_rank)
+    report = worst.report
+    if worst.outcome.is_needless and report.findings:  # The run counts only for its findings.
+        report = replace(report, outcome="differs", reason="")
+    findings = {(finding.kind, finding.output): finding for finding in report.findings}
+    for run in runs:
+        for finding in run.report.findings:
             key = finding.kind, finding.output
             if finding.point and not findings.setdefault(key, finding).point:
                 findings[key] = replace(findings[key], point=finding.point)
-    outlasted_s = max(run.outlasted_s for _, run in runs)
-    return history, replace(worst, findings=list(findings.values()), outlasted_s=outlasted_s)
+    outlasted_s = max(run.report.outlasted_s for run in runs)
+    report = replace(report, findings=list(findings.values()), outlasted_s=outlasted_s)
+    return worst._replace(report=report)
 
 
-def _point_reports(runs: Sequence[tuple[History, TrialReport]]) -> list[PointReport]:
+def _point_reports(runs: Sequence[CheckedRun]) -> list[PointReport]:
     """Return for each fault point which failures were compared there, and which were not."""
-    by_point: dict[object, list[tuple[PointFault, History, TrialReport]]] = {}
-    for history, run in runs:
-        if fault := _trial_of(history).point_fault:
-            by_point.setdefault(fault.point.identity, []).append((fault, history, run))
+    by_point: dict[object, list[tuple[PointFault, CheckedRun]]] = {}
+    for run in runs:
+        if fault := run.outcome.trial.point_fault:
+            by_point.setdefault(fault.point.identity, []).append((fault, run))
     reports = []
-    for of_point in by_point.values():
-        faults = of_point
+    for faults in by_point.values():
+        not_tried = {fault.failure.value: run.report.reason for fault, run in faults}
+        compared = [(fault, run) for fault, run in faults if run.outcome.obstacle is None]
         # If the record does not need the request, no failure of it could have shown a loss.
-        if any(run.reason == NO_EFFECT for _, _, run in of_point):
-            faults = [
-                (fault, history, replace(run, reason=NO_EFFECT)) for fault, history, run in faults
-            ]
-        compared_faults = [
-            (fault, history) for fault, history, run in faults if run.is_compared and not run.reason
-        ]
-        ends = [event for _, history in compared_faults for event in history.events_of(FaultEnded)]
+        if any(run.outcome.obstacle is Obstacle.NO_EFFECT for _, run in faults):
+            not_tried = dict.fromkeys(not_tried, NO_EFFECT)
+            compared = []
+        ends = [event for _, run in compared for event in run.history.events_of(FaultEnded)]
         lasting = [event.refusal for event in ends if event.refusal]
-        first, _, _ = faults[0]
+        first, _ = faults[0]
         report = PointReport(
             request=first.point.description.removesuffix(","),
-            tried=[fault.failure.value for fault, _ in compared_faults],
-            not_tried={fault.failure.value: run.reason for fault, _, run in faults if run.reason},
+            tried=[fault.failure.value for fault, _ in compared],
+            not_tried={failure: reason for failure, reason in not_tried.items() if reason},
             attempts=max((refusal.attempt_count for refusal in lasting), default=0),
             seconds=max((refusal.seconds for refusal in lasting), default=0),
         )
@@ -139,47 +160,29 @@ def _point_reports(runs: Sequence[tuple[History, TrialReport]]) -> list[PointRep
     return reports
 
 
-def _rank(history: History, report: TrialReport) -> list[bool]:
+def _rank(run: CheckedRun) -> list[bool]:
     """Return the key that sorts the runs of one trial so that the worst run comes first.
 
-    A trial may have a run with many records and a run with a single record, for example. With this
-    order, the trial has passed only if all runs that apply have passed.
+    A trial may have a run with many records and a run with a single record, for example.
     """
+    outcome = run.outcome
+    is_stopped = outcome.obstacle is Obstacle.STOPPED
     problems = (
-        report.outcome != "not-applicable",
-        any(finding.kind is FindingKind.LOST for finding in report.findings),
-        any(finding.fails for finding in report.findings),
-        bool(refusals.refusals_that_hide_losses(history)),
-        not report.is_compared,
-        bool(report.reason)
-        and not (_trial_of(history).point_fault and report.outcome == "not-provoked"),
-        bool(report.findings),
-        report.reason == STOPPED,
+        outcome.obstacle is not Obstacle.NOT_APPLICABLE,
+        FindingKind.LOST in outcome.finding_kinds,
+        outcome.has_failed,
+        run.report.is_needed,
+        not run.report.is_compared,
+        outcome.obstacle is not None
+        and not (outcome.is_needless or (is_stopped and outcome.trial.point_fault)),
+        bool(outcome.finding_kinds),
+        is_stopped,
     )
     return [not has_problem for has_problem in problems]
 
 
-def _blocks_verdict(
-    history: History, report: TrialReport, profile: Profile, found_kinds: set[FindingKind]
-) -> bool:
-    """Whether there is no verdict, because this trial has neither passed nor failed."""
-    trial = _trial_of(history)
-    if not report.is_compared:  # A malformed record is never repaired.
-        return not any(event.has_malformed for event in history.events_of(InputGiven))
-    if report.outcome not in ("not-provoked", "inconclusive"):
-        return False
-    if refusals.refusals_that_hide_losses(history):
-        return True
-    clients = profile.first.clients
-    if trial.is_optional or (clients and all(map(trial.scenario.is_safe, clients))):
-        return False
-    if report.outcome == "not-provoked" and report.topic in profile.output_topics[1:]:
-        return False  # A topic with few results may get none while the fault lasts.
-    return trial.scenario.finds not in found_kinds
-
-
-def describe_program(
-    histories: Histories, profile: Profile | None, passed: Sequence[Trial] = ()
+def _describe_program(
+    histories: Histories, profile: Profile | None, passed: Sequence[Trial]
 ) -> Report:
     """Return a report without a verdict, with what the runs have shown of the program.
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import zlib
 from typing import Final
 
 from kcluster.tools.trials.request_shapes.byte_stream import (
@@ -11,7 +12,7 @@ from kcluster.tools.trials.request_shapes.byte_stream import (
     OpaqueConnectionError,
     Parser,
 )
-from kcluster.tools.trials.request_shapes.shape import CONNECT, combine_shapes
+from kcluster.tools.trials.request_shapes.shape import CONNECT, RequestShape, combine_shapes
 from kcluster.tools.trials.request_shapes.sql import (
     POSTGRES_TOKEN,
     PreparedStatements,
@@ -21,6 +22,8 @@ from kcluster.tools.trials.request_shapes.sql import (
 START: Final = re.compile(rb"\0\0..(\0\x03\0.|\x04\xd2\x16[\x2f\x30])", re.DOTALL)
 """The length and the code of a StartupMessage, an SSLRequest or a GSSENCRequest."""
 INCOMPLETE_START: Final = re.compile(rb"\0(\0.{0,5})?", re.DOTALL)
+
+COPY_DONE: Final = RequestShape("CopyDone", zlib.crc32(b"CopyDone"))
 
 _ENCRYPTION_CODES: Final = (80877103, 80877104)
 _NAME_BYTES: Final = 63
@@ -61,6 +64,8 @@ def _parse_message(kind: bytes, head: bytes, prepared: PreparedStatements) -> Pa
             prepared.add(first[:_NAME_BYTES], shape)
         case b"B":  # Bind has the names of a portal and a statement. Execute only continues it.
             yield from prepared.execute(second[:_NAME_BYTES])
+        case b"c":  # CopyDone ends the data of a COPY, which takes effect only then.
+            yield COPY_DONE
         case b"C" if first.startswith(b"S"):  # Close has an S, and the name of a statement.
             prepared.remove(first[1:][:_NAME_BYTES])
 

@@ -21,11 +21,13 @@ from kcluster.tools.trials.checker.history import (
     CommitExtent,
     FaultBegan,
     FaultEnded,
+    OldInstanceResumes,
     Refusal,
     ResultsRead,
 )
 from kcluster.tools.trials.checker.ledger import build_ledger
 from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.checker.waiting import Status
 from kcluster.tools.trials.finishing import dead_letter_topics, read_dead_letters
@@ -38,6 +40,9 @@ ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
 
 UNTIL_HEALED_S: Final = 3600
 """A delay that ends with its fault."""
+
+BLOCKED_STATE_S: Final = 10
+"""How long the command of `--state` may take while a fault may be blocking it."""
 
 REFUSE_FOR_S: Final = 40
 """The default of `--refuse-for`."""
@@ -210,6 +215,13 @@ class TrialContext(msgspec.Struct, kw_only=True):
             names = [output.name for output in self.profile.outputs]
             results = {name: run.results_so_far(name, state_timeout_s) for name in names}
             run.record(ResultsRead, results=results)
+
+    def read_state_before_resuming(self) -> None:
+        """Record the state before an old instance goes on with its writes. The checker then sees
+        which rows were right until that instance wrote an old value."""
+        if self.run.plan.state:
+            state = self.run.results_so_far(STATE, BLOCKED_STATE_S)
+            self.run.record(OldInstanceResumes, results={STATE: state})
 
     def await_giving_up(self, count_attempts: Callable[[], int | None], patience: Patience) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input

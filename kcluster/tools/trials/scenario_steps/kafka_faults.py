@@ -116,6 +116,7 @@ def resume_zombie(context: TrialContext) -> None:
     context.end_fault()
     run.await_processed(QUIET_S)
     run.note(run.with_offsets("a second instance has taken over, and the first one resumes"))
+    context.read_state_before_resuming()
     old.signal(signal.SIGCONT)
     run.wait(lambda: old.exit_code is not None, run.plan.settle / 2)
 

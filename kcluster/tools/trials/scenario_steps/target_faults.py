@@ -56,12 +56,13 @@ def deploy_during_write(context: TrialContext, *, overlaps: bool, held_s: float)
     if two can run together. After SIGTERM, the write waits for `held_s`, or until the exit."""
     target = open_target(context)
     with target.fail(Failure.HOLD):
-        _replace_instance(context.run, target, overlaps=overlaps, held_s=held_s)
+        _replace_instance(context, target, overlaps=overlaps, held_s=held_s)
 
 
 def _replace_instance(
-    run: ProgramRun, target: FaultTarget, *, overlaps: bool, held_s: float
+    context: TrialContext, target: FaultTarget, *, overlaps: bool, held_s: float
 ) -> None:
+    run = context.run
     old = run.instance
     old_members = _group_members(run)
     was_running = old.exit_code is None
@@ -86,6 +87,8 @@ def _replace_instance(
     run.sleep_until(lambda: old.has_ended, held_s, "the first instance to exit")
     is_released = not old.has_ended and held_s < GRACE_S
     if is_released:
+        if has_joined:
+            context.read_state_before_resuming()
         target.release(drops_requests=False)
         run.note("the write is released")
         run.sleep_until(lambda: old.has_ended, GRACE_S - held_s, "the first instance to exit")

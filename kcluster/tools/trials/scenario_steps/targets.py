@@ -13,10 +13,12 @@ from kcluster.tools.trials.checker.fault_points import REGISTRY, TargetKind
 from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.relay import RelayFailure
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
-from kcluster.tools.trials.scenario_steps.context import UNTIL_HEALED_S, TrialContext, count_hits
-
-BROKEN_STATE_S: Final = 10
-"""How long the command of `--state` may take while the command of `--break` may be blocking it."""
+from kcluster.tools.trials.scenario_steps.context import (
+    BLOCKED_STATE_S,
+    UNTIL_HEALED_S,
+    TrialContext,
+    count_hits,
+)
 
 
 class Failure(enum.Enum):
@@ -232,7 +234,7 @@ class _Commands(FaultTarget):
             yield
 
     def read_results_under_fault(self) -> None:
-        self._context.read_results_under_fault(BROKEN_STATE_S)
+        self._context.read_results_under_fault(BLOCKED_STATE_S)
 
     def release(self, *, drops_requests: bool) -> None:
         self._breakage.close()

@@ -129,12 +129,13 @@ def test_an_element_that_is_missing_from_equal_batches_is_lost_although_some_are
     assert summary(program.check(history)) == {"lost"}
 
 
-def test_a_new_value_around_an_equal_batch_is_wrong():
+def test_a_new_value_around_an_equal_batch_is_a_loss():
     def with_price(events, number):
         return {"price": 10 + number, "events": events}
 
     results = batches(ALL, 5, lambda events, _: {"price": None, "events": events})
-    assert outcome_beside_equal_batches(with_price, results) == {"wrong-totals"}
+    program = batching_program((5, 5), with_price)
+    assert summary(program.check(program.finished(results))) == {"lost"}
 
 
 def test_a_finding_counts_and_shows_elements():
@@ -328,10 +329,10 @@ def test_an_order_is_lost_although_its_items_are_in_the_next_one():
     assert "lost" in program.outcome(finishes(values(second, *rest)))
 
 
-def test_an_order_with_fewer_items_has_a_wrong_value():
+def test_an_order_with_fewer_items_is_a_loss():
     first, *rest = orders(ALL)
     program = program_with(lambda ids: values(*orders(ids)))
-    assert program.outcome(finishes(values(first | {"items": []}, *rest))) == {"wrong-totals"}
+    assert program.outcome(finishes(values(first | {"items": []}, *rest))) == {"lost"}
 
 
 def test_tickets_that_a_counter_numbers_make_no_batch_of_an_order():

@@ -20,7 +20,7 @@ from kcluster.tools.trials.checker.run_comparison import RunComparison, needed_r
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.checker.waiting import Completeness
 from kcluster.wire.bus.monitoring import RefusedRequest
-from tests.support.histories import ORDERS, Program, copies, copy_of, finishes, summary
+from tests.support.histories import ORDERS, Program, copies, copy_of, summary
 
 OUT = Target(TargetKind.TOPIC, "out")
 PRODUCE_FAILS = PointFault(FaultPoint(target=OUT, name="Produce"), PointFailure.ONCE)
@@ -58,25 +58,6 @@ def test_an_aggregation_may_skip_intermediate_values():
     assert outcome(program, {"out": program.all_results["out"][-1:]}) == set()
 
 
-@pytest.mark.parametrize(
-    ("scenario", "is_single", "kind"),
-    [("hold-one", False, "lost"), ("zombie", False, "wrong-totals"), ("deploy", True, "lost")],
-)
-def test_a_low_total_is_a_loss_if_the_trial_can_skip_input_or_has_a_single_record(
-    scenario, is_single, kind
-):
-    program = Program(running_counts, options=LAST_VALUES)
-    assert outcome(program, program.without(19), scenario=scenario, is_single=is_single) == {kind}
-
-
-def test_many_records_under_the_fault_are_not_judged_like_a_single_one():
-    program = Program(count_row)
-    lifetime = finishes(program.without(19))
-    assert program.outcome(lifetime, scenario="no-commit", has_later_input=False) == {
-        "wrong-totals"
-    }
-
-
 def test_a_row_that_should_be_deleted_is_no_repetition_of_an_earlier_fault_point():
     def open_orders(records):
         """The last record deletes the row of the first."""
@@ -93,10 +74,10 @@ def test_a_program_may_count_the_malformed_record():
     assert outcome(Program(count_row), count_row([*ORDERS, "{"]), scenario="garbage") == set()
 
 
-def test_the_malformed_record_may_overwrite_the_only_value_of_a_key():
+def test_the_malformed_record_does_not_excuse_the_last_value_of_another_record():
     program = Program(lambda records: copies(records[:4]), options=LAST_VALUES)
     results = [*copies(ORDERS[1:4])["out"], ResultRecord.parse(0, "k0", "invalid", {})]
-    assert outcome(program, {"out": results}, scenario="garbage") == set()
+    assert outcome(program, {"out": results}, scenario="garbage") == {"lost"}
 
 
 # --- dead letters, and several outputs ------------------------------------------------------

@@ -9,6 +9,7 @@ from email.message import Message
 import pytest
 
 from kcluster.tools.trials.checker.comparison import compare_results
+from kcluster.tools.trials.checker.evidence import Evidence
 from kcluster.tools.trials.checker.expected_output import infer_expected_output
 from kcluster.tools.trials.checker.results import Results
 from kcluster.tools.trials.http_sink import HttpSink
@@ -63,7 +64,7 @@ def program_with(first: Results, second: Results | None = None, **options) -> Pr
         ([A, DELETE], [A, A], {"lost"}),
         ([A, B, A], [A, B], {"lost"}),
         ([A, B, A], [A, A, B], {"lost"}),
-        ([A], [A, "PUT /more z"], {"duplicates"}),
+        ([A], [A, "PUT /more z"], {"duplicates", "inconclusive"}),
         ([POST], [POST, POST], {"duplicates"}),
         (["PATCH /thing a"], ["PATCH /thing a"] * 2, {"duplicates"}),
     ],
@@ -116,10 +117,11 @@ def test_a_repetition_at_an_earlier_fault_point_hides_no_stale_resource(results_
 
 
 def test_a_put_with_a_new_value_is_no_harmless_repetition(results_of):
-    assert program_with(results_of([A])).outcome(finishes(results_of([A, C]))) == {"duplicates"}
+    outcome = program_with(results_of([A])).outcome(finishes(results_of([A, C])))
+    assert outcome == {"duplicates", "inconclusive"}
 
 
 def test_equal_puts_may_follow_each_other_if_any_reference_has_another_order(results_of):
     runs = [results_of(requests)["$API"] for requests in ([A, B, A], [A, B, A], [A, A, B])]
     output = infer_expected_output("$API", runs, by_last_value=False, may_have_order=True)
-    assert compare_results(output, runs[2]) == []
+    assert compare_results(runs[2], Evidence(output=output, required=runs[0])).differences == []

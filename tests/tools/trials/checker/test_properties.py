@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+from collections import Counter
 from dataclasses import dataclass
 
 import pytest
@@ -59,6 +60,8 @@ def random_case(seed, *, has_duplicates):
     inputs = random_inputs(rng)
     output = rng.choice(["out", "out", STATE])
     step_count = rng.choice([1, 1, 2])
+    has_ids = step_count == 1 and len({record.value for record in inputs}) == len(inputs)
+    attempts_max = 2 if has_ids else 1
 
     def results_of(record, attempt=1):
         return [
@@ -72,7 +75,12 @@ def random_case(seed, *, has_duplicates):
         ]
 
     def process(records):
-        return {output: [result for record in records for result in results_of(record)]}
+        attempts = Counter()
+        results = []
+        for record in records:
+            attempts[record] += 1
+            results += results_of(record, min(attempts[record], attempts_max))
+        return {output: results}
 
     kind = rng.choice(["commits", "commits", "leaves the last", "fed", "commits nothing"])
     commits = {"leaves the last": CommitExtent.PART, "commits nothing": CommitExtent.NONE}
@@ -86,9 +94,8 @@ def random_case(seed, *, has_duplicates):
     required = [record for record in inputs if record not in excused]
     results = process(required)[output]
     if has_duplicates:
-        has_ids = step_count == 1 and len({record.value for record in inputs}) == len(inputs)
         for record in rng.sample(required, rng.randint(0, 3)):
-            results += results_of(record, attempt=rng.randint(1, 2) if has_ids else 1)
+            results += results_of(record, attempt=rng.randint(1, attempts_max))
     arguments = {"scenario": rng.choice(["hold-one", "refuse", "no-commit", "zombie", "outage"])}
     letters = []
     if kind == "fed":

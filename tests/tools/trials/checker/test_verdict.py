@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from kcluster.tools.trials.checker.decision import Obstacle
 from kcluster.tools.trials.checker.fault_points import (
     FaultPoint,
     PointFailure,
@@ -41,6 +42,8 @@ REPEATED = copies([ORDERS[0], *ORDERS])
 
 def histories_of(program: Program, *runs: History) -> Histories:
     options = program.profile.options
+    for history in runs:
+        program.add_references_for(history)
     return Histories(options=options, references=program.references, trials=list(runs))
 
 
@@ -48,8 +51,8 @@ def report_of(program: Program, *runs: History) -> Report:
     return judge(histories_of(program, *runs))
 
 
-def abandoned(trial: Trial, outcome="not-provoked", reason="no request came") -> History:
-    return History(trial=trial, abandoned=Abandoned(outcome, reason))
+def abandoned(trial: Trial, outcome="not-provoked") -> History:
+    return History(trial=trial, abandoned=Abandoned(Obstacle(outcome), "no request came"))
 
 
 def ending_in_crash_loop(history: History) -> History:
@@ -156,13 +159,15 @@ def test_a_warning_at_a_point_does_not_make_up_for_a_commit_that_was_refused_the
 def test_a_trial_has_not_passed_if_a_loss_elsewhere_has_cut_off_its_fault_points():
     program = Program()
     passed = program.finished(COMPLETE, scenario="refuse")
-    cut_off = abandoned(replace(passed.trial, point_fault=PRODUCE_FAILS), reason=STOPPED)
-    [trial] = report_of(program, passed, cut_off).trials
-    assert (trial.outcome, trial.reason) == ("not-provoked", STOPPED)
+    cut_off = History(trial=replace(passed.trial, point_fault=PRODUCE_FAILS), abandoned=STOPPED)
+    lost = program.finished(program.without(7))
+    trial, _ = report_of(program, passed, cut_off, lost).trials
+    assert (trial.outcome, trial.reason) == ("not-provoked", STOPPED.text)
 
     warned = program.finished(REPEATED, scenario="refuse")
-    [trial] = report_of(program, warned, cut_off).trials
+    trial, _ = report_of(program, warned, cut_off, lost).trials
     assert summary(trial) == {"duplicates"}
+    assert report_of(program, passed, cut_off).verdict == "incomplete"
 
 
 # --- what the report says is covered --------------------------------------------------------

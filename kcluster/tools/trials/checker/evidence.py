@@ -1,0 +1,123 @@
+"""What the references and the history of a run show about one output. `account.py` accepts a result
+only on this evidence, and without any evidence it accepts only the required results."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass, field
+
+from kcluster.tools.trials.checker.expected_output import ComparedFields, ExpectedOutput
+from kcluster.tools.trials.checker.repetition import Repetition
+from kcluster.tools.trials.checker.results import ResultRecord, words_of
+
+
+@dataclass(frozen=True, kw_only=True)
+class Evidence:
+    output: ExpectedOutput
+    """Says which fields are compared. Its results are those of all input that the run was given."""
+    required: list[ResultRecord]
+    """The results of the required records."""
+    optional_count: int = 0
+    aborted_count: int = 0
+    with_aborted: list[ResultRecord] = field(default_factory=list)
+    """The results of the run's input together with its aborted records."""
+    malformed_results_max: int = 0
+    """How many results the malformed record may have: as many as other records have."""
+    before: list[ResultRecord] = field(default_factory=list)
+    """In a run with a single record, the results without that record."""
+    earlier_versions: list[ResultRecord] = field(default_factory=list)
+    """Rows that the run has had, and that a late write may have overwritten."""
+    repetition: Repetition = field(default_factory=Repetition)
+    has_abandoned_request: bool = False
+    """Whether a request of the record has failed, and the program has never made it again."""
+    known_words: Callable[[], Collection[str]] = frozenset
+    """Returns the words that the input and the results without faults have."""
+
+    @property
+    def with_optional(self) -> list[ResultRecord]:
+        return self.output.results if self.optional_count else []
+
+    def row_of(self, result: ResultRecord) -> object:
+        """Return a value that is equal for all versions of a row."""
+        if self.output.by_last_value:
+            return result.key
+        changing = self.output.trends.keys() | self.repetition.fields
+        fields = self.output.compared_fields(result)
+        return frozenset(item for item in fields if item[0] not in changing)
+
+    def allowed_version(self, result: ResultRecord) -> ResultRecord | None:
+        """Return the last version that the result's row has without faults."""
+        return self._allowed_rows.get(self.row_of(result))
+
+    def overwritten(self, result: ResultRecord) -> list[ResultRecord]:
+        """Return the `earlier_versions` of the result's row."""
+        return self._earlier_rows.get(self.row_of(result), [])
+
+    def is_written_late(self, result: ResultRecord) -> bool:
+        """Whether a late write has brought back a row that later input had deleted."""
+        is_new = bool(self.earlier_versions) and not self.overwritten(result)
+        is_state = not self.output.by_last_value
+        return is_new and is_state and self.has_known_values(result, self.output.stable)
+
+    def is_from_before_the_record(self, result: ResultRecord) -> bool:
+        """Whether the single record changes or deletes this result, which it has not done."""
+        return self.output.compared_fields(result) in self._changed_by_record
+
+    def directions(self, result: ResultRecord, expected: ResultRecord, name: str) -> set[int]:
+        """Return the directions, 1 and -1, in which a repetition can move a number of a row.
+
+        Where the single record has changed the number, its repetition moves it the same way. A
+        number that equals the record's amount has forgotten all earlier input.
+        """
+        directions = self.repetition.directions.get(name, set())
+        before = self._rows_before.get(self.row_of(expected))
+        old = before.number(name) if before is not None else None
+        total = expected.number(name)
+        if not directions or old is None or total is None or old == total:
+            return directions
+        if total and result.number(name) == total - old:
+            return set()
+        return {1 if total > old else -1}
+
+    def has_known_values(self, result: ResultRecord, names: Iterable[str]) -> bool:
+        """Whether these fields have values that the input could give: numbers or known words."""
+        return (
+            all(
+                result.number(name) is not None
+                or words_of(result.fields[name]) <= self._known_words
+                for name in names
+                if name in result.fields
+            )
+            and result.fields.keys() >= set(names) & self._common_fields
+        )
+
+    @functools.cached_property
+    def _known_words(self) -> set[str]:
+        return set(self.known_words())
+
+    @functools.cached_property
+    def _common_fields(self) -> set[str]:
+        """The fields that each result without faults has."""
+        results = self.output.results
+        return {name for name in self.output.stable if all(name in row.fields for row in results)}
+
+    @functools.cached_property
+    def _allowed_rows(self) -> dict[object, ResultRecord]:
+        return {self.row_of(row): row for row in self.output.results}
+
+    @functools.cached_property
+    def _rows_before(self) -> dict[object, ResultRecord]:
+        return {self.row_of(row): row for row in self.before}
+
+    @functools.cached_property
+    def _changed_by_record(self) -> set[ComparedFields]:
+        gone = self.output.count_by_fields(self.before).keys()
+        return gone - self.output.count_by_fields(self.output.results).keys()
+
+    @functools.cached_property
+    def _earlier_rows(self) -> dict[object, list[ResultRecord]]:
+        rows: dict[object, list[ResultRecord]] = {}
+        for version in self.earlier_versions:
+            rows.setdefault(self.row_of(version), []).append(version)
+        return rows

@@ -1,0 +1,125 @@
+"""Learns what a program does when a record takes effect twice, by asking it in two references.
+
+    "repetition"   It gets the whole input, then most of it again, and then each kind of record
+                   again. What the second portion changes is what a repetition changes. The further
+                   portions show all directions in which those numbers move.
+    "later part"   It gets the input without its first fifth. A number that then differs is a total.
+                   A request that is sent again changes a total, also if the program skips a record
+                   that it has seen.
+
+These references run only when a trial has a result that nothing else explains.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Collection, Sequence
+
+import msgspec
+
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput
+from kcluster.tools.trials.checker.results import ResultRecord, change_direction
+
+Readings = Sequence[list[ResultRecord]]
+"""The results of one output after more and more input."""
+
+
+class Repetition(msgspec.Struct, frozen=True, kw_only=True):
+    """What a repetition changes in one output. By default, it changes nothing."""
+
+    fields: frozenset[str] = frozenset()
+    values: frozenset[tuple[str, str | None]] = frozenset()
+    """The values that it has given to these fields; None for a field that it has left out."""
+    directions: dict[str, set[int]] = {}
+    """For each number among these fields: 1 if it can grow, and -1 if it can shrink."""
+    replaces_results: bool = False
+    """Whether it has changed results, and has not only added some."""
+
+    def gives(self, result: ResultRecord, field: str) -> bool:
+        return (field, result.fields.get(field)) in self.values
+
+
+def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readings) -> Repetition:
+    """Learn from the readings of the reference "repetition", and from `growing`: the results of the
+    reference "later part", and then those of the whole input. Either may be empty."""
+    once, twice = repeated[:2] if len(repeated) > 1 else ([], [])
+    later_part, whole = growing or ([], [])
+    changed = _without_equal(output, twice, once)
+    repeated_fields = _changed_fields(output, once, changed)
+    totals = {
+        field
+        for field in _changed_fields(output, whole, _without_equal(output, later_part, whole))
+        if any(result.number(field) is not None for result in whole)
+    }
+    fields = repeated_fields | totals
+    directions: dict[str, set[int]] = {}
+    for readings in (repeated, growing):
+        for field, direction in _movements(output, readings, fields):
+            directions.setdefault(field, set()).add(direction)
+    for field, seen in directions.items():
+        if (trend := output.trends.get(field)) is not None:
+            seen.update([trend] if trend else [1, -1])
+    return Repetition(
+        fields=frozenset(fields),
+        values=frozenset(
+            (field, result.fields.get(field)) for result in changed for field in repeated_fields
+        ),
+        directions=directions,
+        replaces_results=bool(output.subtract(once, twice)),
+    )
+
+
+def _without_equal(
+    output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
+) -> list[ResultRecord]:
+    known = output.count_by_fields(others)
+    return [result for result in results if output.compared_fields(result) not in known]
+
+
+def _changed_fields(
+    output: ExpectedOutput, originals: list[ResultRecord], changed: list[ResultRecord]
+) -> set[str]:
+    """Return the fields without which each changed result equals one of the originals.
+
+    The fields are tried in turn, and those that tell most originals apart come first."""
+    if not changed:
+        return set()
+
+    def priority(field: str) -> tuple[bool, int, str]:
+        value_count = len({result.fields.get(field) for result in originals})
+        return field != "key" and field in output.trends, -value_count, field
+
+    results = [*originals, *changed]
+    groups = [0] * len(results)  # Results of one group are equal in all fields that stay.
+    fields = set()
+    for field in sorted(output.stable, key=priority):
+        numbers: dict[object, int] = {}
+        finer = [
+            numbers.setdefault((group, result.fields.get(field)), len(numbers))
+            for group, result in zip(groups, results, strict=True)
+        ]
+        if set(finer[len(originals) :]) <= set(finer[: len(originals)]):
+            groups = finer
+        else:
+            fields.add(field)
+    return fields
+
+
+def _movements(
+    output: ExpectedOutput, readings: Readings, fields: Collection[str]
+) -> set[tuple[str, int]]:
+    """Return each of these fields with each direction in which it has moved in some row."""
+
+    def by_row(results: list[ResultRecord]) -> dict[object, ResultRecord]:
+        return {
+            frozenset(item for item in output.compared_fields(row) if item[0] not in fields): row
+            for row in results
+        }
+
+    return {
+        (field, direction)
+        for old_rows, new_rows in itertools.pairwise(map(by_row, readings if fields else ()))
+        for row in old_rows.keys() & new_rows.keys()
+        for field in fields
+        if (direction := change_direction(old_rows[row], new_rows[row], field))
+    }
