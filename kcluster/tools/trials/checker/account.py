@@ -92,11 +92,11 @@ class _Reasons:
             reason = Reason.OPTIONAL
         elif self._aborted.explains(result, None):
             reason = Reason.ABORTED
-        elif fields in self._repeatable:
+        elif fields in self._repeatable or self._evidence.has_value_of_one_record(result):
             reason = Reason.REPEATED
         elif self._evidence.is_from_before_the_record(result):
             return None
-        elif self._malformed_left:
+        elif self._malformed_left and not self._evidence.is_row_of_input(result):
             self._malformed_left -= 1
             reason = Reason.MALFORMED
         elif self._is_repetition_with_new_values(result):
@@ -118,8 +118,10 @@ class _Reasons:
         if evidence.has_abandoned_request or evidence.is_from_before_the_record(result):
             return None
         if self._has_counted_twice(result, expected):
-            is_counted = evidence.malformed_results_max and self._is_one_more(result, expected)
-            return Reason.MALFORMED if is_counted else Reason.REPEATED
+            if not (self._malformed_left and self._is_one_more(result, expected)):
+                return Reason.REPEATED
+            self._malformed_left -= 1
+            return Reason.MALFORMED
         was_right = any(
             self._has_counted_twice(version, expected) for version in evidence.overwritten(result)
         )
@@ -136,7 +138,9 @@ class _Reasons:
                 is_shown = direction in self._evidence.directions(result, expected, field)
             else:
                 # If a repetition only adds a result, it does not explain why the first is missing.
-                is_shown = repetition.gives(result, field) and repetition.replaces_results
+                is_shown = repetition.replaces_results and (
+                    repetition.gives(result, field) or repetition.extends(expected, result, field)
+                )
             if not is_shown:
                 return False
         return True

@@ -4,12 +4,13 @@ only on this evidence, and without any evidence it accepts only the required res
 from __future__ import annotations
 
 import functools
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 
 from kcluster.tools.trials.checker.expected_output import ComparedFields, ExpectedOutput
 from kcluster.tools.trials.checker.repetition import Repetition
-from kcluster.tools.trials.checker.results import ResultRecord, words_of
+from kcluster.tools.trials.checker.results import STATE, ResultRecord, words_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -31,6 +32,8 @@ class Evidence:
     repetition: Repetition = field(default_factory=Repetition)
     has_abandoned_request: bool = False
     """Whether a request of the record has failed, and the program has never made it again."""
+    has_cause_for_repetition: bool = False
+    """Whether anything in the run can have made a record take effect twice."""
     known_words: Callable[[], Collection[str]] = frozenset
     """Returns the words that the input and the results without faults have."""
 
@@ -64,18 +67,30 @@ class Evidence:
         """Whether the single record changes or deletes this result, which it has not done."""
         return self.output.compared_fields(result) in self._changed_by_record
 
+    def has_value_of_one_record(self, result: ResultRecord) -> bool:
+        """Whether the malformed record may have repeated a required result under its own key."""
+        return bool(self.malformed_results_max) and self._values[self._value_of(result)] == 1
+
+    def is_row_of_input(self, result: ResultRecord) -> bool:
+        """Whether only words of the input name this row of the state. A record that deletes it may
+        be lost, so it does not count as a result of the malformed record."""
+        names = self.output.stable - self.output.trends.keys()
+        words = words_of(" ".join(text for name, text in result.fields.items() if name in names))
+        return self.output.name == STATE and bool(words) and words <= self._known_words
+
     def directions(self, result: ResultRecord, expected: ResultRecord, name: str) -> set[int]:
         """Return the directions, 1 and -1, in which a repetition can move a number of a row.
 
         Where the single record has changed the number, its repetition moves it the same way. A
-        number that equals the record's amount has forgotten all earlier input.
+        number that equals the record's amount has forgotten all earlier input. A number that moves
+        both ways could hide any loss, so its repetition also needs a cause.
         """
         directions = self.repetition.directions.get(name, set())
         before = self._rows_before.get(self.row_of(expected))
         old = before.number(name) if before is not None else None
         total = expected.number(name)
         if not directions or old is None or total is None or old == total:
-            return directions
+            return directions if len(directions) == 1 or self.has_cause_for_repetition else set()
         if total and result.number(name) == total - old:
             return set()
         return {1 if total > old else -1}
@@ -91,6 +106,14 @@ class Evidence:
             )
             and result.fields.keys() >= set(names) & self._common_fields
         )
+
+    def _value_of(self, result: ResultRecord) -> ComparedFields:
+        fields = self.output.compared_fields(result)
+        return frozenset(item for item in fields if item[0].startswith("value"))
+
+    @functools.cached_property
+    def _values(self) -> Counter[ComparedFields]:
+        return Counter(map(self._value_of, self.required))
 
     @functools.cached_property
     def _known_words(self) -> set[str]:

@@ -13,6 +13,7 @@ These references run only when a trial has a result that nothing else explains.
 from __future__ import annotations
 
 import itertools
+import re
 from collections.abc import Collection, Sequence
 
 import msgspec
@@ -37,6 +38,16 @@ class Repetition(msgspec.Struct, frozen=True, kw_only=True):
 
     def gives(self, result: ResultRecord, field: str) -> bool:
         return (field, result.fields.get(field)) in self.values
+
+    def extends(self, expected: ResultRecord, result: ResultRecord, field: str) -> bool:
+        """Whether a text that a repetition changes has all expected words in their order, and some
+        of them again, as a text has to which each record adds something."""
+        wanted, words = (
+            re.findall(r"\w+", row.fields.get(field, "")) for row in (expected, result)
+        )
+        rest = iter(words)
+        has_all = all(word in rest for word in wanted)
+        return field in self.fields and has_all and set(words) == set(wanted) and words != wanted
 
 
 def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readings) -> Repetition:

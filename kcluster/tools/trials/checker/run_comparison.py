@@ -28,6 +28,8 @@ from kcluster.tools.trials.checker.history import (
     OldInstanceResumes,
     Question,
     ResultsRead,
+    Started,
+    Stopped,
 )
 from kcluster.tools.trials.checker.ledger import Ledger, build_ledger
 from kcluster.tools.trials.checker.options import Line
@@ -139,8 +141,29 @@ class RunComparison:
             earlier_versions=self._earlier_versions(output, results, of_required),
             repetition=self._repetition(output),
             has_abandoned_request=self._history.has_abandoned_request,
+            has_cause_for_repetition=self._has_cause_for_repetition(),
             known_words=lambda: self._known_words,
         )
+
+    def _has_cause_for_repetition(self) -> bool:
+        """Whether the program has read its input again after a further start, or the fault can have
+        made it repeat work that had taken effect in part."""
+        trial = self._trial
+        profile = self._profile
+        if any(event.cause != "first" for event in self._starts_during_work()):
+            return True
+        if self.ledger.malformed_count:
+            return False
+        is_only_target = not profile.target_topics and len(profile.first.dependencies) == 1
+        refuses_all = trial.scenario.refuses_at_once and trial.point_fault is None
+        return not (refuses_all and trial.target.is_dependency and is_only_target)
+
+    def _starts_during_work(self) -> list[Started]:
+        """Return the starts before the program was stopped with all its input committed."""
+        events = itertools.takewhile(
+            lambda event: not isinstance(event, Stopped) or event.is_stalled, self._history.events
+        )
+        return [event for event in events if isinstance(event, Started)]
 
     def _earlier_versions(
         self, output: ExpectedOutput, results: list[ResultRecord], of_required: list[ResultRecord]

@@ -70,6 +70,8 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     needs_later_input: bool = False
     """Whether input has to follow the fault, even if its results could hide a loss."""
     aborts_input: bool = False
+    refuses_at_once: bool = False
+    """Whether each request that fails has had no effect, and the program learns that."""
     point_failures: Collection[PointFailure] = ()
     """The failures that the scenario causes at each fault point. They take the place of the
     scenario's run with a single record."""
@@ -173,6 +175,7 @@ _REFUSE: Final = Scenario(
     fails_output=True,
     fails_dependency=True,
     can_end_before_commit=True,
+    refuses_at_once=True,
     point_failures=(PointFailure.ALWAYS, PointFailure.ONCE),
     finds=FindingKind.LOST,
     findings_of_resending=(),
@@ -241,6 +244,7 @@ SCENARIOS: Final = {
         _REFUSE,
         variant="timeout",
         targets=_on(_RELAYS, "requests get no response", causes.IGNORED_FAILURE),
+        refuses_at_once=False,
         point_failures=(),
     ),
     "garbage": _GARBAGE,

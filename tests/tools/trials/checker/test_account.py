@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from kcluster.tools.trials.checker.history import OldInstanceResumes
+from kcluster.tools.trials.checker.history import OldInstanceResumes, Started
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
 from tests.support.histories import COUNT, ORDERS, Program, copies, copy_of, order, summary
 
@@ -97,6 +97,43 @@ def test_a_negative_amount_may_count_twice():
         assert outcome(program, balances([*PAYMENTS, REFUND]), is_single=is_single) == WRONG
 
 
+@pytest.mark.parametrize(
+    ("scenario", "start", "expected"),
+    [
+        ("garbage", None, LOST),
+        ("refuse-503", None, LOST),
+        ("refuse-timeout", None, WRONG),
+        ("garbage", "restart", WRONG),
+        ("refuse-503", "restart", WRONG),
+    ],
+)
+def test_a_balance_may_differ_only_if_the_run_has_a_cause_for_a_repetition(
+    scenario, start, expected
+):
+    program = Program(balances, PAYMENTS)
+    history = program.finished(program.without(5, 6, 7), scenario=scenario)
+    program.references[0].dependencies = [history.trial.target]
+    if start:
+        history.events.insert(3, Started(at_s=1, cause=start))
+    assert summary(program.check(history)) == expected
+
+
+def test_a_text_to_which_each_record_adds_a_word_may_have_words_twice():
+    def logs(records):
+        by_key = {}
+        for record in records:
+            by_key.setdefault(record.key, []).append(f"step{record.line[1]}")
+        return state(*(f"{key}|{' '.join(steps)}" for key, steps in by_key.items()))
+
+    program = Program(logs)
+    assert outcome(program, logs([*ORDERS[:6], *ORDERS[5:]])) == WRONG
+    assert outcome(program, logs([*ORDERS[:6], ORDERS[5], *ORDERS[10:]])) >= LOST
+    assert (
+        outcome(program, logs([*ORDERS[:5], ORDERS[9], ORDERS[5], *ORDERS[6:9], *ORDERS[10:]]))
+        == LOST
+    )
+
+
 def test_a_balance_has_to_move_as_the_single_record_moves_it():
     program = Program(balances, PAYMENTS)
     of_other_keys = [record for record in PAYMENTS if record.key != REFUND.key]
@@ -173,6 +210,19 @@ def test_a_program_may_count_the_malformed_record_once():
     program = Program(counts)
     assert outcome(program, counts([*ORDERS, ORDERS[5]]), scenario="garbage") == set()
     assert outcome(program, counts([*ORDERS, ORDERS[5], ORDERS[5]]), scenario="garbage") == WRONG
+    assert outcome(program, counts([*ORDERS, ORDERS[5], ORDERS[6]]), scenario="garbage") == WRONG
+
+
+def test_a_result_of_another_record_is_a_duplicate_also_under_the_malformed_records_key():
+    results = [*copies(ORDERS)["out"], ResultRecord.parse(0, "malformed", ORDERS[5].value, {})]
+    assert outcome(Program(), {"out": results}, scenario="garbage") == {"duplicates"}
+
+
+def test_a_row_that_was_to_be_deleted_is_no_result_of_the_malformed_record():
+    program = Program(open_orders)
+    assert outcome(program, program.without(14), scenario="garbage") == UNEXPLAINED
+    with_error = {STATE: [*program.all_results[STATE], ResultRecord.from_value("invalid|open")]}
+    assert outcome(program, with_error, scenario="garbage") == set()
 
 
 def test_the_malformed_record_excuses_one_further_result_and_no_missing_one():
