@@ -143,6 +143,8 @@ class TcpRelay:
         async def release_requests() -> bool:
             self._failure = None
             others = list(self._held)[still_held:]
+            if not (self._servers or self._bound):
+                self._bound = _bind_loopback_sockets(self.port)
             while self._bound:
                 server = await asyncio.start_server(self._serve_connection, sock=self._bound.pop())
                 self._servers.append(server)
@@ -202,7 +204,9 @@ class TcpRelay:
             if self._refuses_all and self._servers:
                 while self._servers:
                     self._servers.pop().close()
-                self._bound = _bind_loopback_sockets(self.port)
+                # A child that another thread has just forked may still have the listening socket.
+                with contextlib.suppress(OSError):
+                    self._bound = _bind_loopback_sockets(self.port)
         except* (OSError, RuntimeError):
             pass  # One side has ended the connection.
         finally:

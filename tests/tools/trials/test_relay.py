@@ -9,6 +9,7 @@ import json
 import socket
 import zlib
 from collections.abc import Callable, Iterator
+from unittest.mock import Mock
 
 import pytest
 
@@ -115,6 +116,16 @@ def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink,
             socket.create_connection(("127.0.0.1", relay.port), 1)
     assert status(send("3")) == 200
     assert (relay.hit_count, relay.is_http, bodies(sink)) == (1, True, ["1", "3"])
+
+
+def test_the_relay_listens_again_although_it_could_not_keep_its_port(relay, send, monkeypatch):
+    with relay.inject_failure(RelayFailure.RESET), monkeypatch.context() as patches:
+        bind = Mock(side_effect=OSError)
+        patches.setattr(relay_module, "_bind_loopback_sockets", bind)
+        with pytest.raises(ConnectionError):
+            status(send("1"))
+        wait_until(lambda: bind.called)
+    assert status(send("2")) == 200
 
 
 def test_a_large_request_gets_its_503(relay, sink, send) -> None:

@@ -92,10 +92,12 @@ class _Reasons:
             reason = Reason.OPTIONAL
         elif self._aborted.explains(result, None):
             reason = Reason.ABORTED
-        elif fields in self._repeatable or self._evidence.has_value_of_one_record(result):
-            reason = Reason.REPEATED
         elif self._evidence.is_from_before_the_record(result):
             return None
+        elif fields in self._repeatable or self._evidence.has_value_of_one_record(result):
+            if self._evidence.removes_rows and not self._evidence.has_cause_for_repetition:
+                return None
+            reason = Reason.REPEATED
         elif self._malformed_left and not self._evidence.is_row_of_input(result):
             self._malformed_left -= 1
             reason = Reason.MALFORMED
@@ -117,11 +119,11 @@ class _Reasons:
             return Reason.ABORTED
         if evidence.has_abandoned_request or evidence.is_from_before_the_record(result):
             return None
-        if self._has_counted_twice(result, expected):
-            if not (self._malformed_left and self._is_one_more(result, expected)):
-                return Reason.REPEATED
+        if self._malformed_left and self._is_one_more(result, expected):
             self._malformed_left -= 1
             return Reason.MALFORMED
+        if self._has_counted_twice(result, expected):
+            return Reason.REPEATED
         was_right = any(
             self._has_counted_twice(version, expected) for version in evidence.overwritten(result)
         )

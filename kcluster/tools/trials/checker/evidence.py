@@ -27,6 +27,10 @@ class Evidence:
     """How many results the malformed record may have: as many as other records have."""
     before: list[ResultRecord] = field(default_factory=list)
     """In a run with a single record, the results without that record."""
+    record_numbers: Collection[float] = ()
+    """The numbers in that record."""
+    removes_rows: bool = False
+    """Whether input removes or changes rows, so that a row too many may show a loss."""
     earlier_versions: list[ResultRecord] = field(default_factory=list)
     """Rows that the run has had, and that a late write may have overwritten."""
     repetition: Repetition = field(default_factory=Repetition)
@@ -82,18 +86,22 @@ class Evidence:
         """Return the directions, 1 and -1, in which a repetition can move a number of a row.
 
         Where the single record has changed the number, its repetition moves it the same way. A
-        number that equals the record's amount has forgotten all earlier input. A number that moves
-        both ways could hide any loss, so its repetition also needs a cause.
+        number that moves both ways could hide any loss, so its repetition needs a cause. So does
+        that of a total which the program guards against records that come again.
         """
         directions = self.repetition.directions.get(name, set())
+        if name in self.repetition.guarded_fields and not self.has_cause_for_repetition:
+            return set()
         before = self._rows_before.get(self.row_of(expected))
         old = before.number(name) if before is not None else None
         total = expected.number(name)
         if not directions or old is None or total is None or old == total:
             return directions if len(directions) == 1 or self.has_cause_for_repetition else set()
-        if total and result.number(name) == total - old:
+        # A sum or an average that has only the single record has forgotten all earlier input.
+        amount = total - old
+        if total and result.number(name) in {amount, *self.record_numbers} - {total + amount}:
             return set()
-        return {1 if total > old else -1}
+        return {1 if amount > 0 else -1}
 
     def has_known_values(self, result: ResultRecord, names: Iterable[str]) -> bool:
         """Whether these fields have values that the input could give: numbers or known words."""
@@ -135,8 +143,9 @@ class Evidence:
 
     @functools.cached_property
     def _changed_by_record(self) -> set[ComparedFields]:
-        gone = self.output.count_by_fields(self.before).keys()
-        return gone - self.output.count_by_fields(self.output.results).keys()
+        return set(
+            map(self.output.compared_fields, self.output.subtract(self.before, self.output.results))
+        )
 
     @functools.cached_property
     def _earlier_rows(self) -> dict[object, list[ResultRecord]]:

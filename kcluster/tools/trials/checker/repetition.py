@@ -33,6 +33,8 @@ class Repetition(msgspec.Struct, frozen=True, kw_only=True):
     """The values that it has given to these fields; None for a field that it has left out."""
     directions: dict[str, set[int]] = {}
     """For each number among these fields: 1 if it can grow, and -1 if it can shrink."""
+    guarded_fields: frozenset[str] = frozenset()
+    """The totals that a record which comes again does not change, but a repeated request does."""
     replaces_results: bool = False
     """Whether it has changed results, and has not only added some."""
 
@@ -76,6 +78,7 @@ def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readin
             (field, result.fields.get(field)) for result in changed for field in repeated_fields
         ),
         directions=directions,
+        guarded_fields=frozenset(totals - repeated_fields),
         replaces_results=bool(output.subtract(once, twice)),
     )
 

@@ -33,9 +33,10 @@ from kcluster.tools.trials.checker.history import (
 )
 from kcluster.tools.trials.checker.ledger import Ledger, build_ledger
 from kcluster.tools.trials.checker.options import Line
-from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.profile import Profile, early_results, whole_references
 from kcluster.tools.trials.checker.repetition import Repetition, learn_repetition
 from kcluster.tools.trials.checker.results import (
+    STATE,
     FindingKind,
     ResultRecord,
     Results,
@@ -138,11 +139,29 @@ class RunComparison:
             with_aborted=with_aborted,
             malformed_results_max=self._results_of(ledger.malformed_count, output),
             before=before,
+            record_numbers=self._numbers_of_single_record(),
+            removes_rows=self._removes_rows(output),
             earlier_versions=self._earlier_versions(output, results, of_required),
             repetition=self._repetition(output),
             has_abandoned_request=self._history.has_abandoned_request,
             has_cause_for_repetition=self._has_cause_for_repetition(),
             known_words=lambda: self._known_words,
+        )
+
+    def _numbers_of_single_record(self) -> set[float]:
+        if self._before is None:
+            return set()
+        lines = set(self.ledger.given) - set(self._before)
+        inputs = [record for record in self._profile.options.inputs if record.line in lines]
+        records = [ResultRecord.from_value(record.value or "null") for record in inputs]
+        numbers = {record.number(name) for record in records for name in record.fields}
+        return {number for number in numbers if number is not None}
+
+    def _removes_rows(self, output: ExpectedOutput) -> bool:
+        """Whether a reference has had a row of the state that it lacks at its end."""
+        return output.name == STATE and any(
+            output.subtract(output.results_in(early_results(run)), output.results_in(run.results))
+            for run in whole_references(self._references)
         )
 
     def _has_cause_for_repetition(self) -> bool:
@@ -175,7 +194,17 @@ class RunComparison:
             return []
         if output.by_last_value:
             usual = output.subtract(of_required, last_values(of_required))
-            return output.subtract(results, [*usual, *last_values(results)])
+            versions = output.subtract(results, [*usual, *last_values(results)])
+            if self._trial.scenario.starts_without_files and not self._profile.options.has_state:
+                # The second instance lacks the totals in the files of the first, so it never writes
+                # the right value. A value that the first has written for less input is an old one.
+                old_values = output.count_by_fields(usual)
+                late = [
+                    row for row in last_values(results) if output.compared_fields(row) in old_values
+                ]
+                keys = {row.key for row in late} & {row.key for row in versions}
+                versions += [row for row in last_values(of_required) if row.key in keys]
+            return versions
         resumptions = self._history.events_of(OldInstanceResumes)
         return [row for event in resumptions for row in output.results_in(event.results)]
 

@@ -70,6 +70,8 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     needs_later_input: bool = False
     """Whether input has to follow the fault, even if its results could hide a loss."""
     aborts_input: bool = False
+    starts_without_files: bool = False
+    """Whether a second instance gets a directory of its own, unless the program has `--state`."""
     refuses_at_once: bool = False
     """Whether each request that fails has had no effect, and the program learns that."""
     point_failures: Collection[PointFailure] = ()
@@ -298,6 +300,7 @@ SCENARIOS: Final = {
         targets=_on(_OUTPUTS, "replaced while it is paused", causes.EARLY_COMMIT),
         needs=(*_GROUP_MEMBER, Requirement.COMMITS),
         needs_later_input=True,
+        starts_without_files=True,
         finds=FindingKind.DUPLICATES,
     ),
     "first-commit": Scenario(

@@ -149,6 +149,27 @@ def test_a_total_may_be_too_high_although_the_program_skips_records_that_it_has_
     assert outcome(program, program.without(5)) == LOST
 
 
+def test_a_total_that_skips_known_records_is_too_high_only_for_a_cause():
+    program = Program(lambda records: counts(dict.fromkeys(records)))
+    history = program.finished(counts([*ORDERS, ORDERS[5]]), scenario="refuse-503")
+    program.references[0].dependencies = [history.trial.target]
+    assert summary(program.check(history)) == LOST
+    assert outcome(program, counts([*ORDERS, ORDERS[5]]), scenario="garbage") == set()
+
+
+def test_an_average_that_has_only_the_single_record_has_forgotten_the_others():
+    def averages(records):
+        amounts = {}
+        for record in records:
+            amounts.setdefault(record.key, []).append(json.loads(record.value)["amount"])
+        return state(*(f"{key}|{sum(of) / len(of)}" for key, of in amounts.items()))
+
+    program = Program(averages, PAYMENTS)
+    of_other_keys = [record for record in PAYMENTS if record.key != REFUND.key]
+    assert outcome(program, averages([*PAYMENTS, REFUND]), is_single=True) == WRONG
+    assert outcome(program, averages([*of_other_keys, REFUND]), is_single=True) == LOST
+
+
 def test_a_text_may_differ_only_as_it_does_after_a_repetition():
     program = Program(upserts)
     assert outcome(program, upserts([*ORDERS, ORDERS[5]])) == WRONG
@@ -245,6 +266,20 @@ def test_a_row_that_the_input_should_have_deleted_is_a_loss():
     assert garbage == LOST
 
 
+def test_a_lost_removal_of_one_of_several_equal_rows_is_no_duplicate():
+    def units(records):
+        """The first twelve records add a row each, and the others remove one."""
+        rows = Counter()
+        for record in records:
+            rows[record.key] += 1 if record.line[1] < 12 else -1
+        return state(*rows.elements())
+
+    program = Program(units)
+    assert outcome(program, program.without(19), is_single=True) == LOST
+    assert "inconclusive" in outcome(program, program.without(14), scenario="garbage")
+    assert outcome(program, units([ORDERS[5], *ORDERS])) == {"duplicates"}
+
+
 def test_a_last_value_may_be_old_only_if_the_right_one_came_before_it():
     program = Program(running_counts, options={"last_value": ["out"]})
     results = program.all_results["out"]
@@ -266,3 +301,13 @@ def test_a_zombie_may_make_a_row_old_that_was_right(was_right, expected):
     before = program.all_results if was_right else program.without(5)
     history.events.insert(-1, OldInstanceResumes(at_s=150, results=before))
     assert summary(program.check(history)) == expected
+
+
+def test_the_old_value_of_a_zombie_needs_no_right_one_from_an_instance_without_its_files():
+    program = Program(running_counts, options={"last_value": ["out"]})
+    first = running_counts(ORDERS[:16])["out"]
+    second = running_counts(ORDERS[4:])["out"]
+    results = {"out": [*first[:4], *second, *first[4:]]}
+    assert outcome(program, results, scenario="zombie") == WRONG
+    assert outcome(program, results, scenario="deploy") == LOST
+    assert outcome(program, {"out": first}, scenario="zombie") == LOST
