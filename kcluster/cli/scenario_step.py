@@ -18,6 +18,7 @@ from functools import cache, partial
 from typing import Any, Final
 
 from kcluster.cli import main
+from kcluster.cli.framework import output
 
 NEED_A_CLUSTER: Final = frozenset(
     {
@@ -56,11 +57,11 @@ def run_step(words: list[str]) -> None:
     gc.disable()  # See `main.main`.
     to_scenario = os.dup(1)
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+    output.be_quiet_if(is_wanted=True)  # Nobody reads the notes, and some of them take time.
     code, place = _check_commands() if words == ["--check"] else (main.run(words), "")
     if code:
         import msgspec
 
-        from kcluster.cli.framework import output
         from kcluster.wire.bus.control import Refused
 
         error = output.first_printed_error()

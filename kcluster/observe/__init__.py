@@ -18,6 +18,7 @@ local_time         the times of events, for users
 event_traces       events as structs with typed fields
 failover_timeline  the steps of a failover, from events
 outages            what each fault did, from events
+change_texts       says what a kill, a pause or a start has changed for clients
 outage_texts       describes an outage in one sentence
 partition_history  why a partition is as it is, from the journal of events
 rebalances         why a group has rebalanced, from the same journal

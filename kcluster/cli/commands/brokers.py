@@ -62,11 +62,19 @@ def all_broker_ids(control: ControlClient) -> list[int]:
     return [info.state.id for info in control.describe().processes if info.state.id >= 0]
 
 
-def _run_process_command(control: ControlClient, command: ProcessCommand) -> None:
-    """Send the command, and print the state of its processes afterwards."""
-    with show_log_recovery(control):
-        control.run_command(command)
-    output.success(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
+def _run_process_command(cluster: str, control: ControlClient, command: ProcessCommand) -> None:
+    """Send the command, and print the state of its processes and its effects afterwards."""
+    from kcluster.cli.reports.process_change import ProcessChangeNotes
+    from kcluster.cluster.process_connections import ProcessConnections
+
+    with ProcessConnections.for_cluster(cluster) as connections:
+        notes = ProcessChangeNotes(connections)
+        with show_log_recovery(control):
+            control.run_command(command)
+        output.success(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
+        notes.print(
+            command.ids, back_after_ms=command.for_ms if isinstance(command, c.Pause) else None
+        )
 
 
 @app.command(name="start-broker")
@@ -91,7 +99,7 @@ def start_broker(
     with connect(cluster) as control:
         process_ids = selected_ids(control, ids, coordinator=coordinator)
         process_ids += [id for id in all_broker_ids(control) if all and id not in process_ids]
-        _run_process_command(control, c.Start(process_ids, timeout_ms))
+        _run_process_command(cluster, control, c.Start(process_ids, timeout_ms))
 
 
 @app.command(name="stop-broker")
@@ -110,7 +118,7 @@ def stop_broker(
     timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control:
         broker_ids = selected_ids(control, ids)
-        _run_process_command(control, c.Stop(broker_ids, timeout_ms))
+        _run_process_command(cluster, control, c.Stop(broker_ids, timeout_ms))
 
 
 @app.command(name="restart-broker")
@@ -130,7 +138,7 @@ def restart_broker(
     timeout_ms = parse_duration_ms(timeout)
     with connect(cluster) as control:
         process_ids = selected_ids(control, ids, coordinator=coordinator)
-        _run_process_command(control, c.Restart(process_ids, timeout_ms))
+        _run_process_command(cluster, control, c.Restart(process_ids, timeout_ms))
 
 
 @app.command(name="pause-broker")
@@ -162,7 +170,7 @@ def pause_broker(
         process_ids = selected_ids(control, ids, coordinator=coordinator)
         if tp is not None:
             process_ids += [id for id in _followers_of(cluster, tp) if id not in process_ids]
-        _run_process_command(control, c.Pause(process_ids, for_ms))
+        _run_process_command(cluster, control, c.Pause(process_ids, for_ms))
 
 
 def _followers_of(cluster: str, tp: TopicPartition) -> list[int]:
@@ -187,7 +195,9 @@ def resume_broker(
     """
     require_broker_ids(ids, "resume-broker", has_other_selector=coordinator)
     with connect(cluster) as control:
-        _run_process_command(control, c.Resume(selected_ids(control, ids, coordinator=coordinator)))
+        _run_process_command(
+            cluster, control, c.Resume(selected_ids(control, ids, coordinator=coordinator))
+        )
 
 
 @app.command(name="add-broker")

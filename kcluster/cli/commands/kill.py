@@ -33,6 +33,7 @@ from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.traits import traits
+from kcluster.cli.reports.process_change import ProcessChangeNotes
 from kcluster.cli.reports.verdict import (
     as_json,
     exit_code,
@@ -122,6 +123,7 @@ def kill_broker(
 ) -> int:
     """Kill brokers or the coordinator.
 
+    The command says on standard error who leads the partitions now, and which requests they refuse.
     A killed process stays down until you start it, or until the time of --restart-after has
     passed. The exit code is 124 when the step that --wait names is not reached in time. It is 11
     when --check finds lost, duplicated or reordered records, whatever else has failed.
@@ -179,6 +181,7 @@ def kill_broker(
         on_step = (lambda _: None) if is_json else _make_step_printer(plan, has_summary=has_summary)
         kill = partial(execute_plan, connections, recorded, plan, on_step, is_over)
         report = None
+        notes = None if has_summary or pause_followers else ProcessChangeNotes(connections)
         if check:
             from kcluster.tools.chaos.kill_under_load import kill_under_load
 
@@ -194,6 +197,9 @@ def kill_broker(
             report = store_report(report, cluster, command)
         else:
             result = kill()
+        if notes is not None and result.timelines and not result.error:
+            victims = list(result.timelines[0].victims)
+            notes.print(victims, back_after_ms=plan.restart_after_ms)
     has_kills = result.timelines or check
     view = partial(_print_summary, plan, result, report) if has_summary and has_kills else None
     if result.ahead is not None:

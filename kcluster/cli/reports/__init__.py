@@ -3,6 +3,7 @@
 verdict          the verdict of a load, in each format
 copy             the plan, the progress and the result of `copy`
 lesson           a lesson as plain text
+process_change   what a kill, a stop, a pause or a start has done to the cluster
 recovery         the progress of log recovery while brokers start
 search_progress  the progress of `consume --grep`
 settings         the settings of a topic or a group

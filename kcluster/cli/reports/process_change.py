@@ -1,0 +1,118 @@
+"""Prints notes on what a command that ends, pauses or starts processes has done to the cluster."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from kcluster.basics import clock
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import format_duration
+from kcluster.cli.framework import output
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.errors import UsageError
+from kcluster.observe import change_texts
+from kcluster.observe.build_status import build_snapshot, request_metadata_image
+from kcluster.observe.outages import OutageTracker
+from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
+from kcluster.processes.datadir.journal import last_events
+from kcluster.supervisor_client.find import running_cluster
+from kcluster.supervisor_client.process_commands import process_names
+
+SETTLE_S: Final = 1.0
+"""How long the notes wait for a change of the metadata that is about to come."""
+POLL_S: Final = 0.005
+JOURNAL_S: Final = 0.02
+"""The events of an election reach the journal a little later than the metadata."""
+EVENTS_MAX: Final = 2_000
+
+
+class ProcessChangeNotes:
+    """Create this before the command is sent. With --quiet, it sends no request."""
+
+    def __init__(self, connections: ProcessConnections) -> None:
+        self._connections = connections
+        self._before = self._read_state()
+        self._begun_ms = clock.wall_ms()
+
+    def print(self, ids: Sequence[int], *, back_after_ms: int | None = None) -> None:
+        """Print what has changed since the command was sent to the processes `ids`.
+
+        `back_after_ms` says when the supervisor starts or resumes them."""
+        before = self._before
+        after = None if before is None else self._await_change(ids)
+        if before is None or after is None:
+            return
+        clock.sleep(JOURNAL_S)
+        session_ms = running_cluster(after.name).broker_session_ms
+        lines = [
+            *change_texts.describe_change(before, after, self._elected_ms(before, ids)),
+            *change_texts.describe_catching_up(after, ids),
+            *change_texts.describe_availability(after, session_ms),
+        ]
+        for line in (*lines, *_describe_way_back(after, ids, back_after_ms)):
+            output.note(line)
+
+    def _elected_ms(self, before: ClusterSnapshot, ids: Sequence[int]) -> float | None:
+        """Return after how long the last partition that these brokers led had a new leader, as the
+        TUI shows it. Return None unless the journal has what became of each such partition."""
+        tracker = OutageTracker()
+        for event in last_events(Path(before.directory) / "logs", EVENTS_MAX):
+            if event.at_ms >= self._begun_ms:
+                tracker.apply_event(event)
+        led = {partition.tp for partition in before.partitions if partition.leader in ids}
+        for outage in tracker.recent:
+            moved = outage.moved_leaders
+            if moved and led <= moved.keys() | outage.without_leader.partitions:
+                return (max(moved.values()) - outage.begun_ns) / 1e6
+        return None
+
+    def _await_change(self, ids: Sequence[int]) -> ClusterSnapshot | None:
+        deadline_s = clock.monotonic() + SETTLE_S
+        while (snapshot := self._read_state()) is not None:
+            brokers = [b for b in snapshot.brokers if b.id in ids or COORDINATOR in ids]
+            is_due = snapshot.coordinator.state == "running" and any(map(_is_changing, brokers))
+            if not is_due or clock.monotonic() > deadline_s:
+                break
+            clock.sleep(POLL_S)
+        return snapshot
+
+    def _read_state(self) -> ClusterSnapshot | None:
+        """Return the processes, leaders and ISRs. An error only costs the notes."""
+        if output.is_quiet():
+            return None
+        with contextlib.suppress(UsageError):
+            description = self._connections.control.describe()
+            states = [info.state for info in description.processes]
+            image = request_metadata_image(self._connections.bus_client, states)
+            return build_snapshot(description, image, reports={})
+        return None
+
+
+def _is_changing(broker: BrokerStatus) -> bool:
+    """Whether the coordinator is about to change the broker's place in the metadata. It notices a
+    pause or a silent kill only when the broker's session has ended."""
+    if broker.state == "running":
+        return bool(broker.replicas_outside_isr)
+    return broker.state != "paused" and not broker.session_left_ms and broker.is_fenced is False
+
+
+def _describe_way_back(
+    snapshot: ClusterSnapshot, ids: Sequence[int], back_after_ms: int | None
+) -> list[str]:
+    states = {broker.id: broker.state for broker in snapshot.brokers}
+    states[COORDINATOR] = snapshot.coordinator.state
+    away = [id for id in ids if states.get(id, "running") not in ("running", "starting")]
+    if not away:
+        return []
+    is_paused = states[away[0]] == "paused"
+    names = process_names(away)
+    if back_after_ms is not None:
+        verb = "resumed" if is_paused else "started again"
+        return [f"{names} will be {verb} after {format_duration(back_after_ms)}"]
+    words = " ".join("--coordinator" if id == COORDINATOR else str(id) for id in away)
+    if is_paused:
+        return [f"{names} will stay paused until you run: kcluster resume-broker {words}"]
+    return [f"{names} will stay down until you run: kcluster start-broker {words}"]

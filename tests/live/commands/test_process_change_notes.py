@@ -1,0 +1,58 @@
+"""The commands that end, pause and start brokers say what has changed for clients."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.support.commands import kcluster
+from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import ok
+
+pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
+
+
+def notes_of(*words: object) -> str:
+    result = kcluster(*map(str, words), "-c", "live")
+    assert result.returncode == 0, result.stderr
+    return result.stderr
+
+
+def test_a_kill_names_leaders_isrs_refusals_and_the_way_back(cluster: LiveCluster) -> None:
+    topic = "0-first-in-each-list"
+    ok("topic", "create", topic, "-p", "1", "-r", "3", "-X", "min.insync.replicas=2", "-c", "live")
+    first = cluster.leader(topic)
+    notes = notes_of("kill-broker", first)
+    second = cluster.leader(topic)
+    [third] = {1, 2, 3} - {first, second}
+    isr = ",".join(map(str, sorted([second, third])))
+    assert "new leaders" in notes and f"broker {second} for {topic}-0" in notes
+    assert f"(ISR) 1,2,3 → {isr}: {topic}-0" in notes
+    assert f"start-broker -c live {first}" in notes
+
+    assert f"writes with acks=all are refused: {topic}-0" in notes_of("stop-broker", second)
+    assert "refused" not in notes_of("start-broker", first, second)
+    ok("topic", "delete", topic, "-c", "live")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("words", [["pause-broker"], ["kill-broker", "--silent"]], ids=" ".join)
+def test_an_election_that_cannot_come_soon_is_announced(cluster: LiveCluster, topic, words) -> None:
+    notes = notes_of(*words, cluster.leader(topic))
+    assert "whose leader does not run" in notes and "missed the heartbeats, in at most" in notes
+    assert "new leaders" not in notes
+
+
+@pytest.mark.extended
+def test_no_note_says_that_writes_work_while_a_fault_is_active(cluster: LiveCluster, topic) -> None:
+    ok("fault", "link", "1-2", "-c", "live")
+    notes = notes_of("kill-broker", 3)
+    ok("heal", "-c", "live")
+    assert "may also fail because of fault" in notes and "each partition has" not in notes
+
+
+@pytest.mark.extended
+def test_scripts_get_no_notes(cluster: LiveCluster) -> None:
+    result = kcluster("kill-broker", "2", "-o", "json", "-c", "live")
+    assert (json.loads(result.stdout)["reached"], result.stderr) == ("died", "")
