@@ -33,8 +33,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import TextIO
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from events import PAGE_VIEWS, SEARCHES
+
+try:
+    from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+except ModuleNotFoundError:
+    sys.exit("this example needs a Kafka client: pip install confluent-kafka")
 
 COMMIT_S = 1.0
 

@@ -1,5 +1,6 @@
 """Writes page views and searches into a cluster, and goes on while brokers are killed under it.
 
+    pip install confluent-kafka
     kcluster up --brokers 3                                                    one terminal
     python examples/page_views/producer.py --bootstrap 127.0.0.1:19092         another
     python examples/page_views/consumer.py --bootstrap 127.0.0.1:19092         a third
@@ -19,9 +20,13 @@ import argparse
 import sys
 import time
 
-from confluent_kafka import KafkaError, KafkaException, Message, Producer
-from confluent_kafka.admin import AdminClient, NewTopic
 from events import PAGE_VIEWS, SEARCHES, generate
+
+try:
+    from confluent_kafka import KafkaError, KafkaException, Message, Producer
+    from confluent_kafka.admin import AdminClient, NewTopic
+except ModuleNotFoundError:
+    sys.exit("this example needs a Kafka client: pip install confluent-kafka")
 
 BACK_OFFS = {
     # librdkafka's own defaults are for clusters that need seconds to elect a leader.

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import gc
 import importlib
+import io
 import os
 import sys
 
@@ -33,6 +34,8 @@ def main() -> None:
     # Python has no object for a stream that the caller has closed, as with `>&-`.
     sys.stdout = sys.stdout or open(os.devnull, "w")  # noqa: PTH123, SIM115 - open until the end
     sys.stderr = sys.stderr or open(os.devnull, "w")  # noqa: PTH123, SIM115
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
+        sys.stdout.reconfigure(errors="backslashreplace")  # as on standard error
     code = run(sys.argv[1:])
     for stream in (sys.stdout, sys.stderr):
         # The stream is None when the shell has closed it: `kcluster up >&-`.
@@ -65,7 +68,7 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
     is_debug = "--debug" in arguments
     arguments = [word for word in arguments if word != "--debug"]
     from kcluster.basics import command_hints
-    from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, KclusterError, UsageError
+    from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, KclusterError
 
     arguments = command_hints.resolve_aliases(arguments)
     command = _command_name(arguments)
@@ -100,18 +103,31 @@ def run(arguments: list[str], root_cache: dict[str, Any] | None = None) -> int:
         # The program that reads our output has exited, as in `kcluster consume orders | head`.
         sys.stderr.close()
         return 1
-    except OSError as problem:
-        # For example, the output is redirected to a disk that is full.
+    except (OSError, UnicodeEncodeError) as problem:
         if is_debug:
             raise
         from kcluster.cli.framework import output
 
-        where = f": {problem.filename}" if problem.filename else ""
-        why = f"{problem.strerror or problem}{where}"
-        output.print_error(UsageError("the command has failed", why, "kcluster doctor"))
+        output.print_error(_explain_surroundings(problem))
         return 1
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
+
+
+def _explain_surroundings(problem: OSError | UnicodeEncodeError) -> UsageError:
+    """Return the error for what any command can meet, such as a full disk below its output."""
+    from kcluster.errors import UsageError
+
+    if isinstance(problem, UnicodeEncodeError):
+        # Python gives a byte of an argument or a path that is not UTF-8 a character of its own.
+        return UsageError("a name or a path is not valid UTF-8", problem.object[:200])
+    try:
+        os.getcwd()  # noqa: PTH109 - pathlib is not imported yet
+    except FileNotFoundError:
+        return UsageError("the working directory was deleted", "this command needs it", "cd ~")
+    where = f": {problem.filename}" if problem.filename else ""
+    why = f"{problem.strerror or problem}{where}"
+    return UsageError("the command has failed", why, "kcluster doctor")
 
 
 def _command_name(arguments: list[str]) -> str:

@@ -127,6 +127,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     def __post_init__(self) -> None:
         with use_option_spelling(self.reader):
             self._check_options()
+            _require_utf8(self.data_dir)
             self.config = stringify_configs(self.config) if self.config else None
             if self.typed_configs is None:
                 self.typed_configs = list(self.config or ())
@@ -172,6 +173,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
                 note = unused_project_file_note()
                 if note:
                     self.warn(note)
+        if file:
+            _require_utf8(Path(file).resolve())
         if not (file or self.topics or self.schemas):
             return
         from kcluster.cluster.project.initial_content import InitialContent  # noqa: PLC0415 - slow to import
@@ -331,3 +334,12 @@ _REQUESTED_AS_THEY_ARE: Final = (
     "name", "reader", "brokers", "port", "host", "advertise", "listen", "first_id", "like_kafka",
     "racks", "restart", "transport", "in_memory",
 )  # fmt: skip
+
+
+def _require_utf8(path: Path) -> None:
+    """Raise InvalidInput for a path that the files of a cluster cannot hold, which are JSON."""
+    try:
+        str(path).encode()
+    except UnicodeEncodeError:
+        why = "a cluster stores this path as text; rename the directory"
+        raise InvalidInput(f"the path {path} is not valid UTF-8", why) from None

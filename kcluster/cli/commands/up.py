@@ -414,7 +414,10 @@ class _UpCommand:
 
     def _print_next_steps(self) -> None:
         output.note("try next:")
-        for command in ("produce orders", "kill-broker --random", "top"):
+        projects = self._spec.content.projects if self._spec.content else []
+        topics = [topic for project in projects for topic in project.topics]
+        first_step = f"consume {topics[0]} --from start" if topics else "topic create orders"
+        for command in (first_step, "kill-broker --random", "top"):
             output.note(f"  kcluster {command}{format_cluster_option(self._spec.name)}")
         if not self._spec.detached:
             output.note("Ctrl-C stops the cluster and keeps its data")

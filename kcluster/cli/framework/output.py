@@ -78,6 +78,10 @@ def print_document(text: str) -> None:
             is_safe = character.isprintable() or character in "\n\t"
             characters.append(character if is_safe else dumps(character)[1:-1])
         text = "".join(characters)
+    if not (text.isascii() or sys.stdout.isatty()) and hasattr(sys.stdout, "buffer"):
+        sys.stdout.flush()
+        write_bytes(text.encode(errors="surrogateescape") + b"\n")  # Programs expect UTF-8.
+        return
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 

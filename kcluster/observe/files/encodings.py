@@ -37,6 +37,19 @@ MARKS: Final = (
 )
 """Byte-order marks. UTF-32 comes first, because its mark begins with the mark of UTF-16."""
 
+COMPRESSED_FORMATS: Final = {
+    "gzip": (rb"\x1f\x8b\x08", "gzip -dc"),  # RFC 1952
+    "zstd": (rb"\x28\xb5\x2f\xfd", "zstd -dc"),  # RFC 8878
+    "xz": (rb"\xfd7zXZ\x00", "xz -dc"),
+    "lzma": (rb"\x5d\x00\x00.\x00\xff{8}", "xz -dc"),
+    "zlib": (rb"\x78(\x9c|\xda(?![\x80-\xbf]))", "pigz -dc"),  # RFC 1950; no text in UTF-8
+    "tar": (rb".{257}ustar[\x00 ]", "tar -xOf"),
+    "bzip2": (rb"BZh[1-9]1AY&SY", "bzip2 -dc"),
+    "lz4": (rb"\x04\x22\x4d\x18", "lz4 -dc"),
+    "zip": (rb"PK\x03\x04", "unzip -p"),
+}
+"""The first bytes of each format, and the command that prints the content of such a file."""
+
 END_OF_FILE: Final = b"\x1a"
 """Ctrl-Z, which DOS programs write at the end of a text file."""
 
@@ -81,6 +94,17 @@ _JSON_ZEROS: Final = {
     (True, False, True, False): "utf-16-be",
     (False, True, False, True): "utf-16-le",
 }
+
+
+def compression_error(content: bytes, command: str = "") -> UsageError | None:
+    """Return an error if the content begins like a compressed file or an archive. `command` can
+    read it from a pipe."""
+    for name, (start, unpack) in COMPRESSED_FORMATS.items():
+        if re.match(start, content, re.DOTALL):
+            hint = f"{unpack} FILE | {command}" if command else f"{unpack} FILE > records.jsonl"
+            why = "its bytes are no lines of records"
+            return InvalidInput(f"the input is packed with {name}", why, hint)
+    return None
 
 
 def decode_file(content: bytes, file_name: str, hint: str = "") -> str:
@@ -171,6 +195,9 @@ class LineReader:
             chunk = self._head + chunk
             if not is_last and _may_be_partial_bom(chunk, is_json=self._is_json):
                 self._head = chunk
+                return []
+            self.problem = compression_error(chunk, self._source)
+            if self.problem is not None:
                 return []
             chunk = self._choose_decoder(chunk)
         if self._decoder is not None:

@@ -10,7 +10,7 @@ from typing import Final
 from kcluster.basics.wording import pluralize
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.files import jsonl, record_checks
-from kcluster.observe.files.encodings import LineReader
+from kcluster.observe.files.encodings import LineReader, compression_error
 
 RECORDS_MAX: Final = 20_000
 FILE_BYTES_MAX: Final = 16 << 20
@@ -33,6 +33,8 @@ def read_records(path: Path, min_records: int, hint: str = "") -> list[jsonl.Inp
     numbered = enumerate(reader.feed(content, is_last=True), 1)
     lines = [(line, number) for number, line in numbered if line.strip()]
     try:
+        if problem := compression_error(content):
+            raise problem
         if reader.problem is not None:
             raise reader.problem.reworded(hint="saving the file as UTF-8")
         texts = [line for line, _ in lines]

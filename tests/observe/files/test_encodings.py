@@ -3,7 +3,11 @@ or an error that names the line and the option."""
 
 from __future__ import annotations
 
+import bz2
 import codecs
+import gzip
+import lzma
+import zlib
 from pathlib import Path
 
 import pytest
@@ -12,6 +16,7 @@ from kcluster.cli.framework import option_defaults
 from kcluster.errors import UsageError
 from kcluster.observe.files import encodings
 from kcluster.observe.files.encodings import BINARY, LineReader
+from kcluster.observe.files.record_file import read_records
 
 TEXT = "naïve\tcafé\nzweite Zeile\n\nlast"
 LINES = [line.encode() for line in TEXT.split("\n")]
@@ -97,6 +102,20 @@ def test_the_lines_before_a_refused_one_are_returned() -> None:
     reader = LineReader()
     assert reader.feed(b"a\nb\nM\xfcller\nc\n") == [b"a", b"b"]
     assert reader.problem is not None
+
+
+@pytest.mark.parametrize(
+    ("name", "module"), [("gzip", gzip), ("bzip2", bz2), ("xz", lzma), ("zlib", zlib)]
+)
+def test_a_compressed_file_is_refused_unless_its_bytes_are_wanted(name, module, tmp_path) -> None:
+    content = module.compress(b'{"id": 1}\n' * 500)
+    reader = LineReader()
+    assert reader.feed(content, is_last=True) == []
+    assert f"packed with {name}" in reader.problem.what
+    assert LineReader(BINARY).feed(content, is_last=True)
+    (tmp_path / "orders").write_bytes(content)
+    with pytest.raises(UsageError, match=f"packed with {name}"):
+        read_records(tmp_path / "orders", 1)
 
 
 def test_binary_lines_are_not_changed() -> None:

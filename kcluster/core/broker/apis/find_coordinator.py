@@ -50,7 +50,8 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
         [coordinator] = coordinators
         response = FindCoordinatorResponse(
             error_code=coordinator.error_code,
-            error_message=coordinator.error_message,
+            # Before version 4, Kafka sends `Errors.message()` also for a success (`KafkaApis`).
+            error_message=coordinator.error_message or ErrorCode.NONE.name,
             node_id=coordinator.node_id,
             host=coordinator.host,
             port=coordinator.port,
