@@ -97,6 +97,18 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
         return next(leaders, ReplicaStatus(NO_LEADER, "down"))
 
     @property
+    def current_replicas(self) -> list[ReplicaStatus]:
+        """The leader and the followers in its ISR, or else all replicas; only those whose logs are
+        known. Another replica may still have records that the partition has deleted long ago."""
+        known = [replica for replica in self.replicas if replica.log_end is not None]
+        return [replica for replica in known if replica.role in ("leader", "in-sync")] or known
+
+    @property
+    def replication_factor(self) -> int:
+        """The number of replicas when a reassignment is complete."""
+        return len(self.replicas) - len(self.removing)
+
+    @property
     def is_reassigning(self) -> bool:
         return bool(self.adding or self.removing)
 

@@ -266,6 +266,8 @@ class ClusterWatch(ZmqClient):
                 if isinstance(message, monitoring.Image) and message.request == 0:
                     self._apply_image(message, payload)
                 continue
+            if message.number == 0:  # A lease has ended, as while this process was suspended.
+                process.expected = 0
             if message.number != process.expected:
                 if message.number > process.expected:
                     self._request_pushes(process, next(self._numbers))

@@ -203,7 +203,8 @@ PerformAction = Callable[[ClusterAction], object]
 """A callback that performs the action that was chosen in a menu."""
 
 
-def kill_menu(view: View, perform_action: PerformAction) -> Menu:
+def kill_menu(view: View, partition: PartitionStatus | None, perform_action: PerformAction) -> Menu:
+    """Return the menu that kills the selected process. It says if that leads `partition`."""
     ids = [view.selected]
     choices = []
     for key, (sent, digit) in SIGNALS.items():
@@ -212,12 +213,17 @@ def kill_menu(view: View, perform_action: PerformAction) -> Menu:
     if view.selected != COORDINATOR:
         silently = process_action(view, c.Kill(ids, is_silent=True))
         choices.append(MenuChoice("s", "SIGKILL, silently", partial(perform_action, silently)))
+    name = view.selected_process_name
+    if partition is not None and partition.leader == view.selected:
+        name += f", which leads {partition.tp},"
     return Menu(
-        f"kill {view.selected_process_name} with",
+        f"kill {name} with",
         choices,
         digits=view.broker_hotkeys,
         at=None,
-        again=lambda key: kill_menu(view, perform_action) if _select_broker(view, key) else None,
+        again=lambda key: (
+            kill_menu(view, partition, perform_action) if _select_broker(view, key) else None
+        ),
     )
 
 

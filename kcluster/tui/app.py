@@ -4,7 +4,9 @@
 from __future__ import annotations
 
 import io
+import os
 import re
+import signal
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -118,6 +120,8 @@ class Top(App[str]):
         if self.ending is not None:
             exit_soon = partial(self.call_in_event_loop, self._exit_without_asking)
             self.ending.set_exit_callback(exit_soon)
+        # After a suspension the terminal is empty, and the canvas would draw only what changes.
+        self.app_resume_signal.subscribe(self, lambda _: self.screen.refresh(layout=True))
         self._show_pages(self.pages)
 
     def _exit_without_asking(self) -> None:
@@ -191,9 +195,9 @@ class Top(App[str]):
             and not selected_partition.is_offline
             and self.view.selected_process_state == "running"
         ):
-            # The key `k` kills the broker that the page is about. But a broker that was killed
-            # stays selected, so that `r` starts it.
+            # A broker that was killed stays selected, so that `r` starts it.
             self.view.select_process(selected_partition.leader)
+        self.view.aims_at_leader = True
         self.open(page)
 
     def open_records(self, topic: str, partition: int | None = None) -> None:
@@ -379,6 +383,14 @@ class Top(App[str]):
     def action_freeze(self) -> None:
         self.view.toggle_freeze()
 
+    def action_suspend(self) -> None:
+        """Do what the terminal does at Ctrl-Z, which it does not while it passes all keys on."""
+        has_job_control = os.getpgrp() != os.getsid(0)
+        if self.ending is None or self.ending.is_tab or not has_job_control:
+            self.view.show_note("no shell could bring the TUI back; q leaves it", "warn")
+        else:
+            os.killpg(0, signal.SIGTSTP)
+
     def action_go_to(self) -> None:
         """Ask for the name of a page.
 
@@ -455,7 +467,11 @@ class Top(App[str]):
     # --- keys that change the cluster -----------------------------------------------------
 
     def action_kill(self) -> None:
-        self.show_dialog(actions.kill_menu(self.view, self.perform_action))
+        view = self.view
+        partition = self.current_page.selected_partition()
+        if view.aims_at_leader and partition is not None and not partition.is_offline:
+            view.selected = partition.leader
+        self.show_dialog(actions.kill_menu(view, partition, self.perform_action))
 
     def action_pause(self) -> None:
         self.perform_action(actions.pause_or_resume_action(self.view))

@@ -66,7 +66,7 @@ KEYS = (
         action="kill",
         shown="k",
         brief="kill",
-        text="open the menu that kills the selected process; y confirms",
+        text="kill the selected process, or the chosen partition's leader; y confirms",
         breaks=True,
         only="local",
     ),
@@ -151,6 +151,7 @@ KEYS = (
         "save the TUI as a picture (SVG) in the current directory, or as a download",
     ),
     KeyBinding("space", "freeze", "space", "freeze", "freeze the TUI; again: catch up"),
+    KeyBinding("ctrl+z", "suspend", "ctrl-z", "", "suspend the TUI; fg in the shell resumes it"),
     KeyBinding("question_mark", "help", "?", "help", "show this page"),
     KeyBinding(
         "q,ctrl+c",

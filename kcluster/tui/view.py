@@ -34,7 +34,7 @@ from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
 from kcluster.tui.widgets.symbols import UNICODE, Symbols
-from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
+from kcluster.wire.bus.events import NO_BROKER, ROUTINE_TYPES, ClusterEvent
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
@@ -120,6 +120,9 @@ class View:
     outages: OutageTracker = field(default_factory=OutageTracker)
     selected: int = 1
     """A broker's id, or COORDINATOR."""
+    aims_at_leader: bool = False
+    """Whether the user has chosen a partition after the last process. The key `k` then kills the
+    leader of that partition."""
     level: str = "main"
     is_frozen: bool = False
     note: str = ""
@@ -295,7 +298,7 @@ class View:
         self.snapshot = snapshot
         if not self.past or snapshot.at_ms - self.past[-1].at_ms >= PAST_STEP_MS:
             self.past.append(snapshot)
-        self.recent_events.extend(events)
+        self._keep_events(events)
         if self.note and snapshot.at_ms - self.note_ms > NOTE_MS:
             self.note = ""
         if snapshot.external is None:
@@ -312,6 +315,14 @@ class View:
         )
         if self.selected not in self._selectable_ids():
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
+
+    def _keep_events(self, events: Sequence[ClusterEvent]) -> None:
+        """Add events. To make room, the older routine events go first."""
+        kept = self.recent_events
+        if events and len(kept) + len(events) > EVENTS_MAX:
+            older = [kept.popleft() for _ in range(len(kept) // 2)]
+            kept.extendleft(event for event in reversed(older) if event.type not in ROUTINE_TYPES)
+        kept.extend(events)
 
     def _sample_traffic_and_cpu(self, snapshot: ClusterSnapshot) -> None:
         at_ms = snapshot.at_ms
@@ -383,7 +394,7 @@ class View:
 
     def select_next_process(self, by: int) -> None:
         if ids := self._selectable_ids():
-            self.selected = ids[(ids.index(self.selected) + by) % len(ids)]
+            self.select_process(ids[(ids.index(self.selected) + by) % len(ids)])
 
     def select_process(self, id: int) -> bool:
         """Select the process. Returns False when there is no such broker."""
@@ -392,6 +403,7 @@ class View:
         if id not in ids:
             return False
         self.selected = id
+        self.aims_at_leader = False
         return True
 
     # --- events ---------------------------------------------------------------------------

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.watch import ClusterUpdate, watch
-from kcluster.processes.datadir.journal import last_events
+from kcluster.processes.datadir.journal import events_for_overview
 from kcluster.supervisor_client.control import ControlTimeout
 from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.supervisor_client.find import running_cluster
@@ -40,7 +40,7 @@ class WatchFeed(threading.Thread):
         super().__init__(name="watch", daemon=True)
         self.external = external_target
         self.before: list[ClusterEvent] = []
-        """The last events of the journal. The first update continues after them."""
+        """The events of the journal. The first update continues after them."""
         self._watch: ExternalWatch | None = None
         if external_target is not None:
             from kcluster.observe.remote import watch as kafka  # noqa: PLC0415 - it imports the client
@@ -48,7 +48,7 @@ class WatchFeed(threading.Thread):
             self._watch = kafka.ExternalWatch(external_target, name)
         else:
             running_cluster(name)
-            self.before = last_events(cluster_directory(name) / "logs", EVENTS_BEFORE)
+            self.before = events_for_overview(cluster_directory(name) / "logs", EVENTS_BEFORE)
         self.updates: queue.SimpleQueue[ClusterUpdate | str] = queue.SimpleQueue()
         """Updates, and texts that say why there are none."""
         self.on_found: Callable[[], object] = lambda: None

@@ -25,14 +25,9 @@ def test_sizes(number: int | None, expected: str) -> None:
     assert figures.size(number) == expected
 
 
-@pytest.mark.parametrize(
-    ("number", "expected", "short"),
-    [(0, "0 B/s", "0"), (999, "999 B/s", "999"), (1_400_000, "1.4 MB/s", "1.4M"),
-     (90_000, "90 kB/s", "90k"), (2.1e9, "2.1 GB/s", "2.1G")],
-)  # fmt: skip
-def test_rates(number: float, expected: str, short: str) -> None:
-    assert figures.byte_rate(number) == expected
-    assert figures.short_byte_rate(number) == short
+@pytest.mark.parametrize("number", [0, 999, 90_000, 1_400_000, 2.1e9])
+def test_a_rate_is_spelled_like_a_size(number: float) -> None:
+    assert figures.byte_rate(number) == f"{figures.size(number)}/s"
 
 
 def test_times() -> None:

@@ -235,7 +235,7 @@ def test_long_names_of_groups_and_their_partitions_are_cut_only_without_room(wid
     groups.watch = group_examples.watched(reading, seconds=1)
     for page in (groups, GroupDetailPage(top, groups.watch, groups.members, name)):
         text = "\n".join(map(plain_text, page.draw(width, 56)))
-        assert "12 partitions  192.168.100.200" in text
+        assert "at 192.168.100.200  12 partitions" in text
         partition_name = "…-11 " if width == 80 else f"{topic}-11 "
         assert partition_name in text
         assert width == 80 or text.count("…") == text.count("kcluster …000001")

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from kcluster.client_core import group_operations
-from kcluster.client_core.results import GroupListing
+from kcluster.client_core.results import GroupListing, Offset
 from kcluster.tui.groups import watch as group_watch
 from kcluster.tui.groups.lag_history import LagHistory
 from kcluster.tui.groups.watch import FetchedGroups, GroupFetcher
 from kcluster.tui.view import View
-from tests.support.tui import group_examples
+from tests.support.tui import examples, group_examples
 
 
 class Clock:
@@ -51,7 +52,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
     monkeypatch.setattr(
         group_operations,
         "committed_offsets_by_group",
-        lambda requested: dict.fromkeys(requested, 0),
+        lambda requested: {listing: {} for listing in requested},
     )
     monkeypatch.setattr(group_operations, "describe_listed_groups", list)
     fetcher = GroupFetcher(View(name="dev"))
@@ -91,3 +92,18 @@ def test_groups_are_sorted_once_for_each_answer(monkeypatch: pytest.MonkeyPatch)
     watch.apply_fetched(FetchedGroups(0, None, {}, []), None)
     watch.groups_by_urgency()
     assert len(judged) == 2 * len(watch.groups)
+
+
+def test_a_commit_that_is_newer_than_the_snapshot_gets_a_newer_log_end(monkeypatch) -> None:
+    view = View(name="dev", snapshot=examples.snapshot())
+    tp = view.partitions[0].tp
+    committed = view.partitions[0].leader_replica.high_watermark + 50
+    admin = Mock()
+    admin.groups.return_value = [GroupListing("billing", "Stable", "consumer", "classic", 1)]
+    admin.do.side_effect = [{"billing": {tp: committed}}, []]
+    admin.offsets.return_value = {tp: Offset(committed + 7, timestamp=-1, leader=1)}
+    monkeypatch.setattr(View, "admin", lambda *_: admin)
+    watch = group_watch.GroupWatch()
+    watch.apply_fetched(GroupFetcher(view).fetch(["billing"]), view.snapshot)
+    history = watch.groups["billing"].history
+    assert (history.end_of(tp), history.lag) == (committed + 7, 7)

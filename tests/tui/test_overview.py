@@ -13,7 +13,7 @@ from kcluster.tui.app import Top
 from kcluster.tui.overview.broker_lag_history import BrokerLagHistory
 from kcluster.tui.overview.event_panel import collapse_events, event_line
 from kcluster.tui.overview.traffic_history import TrafficHistory
-from kcluster.tui.view import View
+from kcluster.tui.view import EVENTS_MAX, View
 from kcluster.tui.widgets.lines import key_hints, plain_text, width_of
 from kcluster.wire.bus.events import TYPES
 from kcluster.wire.bus.faults import ActiveFault
@@ -123,7 +123,7 @@ def test_a_column_of_traffic_keeps_its_samples_when_new_ones_arrive():
 def test_each_of_nine_brokers_has_a_row_and_each_replica_its_segments(size):
     lines = lines_of(view_of(examples.large(9, 12)), size)
     assert sum("● up" in line and "in sync" in line for line in lines) == 9
-    cells = [cell.split() for cell in row_of(lines, "topic-0-11").split("│")[2:5]]
+    cells = [cell.split() for cell in row_of(lines, "topic-0-2 ").split("│")[2:5]]
     assert [(role, id, bar[0]) for role, id, bar, *_ in cells] == [
         ("L", "3", "▆"),
         ("F", "4", "▆"),
@@ -174,7 +174,7 @@ def test_the_header_says_that_writes_are_refused_below_min_isr(size):
     strict = [replace(partition, min_isr=3) for partition in snapshot.partitions]
     lines = lines_of(view_of(replace(snapshot, partitions=strict)), size)
     assert "writes refused" in lines[1]
-    assert "1,2 <min" in row_of(lines, "orders-2")
+    assert "1,2 <min" in row_of(lines, "clicks-0")
 
 
 def test_refused_writes_keep_their_place_beside_partitions_without_a_leader():
@@ -184,10 +184,10 @@ def test_refused_writes_keep_their_place_beside_partitions_without_a_leader():
     assert "without a leader  writes refused" in lines_of(view, (80, 24))[1]
 
 
-def test_a_dead_leader_that_nobody_has_replaced_makes_the_cluster_unavailable():
+def test_a_dead_leader_that_nobody_has_replaced_is_named_beside_the_health_of_status():
     snapshot = with_broker(examples.snapshot(is_third_down=False), 1, state="killed", pid=None)
     lines = lines_of(view_of(replace(snapshot, health="degraded")), (100, 24))
-    assert "UNAVAILABLE  2/3 brokers up  the leader of 4 partitions does not run" in lines[1]
+    assert "DEGRADED  2/3 brokers up  the leader of 4 partitions does not run" in lines[1]
     assert "in sync" not in row_of(lines, "KILLED")
 
 
@@ -284,3 +284,41 @@ def test_a_summary_of_events_is_named_after_a_topic_of_the_user():
 def test_the_shortcut_for_the_width_of_symbols_agrees_with_the_terminal():
     for character in map(chr, range(0x80, 0x3100)):
         assert width_of(f"─{character}") == cell_len(f"─{character}"), character
+
+
+@pytest.mark.parametrize("size", [(60, 16), *SIZES])
+def test_an_empty_cluster_names_the_keys_to_begin_with(size):
+    view = view_of(replace(examples.snapshot(is_third_down=False), partitions=[]))
+    text = "\n".join(lines_of(view, size))
+    assert all(words in text for words in ("g  write", "k  kill broker 1", "L  start the course"))
+    view.is_read_only = True
+    assert "g  write" not in "\n".join(lines_of(view, size))
+
+
+def test_no_number_of_routine_events_pushes_an_election_out_of_sight():
+    view = view_of(examples.snapshot())
+    election = examples.event(1, 0, "election", "Elected", "leader 3 → 1", topic="orders")
+    view.update(ClusterUpdate(view.snapshot, [election]))
+    for seq in range(2, 2 * EVENTS_MAX):
+        roll = examples.event(seq, seq * 2_000, "segment", "Rolled", f"roll {seq}", topic="orders")
+        view.update(ClusterUpdate(view.snapshot, [roll]))
+    text = "\n".join(lines_of(view))
+    assert "leader 3 → 1" in text and f"roll {seq}" in text
+
+
+def test_the_traffic_of_a_broker_includes_what_it_copies_and_that_of_clients_does_not():
+    traffic = TrafficHistory()
+    for second in (1, 2):
+        status, at_ms = status_at(second, 100 * second)
+        counters = replace(status.counters, replication_bytes_in=5_000 * second)
+        traffic.update(replace(status, counters=counters), at_ms)
+    assert (traffic.rate_in, traffic.clients_in) == (5_100, 100)
+
+
+def test_k_offers_the_leader_of_the_partition_that_was_chosen_after_the_last_broker():
+    def menu_after(*keys):
+        return picture(view_of(examples.snapshot()), (120, 36), [*keys, "k"])
+
+    assert "kill broker 1, which leads clicks-0," in menu_after("2", "down")
+    assert "kill broker 2, which leads clicks-1," in menu_after("1", "down", "down", "enter")
+    assert "kill broker 2 with" in menu_after("down", "2")

@@ -58,10 +58,10 @@ def test_replicas_share_an_axis_of_offsets() -> None:
     ) == [" ▄▄▄▖▄▄▄▖▆▆▆▆", " ▄▄▄▖▄▄▄▖▆▆▆▆", " ▄▄▄▖▄▄▄▖▆▆▆▁", " ▄▄▄▖▆▆▁▁▁▁▁▁"]
 
 
-def test_deleted_segments_leave_a_mark() -> None:
+def test_deleted_segments_leave_a_mark_and_a_dead_replica_does_not_shrink_the_others() -> None:
     assert bars(
         replica("leader", [800, 1200], 1600), replica("down", [400], 700, lag=900), largest=800
-    ) == ["·····▄▄▄▖▆▆▆▆", "·▆▆▆▁▁▁▁▁▁▁▁▁"]
+    ) == ["·▄▄▄▄▄▖▆▆▆▆▆▆", "·▁▁▁▁▁▁▁▁▁▁▁▁"]
 
 
 def test_a_bar_keeps_its_width_with_more_segments_than_columns() -> None:

@@ -98,8 +98,11 @@ def test_cpu_is_the_share_of_one_core_over_the_last_seconds() -> None:
 # --- partitions ---------------------------------------------------------------------------
 
 
-def test_the_partition_with_the_largest_lag_comes_first() -> None:
-    assert names(PartitionRows(updated()))[:4] == ["orders-2", "orders-0", "orders-1", "orders-3"]
+def test_a_failover_moves_no_row_until_the_user_orders_them_by_lag() -> None:
+    rows = PartitionRows(updated())
+    assert names(rows) == names(PartitionRows(updated(examples.snapshot(is_third_down=False))))
+    rows.cycle_sort_order()
+    assert names(rows)[:4] == ["orders-2", "orders-0", "orders-1", "orders-3"]
 
 
 def test_partitions_without_a_leader_come_before_all_others() -> None:
@@ -134,13 +137,13 @@ def test_the_cursor_stays_on_its_partition_when_rows_change_places() -> None:
     rows = PartitionRows(view)
     rows.move(3)
     chosen = rows.selected_row()
-    rows.order = "name"
+    rows.cycle_sort_order()
     assert rows.selected_row() == chosen
     rows.move(-100)
-    assert rows.cursor == ("audit", 0)
+    assert rows.cursor == ("orders", 2)
     rows.move(100)
     rows.move(-1)  # The last row is that of the internal topics.
-    assert rows.cursor == ("orders", 3)
+    assert rows.cursor == ("audit", 0)
 
 
 def test_a_topic_that_is_deleted_leaves_the_list() -> None:

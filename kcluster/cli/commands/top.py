@@ -176,9 +176,9 @@ def run_tui(
             watch.start()  # the cluster responds while we import
             from kcluster.tui.first_picture import FirstPicture
             from kcluster.tui.start import TuiLauncher
-            from kcluster.tui.widgets.colours import DARK, palette_for
+            from kcluster.tui.widgets.colours import palette_for
 
-            palette = DARK if background is None else palette_for(background.read_colour())
+            palette = palette_for(None if background is None else background.read_colour())
             launcher = TuiLauncher(
                 watch,
                 palette,

@@ -42,6 +42,7 @@ from kcluster.cli.reports.settings import (
     print_configs,
 )
 from kcluster.client.admin import Admin
+from kcluster.client.replication_factors import ReplicaCounts
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, NewTopic, Topic
 from kcluster.client_core.totals import TopicTotals, topic_totals
@@ -158,12 +159,13 @@ def ls(
     with open_admin(cluster, bootstrap) as admin:
         topics = admin.topics(internal=internal)
         totals = admin.do(topic_totals(topics))
+        counts = ReplicaCounts(admin)
     rows = [
         {
             "topic": topic.name,
             "partitions": len(topic.partitions),
-            "replication_factor": topic.replication_factor,
-            "under_replicated": sum(len(p.isr) < len(p.replicas) for p in topic.partitions),
+            "replication_factor": counts.replication_factor(topic),
+            "under_replicated": sum(counts.is_under_replicated(topic, p) for p in topic.partitions),
             "offline": sum(p.leader < 0 for p in topic.partitions),
             "records": totals[topic.name].records,
             "size": totals[topic.name].size,

@@ -205,6 +205,8 @@ class BrokerCore:
             _replica_set=self.replica_set,
             _connections=self.connections,
             _traffic=traffic,
+            _outgoing=self.outgoing,
+            _incoming=self.incoming,
             _transactions=self.transactions,
             _read_positions=read_positions,
         )

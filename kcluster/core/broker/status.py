@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transactions import TransactionCoordinator
+    from kcluster.core.replication.follower import IncomingStreams
+    from kcluster.core.replication.push_sessions import OutgoingStreams
 
 CONNECTIONS_MAX: Final = 1_000
 """How many connections a response describes."""
@@ -48,6 +50,8 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
     _replica_set: LocalReplicas
     _connections: ClientConnections
     _traffic: TrafficCounts
+    _outgoing: OutgoingStreams
+    _incoming: IncomingStreams
     _transactions: TransactionCoordinator
     _read_positions: ReadPositions
     meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = lambda: ([], 0)
@@ -210,6 +214,8 @@ class StatusReporter(msgspec.Struct, eq=False, kw_only=True):
             throttled=clients.throttled,
             bus_clients=clients.count_bus_clients(now_ms),
             shortages=self.shortages(),
+            replication_bytes_in=self._incoming.received_bytes,
+            replication_bytes_out=self._outgoing.pushed_bytes,
         )
 
 

@@ -86,6 +86,8 @@ class IncomingStreams:
         self._failed = on_records_refused
         self._on_leader_lacks_records = on_leader_lacks_records
         self._next_stream = first_stream
+        self.received_bytes = 0
+        """The size of all record batches that leaders have pushed to this broker."""
         self._replicas: dict[int, Replica] = {}
         """Replicas by the id of their stream, which is open or being opened."""
         self._unsettled: dict[Replica, None] = {}
@@ -153,6 +155,7 @@ class IncomingStreams:
             size = entry.size
             data: memoryview | None = None
             if size:
+                self.received_bytes += size
                 while position >= len(frame):
                     frame_index += 1
                     if frame_index >= len(payload):

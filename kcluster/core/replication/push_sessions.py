@@ -87,6 +87,8 @@ class OutgoingStreams:
         self._max_read_bytes = max(1, max_read_bytes)
         self.credit_bytes = LIMITS.follower_credit_bytes
         """How many bytes each follower broker may have unacknowledged."""
+        self.pushed_bytes = 0
+        """The size of all record batches that this broker has pushed to followers."""
         self.throttles = Throttles()
         self._is_throttle_armed = False
         self.peers: dict[int, FollowerBroker] = {}
@@ -346,6 +348,7 @@ class OutgoingStreams:
             if stream.pushed_end < stream.leader.position:
                 self._enqueue(stream)
         if entries:
+            self.pushed_bytes += size
             if len(frames) > 1 and size < JOINED_BYTES:
                 frames = [b"".join(frames)]
             turn.send(peer.broker_id, Push(entries), frames)

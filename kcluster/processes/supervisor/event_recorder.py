@@ -217,7 +217,7 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             )
             return "broker", f"fenced: {CAUSES.get(cause, cause)}{silence}"
         case t.BrokerUnfenced():
-            return "broker", "unfenced"
+            return "broker", "unfenced: it serves clients, and may lead partitions"
         case t.BrokerRegistered(_, epoch, restart):
             after = f", {RESTARTS[restart]}" if restart in RESTARTS else ""
             return "broker", f"registered, broker epoch {epoch}{after}"

@@ -16,6 +16,7 @@ import msgspec
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import format_duration, pluralize
 from kcluster.client.admin import Admin
+from kcluster.client.replication_factors import ReplicaCounts
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation, Pause
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
@@ -94,13 +95,15 @@ class TargetTopics:
         self._target = target
         self._request = request
         self._brokers = len(target.broker_ids())
+        self._source_replicas = ReplicaCounts(source)
+        self._target_replicas = ReplicaCounts(target)
 
     def plan_topic(self, topic: Topic, target_topic: Topic | None) -> TopicPlan:
         """Plan the copy of a source topic. `target_topic` is the topic with the same name in the
         target, if it exists."""
         count = len(topic.partitions)
         before = len(target_topic.partitions) if target_topic else 0
-        replicas = target_topic.replication_factor if target_topic else 0
+        replicas = self._target_replicas.replication_factor(target_topic) if target_topic else 0
         plan = TopicPlan(topic.name, topic.id, count, replicas, before)
         if before > count:
             plan.refusal = (
@@ -121,7 +124,9 @@ class TargetTopics:
 
     def _plan_replicas(self, plan: TopicPlan, topic: Topic) -> Values:
         """Choose the replicas of a new topic. Returns the defaults of its settings."""
-        replication_factor = self._request.replicas or topic.replication_factor
+        replication_factor = self._request.replicas or self._source_replicas.replication_factor(
+            topic
+        )
         plan.replicas = min(replication_factor, self._brokers)
         if plan.replicas < replication_factor:
             replicas = pluralize(plan.replicas, "replica")

@@ -176,6 +176,10 @@ class LagHistory:
     def lag_style(self) -> str:
         return "warn" if self.lag and not self.keeps_up else ""
 
+    def end_of(self, tp: TopicPartition) -> int | None:
+        """The high watermark from which `lag_of` is computed."""
+        return self.samples[-1].ends.get(tp) if self.samples else None
+
     def lag_of(self, tp: TopicPartition) -> int | None:
         return self.samples[-1].lag_of(tp) if self.samples else None
 

@@ -29,6 +29,7 @@ from kcluster.tui.widgets.lines import (
     labelled_lines,
     left,
     right,
+    shorten,
     shorten_partition,
     width_of,
 )
@@ -79,9 +80,16 @@ def state_label(group: WatchedGroup) -> tuple[str, str]:
 def lag_graph(lag_history: LagHistory, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
     """Draw the lag of the last minutes as bars of this height, the newest on the right."""
     cells = lag_history.graph_values(width)
-    highest = max(LOW, *(lag or 0 for lag in cells)) if cells else LOW
     style = "warn" if lag_history.is_growing else "graph"
-    return [((bars, style),) for bars in graph_rows(cells, highest, symbols, height)]
+    *upper, lowest = graph_rows(cells, graph_scale(lag_history, width), symbols, height)
+    bars = lowest.lstrip(" ")
+    before_first_sample = (symbols.none * (len(lowest) - len(bars)), "edge")
+    return [*(((row, style),) for row in upper), (before_first_sample, (bars, style))]
+
+
+def graph_scale(lag_history: LagHistory, width: int) -> int:
+    """Return the lag for which the highest bar of a graph stands."""
+    return max([LOW, *(lag or 0 for lag in lag_history.graph_values(width))])
 
 
 def graph_width(width: int) -> int:
@@ -119,13 +127,14 @@ def summary_lines(
         facts.append(f"assignor: {assignor}")
     state = Row().add(left(" state", LABEL), "label").add(word, style)
     rows = [state.add("   " + "   ".join(facts)).line()]
-    minutes = graph_width(width - LABEL - 7 - 14)
+    minutes = graph_width(width - LABEL - 7 - len("  0 to 999k, last 5 min"))
     for place, bars in enumerate(lag_graph(history, minutes, symbols, graph_height)):
         row = Row().add(left("" if place else " lag", LABEL), "label")
         count = "" if place else figures.short_count(history.lag)
         row.add(left(count, 7), history.lag_style).extend(bars)
         if place == graph_height - 1:
-            row.add(f"  last {minutes * CELL_MS // 60_000} min", "dim")
+            scale = figures.short_count(graph_scale(history, minutes))
+            row.add(f"  0 to {scale}, last {minutes * CELL_MS // 60_000} min", "dim")
         rows.append(row.line())
     outlook = group.catch_up_estimate()
     rows += _wrap_with_label("catches up", outlook.text, width, outlook.style)
@@ -252,11 +261,11 @@ def draw_row(
     tp = row.tp
     history = group.history
     committed = history.committed.get(tp)
-    end = watch.high_watermark(tp)
+    end = watch.high_watermark(tp) if committed is None else history.end_of(tp)
     lag = history.lag_of(tp)
     indent = "" if with_member or group.is_share_group else "  "
     text = Row().add(left(indent + shorten_partition(*tp, wide - len(indent) - 1), wide))
-    text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
+    text.add(right(figures.NONE if committed is None else f"{committed:,}", OFFSET))
     if end is None:
         status = watch.partitions.get(tp)
         if status is None:
@@ -267,7 +276,7 @@ def draw_row(
             reason = "not known"
         text.add(right(reason, OFFSET), "bad")
     else:
-        text.add(right(str(end), OFFSET))
+        text.add(right(f"{end:,}", OFFSET))
     text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
     text.add(right(format_rate(history.read_rate(tp)), RATE))
     spare = width - text.width - 2
@@ -281,23 +290,19 @@ def draw_row(
 
 
 def _member_line(row: GroupRow, group: WatchedGroup, name_width: int) -> Line:
-    """Draw the row of a member. `name_width` is the width of the name column; long details also use
-    the space that the name leaves free."""
+    """Draw the row of a member. `name_width` is the width of the name column. The member's
+    name, address and work form one phrase, which goes on below the offsets only if it is long."""
     history = group.history
     member = row.member
     partitions = row.partitions
     who, style = ("no member", "warn") if member is None else (member_label(member), "title")
-    host = ""
-    if member is not None and member.host:
-        host = f"  {clean(member.host)}"
     work = "worker" if group.is_connect_group else pluralize(len(partitions), "partition")
     works = member is None or group.is_connect_group or not is_idle(member)
-    facts = f"  {work}{host}" if works else f"  idle{host}"
-    missing_width = max(0, width_of(facts) - 2 * OFFSET)
-    free_width = max(0, name_width - width_of(who))
-    borrowed_width = min(missing_width, free_width)
-    text = Row().add(left(who, name_width - borrowed_width), style)
-    text.add(left(facts, 2 * OFFSET + borrowed_width), "" if works else "warn")
+    facts = f"  {work}" if works else "  idle"
+    host = f" at {clean(member.host)}" if member is not None and member.host else ""
+    room = name_width + 2 * OFFSET
+    text = Row().add(shorten(who, max(name_width // 2, room - len(host) - len(facts))), style)
+    text.add(host, "dim").add(facts, "" if works else "warn").pad_to(room)
     lags = [lag for tp in partitions if (lag := history.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
     text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")

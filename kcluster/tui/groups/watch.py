@@ -10,6 +10,7 @@ for less often when their responses are large.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import time
 from collections.abc import Collection, Mapping
@@ -22,6 +23,7 @@ from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core import group_operations as ops
 from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember
+from kcluster.errors import ApiError
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.groups.lag_history import NOBODY_READS, CatchUpEstimate, LagHistory
 from kcluster.tui.page_sources import PageConnections
@@ -62,6 +64,8 @@ class FetchedGroups(NamedTuple):
     """The records in flight of the shown share groups, in a cluster of this machine."""
     readers: list[Reader] | None = None
     """The readers without a group; None if they were not requested."""
+    ends: Mapping[TopicPartition, int] = {}
+    """The high watermarks of the partitions in which a commit was newer than the snapshot."""
 
 
 class GroupFetcher:
@@ -106,6 +110,7 @@ class GroupFetcher:
         for name, starts in (admin.do(ops.share_start_offsets(shared)) if shared else {}).items():
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
+        ends = self._fetch_passed_ends(admin, committed)
         descriptions = admin.do(ops.describe_listed_groups(listings_to_describe))
         in_flight = self._fetch_in_flight_records(
             [item.group for item in shared if item.group in shown_groups]
@@ -124,7 +129,24 @@ class GroupFetcher:
             described=descriptions,
             unfinished=unfinished,
             in_flight=in_flight,
+            ends=ends,
         )
+
+    def _fetch_passed_ends(
+        self, admin: Admin, committed: Mapping[str, Mapping[TopicPartition, int]]
+    ) -> dict[TopicPartition, int]:
+        """Return the high watermarks that committed offsets have passed since the last snapshot."""
+        leaders = {partition.tp: partition.leader_replica for partition in self._view.partitions}
+        passed = {
+            tp
+            for offsets in committed.values()
+            for tp, offset in offsets.items()
+            if tp in leaders and leaders[tp].role == "leader"
+            if offset > (leaders[tp].high_watermark or 0)
+        }
+        with contextlib.suppress(ApiError):  # A leader has just changed.
+            return {tp: end.offset for tp, end in admin.offsets(passed).items()} if passed else {}
+        return {}
 
     def _fetch_in_flight_records(self, names: list[str]) -> dict[str, InFlight]:
         if not names or self._view.is_external:
@@ -240,6 +262,7 @@ class GroupWatch:
         read = {tp for offsets in fetched.committed.values() for tp in offsets}
         logs = {tp: log for tp in read if (log := self._leader_replica(tp)) is not None}
         ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
+        ends |= {tp: max(end, ends.get(tp, 0)) for tp, end in fetched.ends.items()}
         starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
         for name, committed in fetched.committed.items():
             watched = self.groups.get(name)

@@ -128,7 +128,11 @@ def _partitions_line(broker: BrokerStatus, width: int) -> Line:
     row = Row().add(" ")
     if not broker.pid and broker.last_end:
         return row.add(shorten(clean(broker.last_end), width - 2), "bad").line()
-    row.add("leads ", "label").add(f"{broker.leads} of {pluralize(broker.replicas, 'partition')}")
+    if broker.replicas:
+        partitions = pluralize(broker.replicas, "partition")
+        row.add("leads ", "label").add(f"{broker.leads} of {partitions}")
+    else:
+        row.add("no partitions yet", "dim")
     if broker.counters is None:
         return row.line()
     clients = broker.counters.connections + broker.counters.bus_clients

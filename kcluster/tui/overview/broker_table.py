@@ -218,8 +218,8 @@ def _columns(view: View, brokers: Sequence[BrokerStatus], width: int) -> list[_C
     if view.is_external:
         add("REC/S", lambda broker: figures.records_rate(view.traffic[broker.id].records_per_s))
     else:
-        add("IN/s", lambda broker: figures.short_byte_rate(view.traffic[broker.id].rate_in), 4)
-        add("OUT/s", lambda broker: figures.short_byte_rate(view.traffic[broker.id].rate_out), 4)
+        add("IN/s", lambda broker: figures.size(view.traffic[broker.id].rate_in), 4)
+        add("OUT/s", lambda broker: figures.size(view.traffic[broker.id].rate_out), 4)
     add("DISK", lambda broker: figures.size(broker.size), 4)
     add("SEGS", lambda broker: figures.short_count(broker.segments), 4)
     add("", lambda broker: broker_figures.disk_problem(snapshot, broker) or "", is_number=False)

@@ -18,7 +18,7 @@ from kcluster.tui.widgets.lines import (
     shorten_partition,
     width_of,
 )
-from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
+from kcluster.wire.bus.events import NO_BROKER, ROUTINE_TYPES, ClusterEvent
 
 FOLD_MS = 1_000
 """Events of the same kind within this time share one line, which says how many there are. When a
@@ -82,8 +82,23 @@ def collapse_events(
     return lines
 
 
+def _collapse_with_one_routine_line(
+    events: Sequence[ClusterEvent], line_count: int
+) -> list[tuple[ClusterEvent, int]]:
+    """Like `collapse_events`, but of the routine events only the newest has a line. They would push
+    an election out of sight within seconds."""
+    routine = collapse_events([event for event in events if event.type in ROUTINE_TYPES], 1)
+    others = [event for event in events if event.type not in ROUTINE_TYPES]
+    lines = routine + collapse_events(others, line_count - len(routine))
+    return sorted(lines, key=lambda line: line[0].at_ms)
+
+
 def event_panel(view: View, width: int, height: int, *, is_active: bool) -> list[Line]:
-    collapsed = collapse_events(view.filtered_events(), height - 2)
+    events = view.filtered_events()
+    if view.level == "main":
+        collapsed = _collapse_with_one_routine_line(events, height - 2)
+    else:
+        collapsed = collapse_events(events, height - 2)
     lines = [event_line(view, event, width - 2, more) for event, more in collapsed]
     if not lines:
         lines = [((" nothing yet", "dim"),)]

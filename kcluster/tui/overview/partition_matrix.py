@@ -66,6 +66,10 @@ def draw_matrix(
         lines.append(((f"  {nothing}", "dim"),))
     if not view.partitions:
         lines.append((("  bootstrap address for clients: ", "dim"), (view.snapshot.bootstrap, "")))
+    invitation = invitation_lines(view)
+    if invitation and len(lines) + len(invitation) > height - 2:
+        lines = []  # The heading and the address make room.
+    lines += invitation
     hint = f"/ filter  o order: {partitions.order}"
     if width >= 100:
         hint += "  enter: logs, changes" if view.is_external else "  enter: why, segments"
@@ -79,6 +83,18 @@ def draw_matrix(
         is_active=is_active,
         legend=_legend(view, shown_partitions, has_bars=layout.bar > 0),
     )
+
+
+def invitation_lines(view: View) -> list[Line]:
+    """Return the keys with which a new user can begin, as long as the cluster has no topic."""
+    if view.partitions or view.is_external or view.is_read_only or view.companion is not None:
+        return []
+    texts = {
+        "g": "write records, and watch the brokers copy them into segments",
+        "k": f"kill {view.selected_process_name}, and watch the others take over; r starts it",
+        "L": "start the course, which explains Kafka in short lessons",
+    }
+    return [(), *((("  ", ""), (key, "key"), (f"  {text}", "")) for key, text in texts.items())]
 
 
 def shown_rows(partitions: PartitionRows, height: int) -> list[MatrixRow]:

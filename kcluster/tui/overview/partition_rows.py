@@ -12,6 +12,9 @@ from kcluster.tui.overview.segment_bar import largest_replica_bytes
 from kcluster.tui.overview.traffic_history import STEP_MS
 from kcluster.tui.view import View, next_in_cycle
 
+FEW_PARTITIONS = 30
+"""So many partitions fit on one or two screens."""
+
 
 class PartitionProblems(NamedTuple):
     """How many partitions have each problem."""
@@ -50,7 +53,7 @@ MatrixRow = PartitionStatus | InternalTopicsRow
 class PartitionRows:
     def __init__(self, view: View) -> None:
         self.filter = ""
-        self.order = "lag"
+        self._chosen_order: str | None = None
         self.cursor: Key | None = None
         self.shows_internal = False
         self.longest_name = 0
@@ -68,6 +71,13 @@ class PartitionRows:
         self._rows_of: list[PartitionStatus] = []
         """The snapshot's list of partitions from which `_rows` was built."""
 
+    @property
+    def order(self) -> str:
+        """The order that the user has chosen. Without a choice, few partitions keep their places
+        during a failover. Of many, those with the largest lag come first."""
+        count = sum(partition.topic not in INTERNAL_TOPICS for partition in self._view.partitions)
+        return self._chosen_order or ("problem" if count <= FEW_PARTITIONS else "lag")
+
     def sorted_rows(self) -> list[MatrixRow]:
         """Return the partitions that match the filter, in order. They are sorted at most once a
         second, so that rows can be read. Without a filter, internal topics come last."""
@@ -76,7 +86,7 @@ class PartitionRows:
             return []
         partitions = snapshot.partitions
         second = snapshot.at_ms // STEP_MS
-        sorted_for = (self.filter, self.order, self.shows_internal, len(partitions), second)
+        sorted_for = (self.filter, self._chosen_order, self.shows_internal, len(partitions), second)
         is_due = sorted_for != self._sorted_for
         if is_due:
             self._sort(partitions)
@@ -138,7 +148,7 @@ class PartitionRows:
             self.cursor = rows[max(0, min(wanted_index, last_index))].tp
 
     def cycle_sort_order(self) -> None:
-        self.order = next_in_cycle(list(_ORDERS), self.order)
+        self._chosen_order = next_in_cycle(list(_ORDERS), self.order)
 
     def toggle_internal(self) -> None:
         """Show or hide the partitions of internal topics, and put the cursor on their row."""
@@ -160,6 +170,12 @@ def max_replica_lag(partition: PartitionStatus) -> int:
 
 
 _ORDERS: dict[str, Callable[[PartitionStatus], tuple[object, ...]]] = {
+    "problem": lambda partition: (
+        not partition.is_offline,
+        not partition.is_below_min_isr,
+        partition.topic,
+        partition.partition,
+    ),
     "lag": lambda partition: (
         not partition.is_offline,
         len(partition.isr) >= partition.min_isr,

@@ -38,7 +38,8 @@ def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> Segme
     """Return the axis for the segment bars of a partition. A partition of `largest_bytes` fills the
     whole width, and a smaller one a part of it."""
     replicas_with_segments = [replica for replica in partition.replicas if replica.segments]
-    start = min((replica.segments[0][0] for replica in replicas_with_segments), default=0)
+    starts = [replica.segments[0][0] for replica in partition.current_replicas if replica.segments]
+    start = min(starts, default=0)
     end = max((replica.log_end or 0 for replica in replicas_with_segments), default=0)
     columns = math.ceil((width - 1) * largest_replica_bytes(partition) / max(largest_bytes, 1))
     return SegmentAxis(min(start, end - 1), end, columns)

@@ -46,7 +46,7 @@ def health_line(view: View, width: int) -> Line:
     row = Row().add(f" {name}  ", "title")
     if snapshot is None:
         return row.add(view.problem or "connecting to the cluster…", "warn").line(width)
-    word, style = HEALTH["unavailable" if _count_led_by_down_brokers(snapshot) else snapshot.health]
+    word, style = HEALTH[snapshot.health]
     symbols = view.symbols
     symbol = {"good": symbols.up, "warn": symbols.warns, "bad": symbols.ended}[style]
     if view.problem:
@@ -127,10 +127,10 @@ def _unhealthy_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[li
 
 
 def _draw_traffic_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -> Row:
-    total_in = _total_rate(view.traffic[b.id].rate_in for b in snapshot.brokers)
-    total_out = _total_rate(view.traffic[b.id].rate_out for b in snapshot.brokers)
+    total_in = _total_rate(view.traffic[b.id].clients_in for b in snapshot.brokers)
+    total_out = _total_rate(view.traffic[b.id].clients_out for b in snapshot.brokers)
     if is_wide:
-        text = f"in {figures.byte_rate(total_in)}  out {figures.byte_rate(total_out)}  up "
+        text = f"clients: in {figures.byte_rate(total_in)}  out {figures.byte_rate(total_out)}  up "
     else:
         text = f"in {figures.byte_rate(total_in)}  up "
     return Row().add(f"{text}{figures.format_uptime(snapshot.up_ms)} ", "dim")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from kcluster.observe.snapshot import BrokerStatus, CoordinatorStatus
 
@@ -18,9 +19,31 @@ CPU_STEPS = 3
 its own, which would make a share over one second wrong."""
 
 
+class _ByteTotals(NamedTuple):
+    """The bytes of a broker since its start."""
+
+    clients_in: int = 0
+    clients_out: int = 0
+    replication_in: int = 0
+    replication_out: int = 0
+
+
+def _totals_of(status: BrokerStatus | CoordinatorStatus) -> _ByteTotals | None:
+    counters = status.counters if isinstance(status, BrokerStatus) else None
+    if counters is None:
+        return None
+    return _ByteTotals(
+        clients_in=counters.traffic.bytes_in,
+        clients_out=counters.traffic.bytes_out,
+        replication_in=counters.replication_bytes_in,
+        replication_out=counters.replication_bytes_out,
+    )
+
+
 @dataclass(slots=True, kw_only=True)
 class TrafficHistory:
-    """The traffic of one process in bytes per second: one sample a second, the newest last."""
+    """The traffic of one process in bytes per second: one sample a second, the newest last. It
+    includes the replication between brokers."""
 
     bytes_in: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
     bytes_out: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
@@ -31,12 +54,14 @@ class TrafficHistory:
     than a zero."""
     cpu: float | None = None
     """The share of one core that it uses, 0.06 for 6 %. None when it is not known."""
+    clients_in: float | None = None
+    """The latest rate of the bytes that clients have written, without the replication."""
+    clients_out: float | None = None
     _count: int = 0
     """The number of samples that were ever added."""
     _incarnation: int = -1
     _at_ms: int = 0
-    _last_bytes_in: int = 0
-    _last_bytes_out: int = 0
+    _last_totals: _ByteTotals = field(default_factory=_ByteTotals)
     _cpu: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=CPU_STEPS + 1))
 
     @property
@@ -77,15 +102,11 @@ class TrafficHistory:
             self._count += 1
 
     def update(self, status: BrokerStatus | CoordinatorStatus, at_ms: int) -> None:
-        counters = status.counters if isinstance(status, BrokerStatus) else None
-        traffic = counters.traffic if counters is not None else None
+        totals = _totals_of(status)
         if status.incarnation != self._incarnation:
             self._incarnation = status.incarnation
-            self._last_bytes_in = 0
-            self._last_bytes_out = 0
-            if self._at_ms == 0 and traffic is not None:
-                self._last_bytes_in = traffic.bytes_in
-                self._last_bytes_out = traffic.bytes_out
+            is_first = self._at_ms == 0
+            self._last_totals = totals if is_first and totals is not None else _ByteTotals()
             self._at_ms = self._at_ms or at_ms
             self._cpu.clear()
             self.cpu = None
@@ -93,14 +114,16 @@ class TrafficHistory:
         if passed_ms < STEP_MS:
             return
         self._at_ms = at_ms
-        rate_in = rate_out = 0.0
-        if traffic is not None:
-            rate_in = max(0, traffic.bytes_in - self._last_bytes_in) * 1000 / passed_ms
-            rate_out = max(0, traffic.bytes_out - self._last_bytes_out) * 1000 / passed_ms
-            self._last_bytes_in = traffic.bytes_in
-            self._last_bytes_out = traffic.bytes_out
-        self.bytes_in.append(rate_in)
-        self.bytes_out.append(rate_out)
+        before = self._last_totals
+        self._last_totals = totals or before
+        clients_in, clients_out, replication_in, replication_out = (
+            max(0, total - earlier) * 1000 / passed_ms
+            for total, earlier in zip(self._last_totals, before, strict=True)
+        )
+        self.clients_in = clients_in
+        self.clients_out = clients_out
+        self.bytes_in.append(clients_in + replication_in)
+        self.bytes_out.append(clients_out + replication_out)
         self.was_running.append(status.state == "running")
         self._count += 1
         if not status.pid:
@@ -108,6 +131,6 @@ class TrafficHistory:
             self.cpu = None
             return
         self._cpu.append((at_ms, status.cpu_ms))
-        (then_ms, before) = self._cpu[0]
+        (then_ms, then) = self._cpu[0]
         (now_ms, now) = self._cpu[-1]
-        self.cpu = max(0, now - before) / (now_ms - then_ms) if now_ms > then_ms else None
+        self.cpu = max(0, now - then) / (now_ms - then_ms) if now_ms > then_ms else None

@@ -38,7 +38,7 @@ class Faults(ListPage[ActiveFault | Outage]):
         FILTER,
     )
     hint = "enter: events   d bring back   c cause a fault"
-    nothing = "nothing was broken yet; c causes a fault, k kills the selected broker"
+    nothing = "the journal has no fault or outage; c causes a fault, k kills the selected broker"
 
     def title(self) -> str:
         return "faults and outages"

@@ -22,17 +22,21 @@ from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, 
 
 STATE = 11
 """The width of the column for the state."""
-MEMBERS = 5
+MEMBERS = 7
 """The width of the column for the number of members."""
 LAG = 7
 """The width of the column for the lag."""
+SCALE = 6
+"""The width of the column for the lag that the highest bar of the graph stands for."""
+SCALE_FROM = 90
+"""A narrower list has no room for that column."""
 RATE = 8
 """The width of the column for the read rate."""
 OUTLOOK = 14
 """The width of the column that says when a group catches up."""
 FIXED = STATE + MEMBERS + LAG + RATE + OUTLOOK
-"""The width of all columns besides the name and the graph."""
-NAME_MIN = 16
+"""The width of all columns besides the name, the graph and its scale."""
+NAME_MIN = 15
 """The least width of the column for the name."""
 GRAPH_MIN = 14
 """The least width of the lag graph."""
@@ -116,7 +120,7 @@ class Groups(GroupPageBase[WatchedGroup]):
 
     def _column_widths(self, width: int) -> tuple[int, int, int]:
         """The widths of the name, the graph and the reason; the last may be 0."""
-        room = width - FIXED
+        room = width - FIXED - (SCALE if width >= SCALE_FROM else 0)
         fitting_name_width = min(self._longest + 2, room - GRAPH_MIN)
         name = max(NAME_MIN, fitting_name_width)
         graph = min(GRAPH_MAX, group_rows.graph_width(room - name - 2))
@@ -128,8 +132,13 @@ class Groups(GroupPageBase[WatchedGroup]):
 
     def header_line(self, width: int) -> Line:
         name, graph, reason = self._column_widths(width)
-        row = Row().add(left("GROUP", name)).add(left("STATE", STATE)).add(right("MEM", MEMBERS))
-        row.add(right("LAG", LAG)).add("  ").add(left(f"{graph * CELL_MS // 60_000} MIN", graph))
+        row = (
+            Row().add(left("GROUP", name)).add(left("STATE", STATE)).add(right("MEMBERS", MEMBERS))
+        )
+        span = f"LAST {graph * CELL_MS // 60_000} MIN"
+        row.add(right("LAG", LAG)).add("  ").add(right(span, graph))
+        if width >= SCALE_FROM:
+            row.add(right("SCALE", SCALE))
         row.add(right("READS/s", RATE)).add(left("  CATCHES UP", OUTLOOK))
         return row.add("  WHY" if reason else "").line(base="dim")
 
@@ -142,6 +151,9 @@ class Groups(GroupPageBase[WatchedGroup]):
         text.add(right(members, MEMBERS))
         text.add(right(figures.short_count(history.lag), LAG), history.lag_style).add("  ")
         text.extend(group_rows.lag_graph(history, graph, self.view.symbols)[0])
+        if width >= SCALE_FROM:
+            scale = group_rows.graph_scale(history, graph)
+            text.add(right(figures.short_count(scale), SCALE), "dim")
         is_empty = group.described is not None and not group.members
         text.add(right(group_rows.format_rate(0.0 if is_empty else history.read_per_s), RATE))
         outlook = group.catch_up_estimate()

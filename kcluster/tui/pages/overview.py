@@ -133,7 +133,7 @@ class Overview(Page):
     name = "Overview"
     keys = (
         keys.FILTER._replace(brief=""),
-        KeyBinding("o", "order", "o", "", "order partitions by lag, name or size"),
+        KeyBinding("o", "order", "o", "", "order partitions by problem, lag, name or size"),
         KeyBinding("I", "internal", "I", "", "show or hide the partitions of internal topics"),
         KeyBinding("tab,shift+tab", "panel", "tab", "",
             "switch between partitions, the newest outage, and events", only="local"),
@@ -159,9 +159,12 @@ class Overview(Page):
 
     def draw(self, width: int, height: int) -> list[Line]:
         view = self.view
-        room = self._heights = panel_heights(
-            view, len(self.partitions.sorted_rows()), width, height
-        )
+        row_count = len(self.partitions.sorted_rows())
+        if invitation := partition_matrix.invitation_lines(view):
+            row_count = 2 + len(
+                invitation
+            )  # Two lines say that there is no topic, and the address.
+        room = self._heights = panel_heights(view, row_count, width, height)
         self._width = width
         self.room = max(1, room.partitions - 4)
         lines: list[Line] = []
@@ -208,6 +211,7 @@ class Overview(Page):
     def move(self, by: int) -> None:
         if self.panel == "partitions":
             self.partitions.move(by)
+            self.view.aims_at_leader = True
         else:
             self.host.switch_to(Events)
 
@@ -262,6 +266,7 @@ class Overview(Page):
                 if self.partitions.cursor == row.tp:
                     self.open_selected()
                 self.partitions.cursor = row.tp
+                self.view.aims_at_leader = True
         elif y < matrix_top + room.partitions + room.outage:
             self.host.open(OutageEvents(self.host, _shown_outage(self.view)))
         elif y < matrix_top + room.partitions + room.outage + room.events:

@@ -227,7 +227,7 @@ def copy_record(host: PageHost, topic: str, row: RecordRow) -> None:
         host.view.show_note(note, "warn")
         return
     host.copy_to_clipboard(text)
-    note = f"copied {tp}, offset {row.offset}, as JSON"
+    note = f"copied as JSON, if the terminal allows it: {tp}, offset {row.offset}"
     if len(text) > CLIPBOARD_BYTES:
         note += f"; it has {figures.size(len(text))}, and some terminals ignore so much"
     host.view.show_note(note, "good")

@@ -253,7 +253,7 @@ class Topics(ListPage[TopicFigures]):
             (str(len(topic.partitions)), style),
             (replicas, how),
             (figures.records_rate(topic.records_per_s), style),
-            (figures.short_byte_rate(topic.bytes_per_s), style),
+            (figures.size(topic.bytes_per_s), style),
             (figures.short_count(topic.records), style),
             (figures.size(topic.size), style),
         )

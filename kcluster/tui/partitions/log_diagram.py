@@ -208,7 +208,7 @@ class _LogDrawing:
         self._leader_end = self._end
         if leader is not None and leader.log_end is not None:
             self._leader_end = leader.log_end
-        self._start = min((r.log_start for r in replicas if r.log_start is not None), default=0)
+        self._start = max((r.log_start or 0 for r in partition.current_replicas), default=0)
         self._high_watermark = max((r.high_watermark or 0 for r in replicas), default=0)
         if leader is not None and leader.high_watermark is not None:
             self._high_watermark = leader.high_watermark

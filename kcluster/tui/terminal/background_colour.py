@@ -16,17 +16,21 @@ import time
 
 QUERY = b"\x1b]11;?\x1b\\\x1b[c"
 """Asks for the background colour, then for the device attributes."""
+MARK_PASTES = b"\x1b[?2004h"
+"""Turns on xterm's bracketed paste mode. Without it, a pasted text would count as keys."""
+UNMARK_PASTES = b"\x1b[?2004l"
 COLOUR = re.compile(rb"\x1b\]11;rgba?:([0-9a-f]+)/([0-9a-f]+)/([0-9a-f]+)", re.IGNORECASE)
 """The response with the background colour."""
 END = re.compile(rb"\x1b\[\?[0-9;]*c")
 """The response with the device attributes, which comes last."""
+END_BYTES_MAX = 256
 RESPONSE_S = 1.0
 """The longest wait. Terminals respond within a millisecond, but they may be far away."""
 
 
 class BackgroundColourQuery:
     """A context manager that asks the terminal for its background colour. Inside it, the terminal
-    echoes neither what is typed nor its response."""
+    echoes neither what is typed nor its response. From then on, it marks pasted text."""
 
     def __init__(self, terminal: int | None = None) -> None:
         self._terminal = sys.stdin.fileno() if terminal is None else terminal
@@ -37,10 +41,12 @@ class BackgroundColourQuery:
         quiet = termios.tcgetattr(self._terminal)
         quiet[3] &= ~(termios.ECHO | termios.ICANON)
         termios.tcsetattr(self._terminal, termios.TCSANOW, quiet)
-        os.write(self._terminal, QUERY)
+        os.write(self._terminal, MARK_PASTES + QUERY)
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not None:
+            os.write(self._terminal, UNMARK_PASTES)
         # What was typed meanwhile is for the application. A late response would look like keys.
         how = termios.TCSADRAIN if self._has_responded else termios.TCSAFLUSH
         termios.tcsetattr(self._terminal, how, self._before)
@@ -48,13 +54,13 @@ class BackgroundColourQuery:
     def read_colour(self) -> tuple[int, int, int] | None:
         """Wait for the response, and return red, green and blue between 0 and 255. Return None if
         the terminal does not report its colour."""
-        response = b""
+        response = bytearray()
         deadline = time.monotonic() + RESPONSE_S
-        while not END.search(response):
+        while not END.search(response[-END_BYTES_MAX:]):
             left_s = deadline - time.monotonic()
             if left_s <= 0 or not select.select([self._terminal], [], [], left_s)[0]:
                 break
-            more = os.read(self._terminal, 1024)
+            more = os.read(self._terminal, 1)  # The mark of a paste may follow the response.
             if not more:
                 break
             response += more

@@ -34,7 +34,7 @@ class TopicFigures:
 
     @property
     def replication_factor(self) -> int:
-        return max((len(p.replicas) for p in self.partitions), default=0)
+        return max((partition.replication_factor for partition in self.partitions), default=0)
 
 
 def leader_or_longest_replica(partition: PartitionStatus) -> ReplicaStatus | None:

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final, TextIO
 
 from textual.drivers.web_driver import WebDriver
 
+from kcluster.tui.widgets.colours import LIGHT
+
 if TYPE_CHECKING:
     from kcluster.tui.app import Top
 
@@ -25,6 +27,12 @@ class TabDriver(WebDriver):
         assert app.ending is not None
         self._output_writer = app.ending.output_writer
         self._has_mouse = mouse
+        self._is_light = app.view.palette is LIGHT
+
+    def start_application_mode(self) -> None:
+        super().start_application_mode()
+        if self._is_light:  # OSC 10 and 11 of xterm set the colours of text and background.
+            self.write(f"\x1b]10;{LIGHT.text}\x07\x1b]11;{LIGHT.background}\x07")
 
     def write(self, data: str) -> None:
         if self._has_mouse or not REPORT_MOUSE.fullmatch(data):  # WebDriver ignores --no-mouse

@@ -41,7 +41,8 @@ function download({ name, text }) {
 // textual.js keeps its WebSocket to itself, so it gets this class in place of the browser's.
 window.WebSocket = class extends WebSocket {
   constructor(address) {
-    super(address);
+    const isLight = matchMedia("(prefers-color-scheme: light)").matches;
+    super(isLight ? `${address}&theme=light` : address);
     let silentTicks = 0;
     this.addEventListener("message", ({ data }) => {
       silentTicks = 0;

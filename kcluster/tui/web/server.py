@@ -160,7 +160,8 @@ class TuiWebServer:
             async with self._processes:
                 if not websocket.closed:
                     browser_tab = tab.BrowserTab(websocket, is_read_only=self._is_read_only)
-                    await browser_tab.run(self._command, columns, rows)
+                    is_light = request.query.get("theme") == "light"
+                    await browser_tab.run(self._command, columns, rows, is_light=is_light)
         finally:
             self._sockets.remove(websocket)
         return websocket

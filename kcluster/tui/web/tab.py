@@ -50,10 +50,11 @@ class BrowserTab:
         self._socket = socket
         self._is_read_only = is_read_only
 
-    async def run(self, command: Sequence[str], columns: int, rows: int) -> None:
+    async def run(self, command: Sequence[str], columns: int, rows: int, *, is_light: bool) -> None:
         """Run the TUI's process for this tab. Return when it has exited, by itself or because the
         WebSocket was closed."""
         environment = os.environ | ENVIRONMENT | {"COLUMNS": str(columns), "ROWS": str(rows)}
+        environment["COLORFGBG"] = "0;15" if is_light else "15;0"  # see `palette_for`
         environment.pop("NO_COLOR", None)  # it is about the terminal of the server
         process = await asyncio.create_subprocess_exec(
             *command,

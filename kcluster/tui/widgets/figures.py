@@ -38,20 +38,8 @@ def records_rate(per_s: float | None) -> str:
 
 
 def byte_rate(bytes_per_s: float | None) -> str:
-    """Format a rate in bytes per second with units of 1000, such as "0 B/s" or "1.4 MB/s"."""
-    if bytes_per_s is None:
-        return NONE
-    for unit in ("B", "kB", "MB"):
-        if bytes_per_s < 999.5:
-            small = unit != "B" and bytes_per_s < 9.95
-            return f"{bytes_per_s:.1f} {unit}/s" if small else f"{bytes_per_s:.0f} {unit}/s"
-        bytes_per_s /= 1000
-    return f"{bytes_per_s:.1f} GB/s"
-
-
-def short_byte_rate(bytes_per_s: float | None) -> str:
-    """Format a rate like `byte_rate`, but without "B/s", such as "1.4M"."""
-    return byte_rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
+    """Format a rate in the units of `size`, such as "0B/s" or "1.4M/s"."""
+    return NONE if bytes_per_s is None else f"{size(bytes_per_s)}/s"
 
 
 def short_duration(ms: int, *, is_exact: bool = False) -> str:

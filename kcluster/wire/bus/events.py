@@ -54,6 +54,9 @@ TYPES = {
 LASTING_TYPES = frozenset({"chaos", "process", "broker"})
 """The journal keeps events of these types for longer. They are few, and explain the others."""
 
+ROUTINE_TYPES = frozenset({"segment", "retention", "compaction"})
+"""A healthy cluster has events of these types all the time, while it is written to."""
+
 
 class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     seq: int

@@ -148,6 +148,9 @@ class BrokerCounters(msgspec.Struct, frozen=True):
     ZeroMQ does not report connections."""
     shortages: list[ResourceShortage] = []
     """Resources that are nearly used up now."""
+    replication_bytes_in: int = 0
+    """Bytes of record batches that the broker has copied from leaders. `traffic` lacks them."""
+    replication_bytes_out: int = 0
 
 
 class DescribeConnections(msgspec.Struct, frozen=True, tag=True):

@@ -45,5 +45,6 @@ def chromium() -> Iterator[Browser]:
 @pytest.fixture
 def browser(chromium: Browser) -> Iterator[BrowserContext]:
     """A window without a history."""
-    with chromium.new_context(viewport={"width": 1200, "height": 800}) as context:
+    viewport = {"width": 1200, "height": 800}
+    with chromium.new_context(viewport=viewport, color_scheme="dark") as context:
         yield context

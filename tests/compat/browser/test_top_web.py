@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from kcluster.tui.widgets.colours import DARK
+from kcluster.tui.widgets.colours import DARK, LIGHT
 from tests.compat.browser.surroundings import Network, Stranger, running
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
@@ -22,7 +22,7 @@ from tests.support.live.web_server import WebServer, has_ended, web_server
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
-    from playwright.sync_api import BrowserContext, WebSocket
+    from playwright.sync_api import Browser, BrowserContext, WebSocket
 
 pytestmark = [pytest.mark.browser, pytest.mark.timeout(120)]
 
@@ -132,6 +132,16 @@ def test_keys_kill_and_start_a_broker_and_all_comes_from_the_server(
     assert all(address.startswith(server.address) for address in screen.requests)
     assert screen.page.evaluate("[...document.fonts].map(font => font.status)") == ["loaded"]
     assert not screen.errors
+
+
+def test_a_browser_that_prefers_light_gets_a_light_tui(
+    chromium: Browser, server: WebServer
+) -> None:
+    with chromium.new_context(color_scheme="light") as browser:
+        screen = Screen(browser, server.address)
+        screen.until(lambda: any(screen.bars(LIGHT.edge)))
+        assert not screen.page.get_by_text("Starting the TUI").is_visible()
+        assert sum(map(sum, screen.bars("#000000"))) < sum(map(sum, screen.bars("#ffffff"))) / 100
 
 
 def test_the_mouse_and_the_size_of_the_window_reach_the_screen(

@@ -3,25 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import re
 import subprocess
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from itertools import groupby
 
 import psutil
 import pytest
 from textual.pilot import Pilot
 
+from kcluster.basics.clock import format_time_of_day
 from kcluster.basics.wording import pluralize
+from kcluster.observe import watch as cluster_watch
 from kcluster.observe.snapshot import ReplicaStatus
+from kcluster.processes.datadir.journal import read_events
+from kcluster.supervisor_client.directories import cluster_directory
 from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups
 from kcluster.tui.start import TuiLauncher
-from kcluster.tui.watch_feed import WatchFeed
-from tests.support.commands import program
+from kcluster.tui.watch_feed import EVENTS_BEFORE, WatchFeed
+from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 from tests.support.tui.picturing import text_of
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -363,3 +371,54 @@ def test_a_topic_lives_and_dies_by_keys_alone(cluster: LiveCluster, seen: str) -
             assert f"kcluster topic {command} {name}" in screen.text
 
     play(story)
+
+
+@pytest.mark.extended
+def test_a_tui_that_is_opened_long_after_a_kill_agrees_with_status_and_the_journal(
+    cluster: LiveCluster, seen: str
+) -> None:
+    victim = cluster.leader(seen)
+    write(seen, 50)
+    ok("kill-broker", str(victim), "--wait", "elected", "-c", "live")
+    write(seen, 50)
+    ok("topic", "trim", f"{seen}-0", "--before", "80", "-c", "live")
+    # These partitions cause many events after those of the kill.
+    ok("topic", "create", f"{seen}x", "-p", "300", "-r", "2", "-c", "live")
+    ok("topic", "delete", f"{seen}x", "-c", "live")
+    journal = list(read_events(cluster_directory("live") / "logs"))
+    kill = [event for event in journal if event.event == "Signalled"][-1]
+    assert journal[-1].seq - kill.seq > EVENTS_BEFORE
+    status = json.loads(kcluster("status", "-o", "json", "-c", "live").stdout)
+    [partition] = [partition for partition in status["partitions"] if partition["topic"] == seen]
+    [leader] = [replica for replica in partition["replicas"] if replica["role"] == "leader"]
+
+    async def story(screen: Screen) -> None:
+        await screen.press("slash", *seen, "enter")
+        await screen.until_seen(f"{status['health'].upper()}  2/3 brokers up")
+        isr = ",".join(map(str, partition["isr"]))
+        row = rf"{seen}-0 +({partition['leader']} +)?{isr} +{leader['high_watermark']} "
+        await screen.until(lambda: bool(re.search(row, screen.row(seen))), row)
+        await screen.press("enter")
+        log_start = rf"log start .* {leader['log_start']} *│"
+        await screen.until(lambda: bool(re.search(log_start, screen.text)), log_start)
+        await screen.press("F")
+        time_of_kill = format_time_of_day(kill.at_ms, with_ms=False)
+        await screen.until_seen(f"{time_of_kill} ▲ broker {victim} killed", "leader", "still down")
+
+    play(story)
+
+
+@pytest.mark.extended
+def test_a_watch_goes_on_after_its_leases_have_ended(
+    cluster: LiveCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """That happens while the TUI is suspended. Here, each lease ends before it is renewed."""
+    monkeypatch.setattr(cluster_watch, "LEASE_MS", 300)
+    monkeypatch.setattr(cluster_watch, "RENEW_S", 1.0)
+    with cluster_watch.watch("live", interval_ms=50) as watched:
+
+        def has_topic(name: str) -> bool:
+            return watched.next_update().snapshot.partition(name, 0) is not None
+
+        for _ in range(3):
+            wait_until(partial(has_topic, cluster.topic()), "the watch has the new topic")

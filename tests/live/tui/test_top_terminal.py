@@ -6,6 +6,8 @@ import json
 import os
 import pty
 import re
+import select
+import shlex
 import subprocess
 from collections.abc import Callable
 from contextlib import closing
@@ -16,6 +18,7 @@ import pytest
 from kcluster.processes.network.ports import PortReservations
 from kcluster.supervisor_client.cluster_file import lock_holder_pid
 from kcluster.supervisor_client.directories import cluster_directory
+from kcluster.tui.terminal.background_colour import MARK_PASTES, QUERY
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -225,3 +228,47 @@ def test_learn_starts_a_cluster_for_the_course_when_there_is_none(
     screen.press("s")
     printed = screen.until_seen("cluster learn is down", "left with 0")
     assert "starting a cluster of 3 brokers for the course: learn" in printed
+
+
+@pytest.mark.extended
+def test_ctrl_z_suspends_the_tui_and_fg_draws_all_of_it_again(
+    cluster: LiveCluster, terminal: Callable[..., Terminal]
+) -> None:
+    screen = terminal("top", "-c", "live", TERM="xterm-256color")
+    screen.until_seen("? help")
+    screen.press("C-z")
+    screen.until_seen("no shell could bring the TUI back")
+    screen.run("new-window", "bash --norc")
+    screen.press(shlex.join([*COMMAND, "top", "-c", "live"]), "Enter")
+    screen.until_seen("live  ● HEALTHY", "? help")
+    screen.press("C-z")
+    screen.until_seen("Stopped")
+    screen.press("fg", "Enter")
+    screen.until_seen("Overview  Topics", "? help")
+
+
+@pytest.mark.extended
+def test_text_that_is_pasted_while_the_tui_loads_presses_no_key(cluster: LiveCluster) -> None:
+    ours, theirs = pty.openpty()
+    command = [*COMMAND, "top", "-c", "live"]
+    environment = os.environ | {"TERM": "xterm-256color"}
+    top = subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=environment)
+
+    def read_until(text: bytes) -> bytes:
+        seen = b""
+        while text not in seen:
+            assert select.select([ours], [], [], SEEN_S)[0], seen
+            seen += os.read(ours, 65_536)
+        return seen
+
+    try:
+        assert MARK_PASTES in read_until(QUERY)
+        pasted = b"\x1b[200~" + b"2ky sky " * 200 + b"\x1b[201~"
+        os.write(ours, b"\x1b[?62c" + pasted + b"?")
+        read_until(b"on this page")
+        assert {state.state for state in cluster.states()} == {"running"}
+    finally:
+        top.kill()
+        top.wait()
+        os.close(ours)
+        os.close(theirs)

@@ -48,6 +48,9 @@ class Cluster:
     def broker_ids(self) -> list[int]:
         return [1]
 
+    def list_partition_reassignments(self) -> dict[Any, Any]:
+        return {}
+
     def offsets(self, partitions: list[Any], at: int = -1) -> dict[Any, Offset]:
         if at >= 0 and self.has_old_format:
             raise ApiError(ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT)

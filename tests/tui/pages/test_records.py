@@ -172,7 +172,7 @@ def test_the_format_changes_how_contents_are_shown(screen: Screen) -> None:
 def test_a_copied_record_is_the_line_that_consume_prints(screen: Screen) -> None:
     screen.topic.write(1, Record(b"\xff", b"k", [("source", b"web")], NOON_MS))
     screen.topic.write(1, Record(b"x" * 100_000, timestamp=NOON_MS + 1))
-    copied = "copied made-1, offset"
+    copied = "copied as JSON, if the terminal allows it: made-1, offset"
     screen.see(
         LARGE,
         *OPEN_MADE,
@@ -181,7 +181,7 @@ def test_a_copied_record_is_the_line_that_consume_prints(screen: Screen) -> None
         [f"{copied} 1", "some terminals"],
         "up",
         "y",
-        [f"{copied} 0, as JSON"],
+        [f"{copied} 0"],
     )
     large, small = map(json.loads, screen.copied)
     assert large["value"] == "x" * 100_000, "the whole value, though the list has only a part"

@@ -32,7 +32,7 @@ def test_the_picture_of_the_topics(screen: Screen, size: tuple[int, int]) -> Non
     text = screen.see(size, "T", write, "down", ["made", " 1d "])
     assert_golden("topics-{}x{}".format(*size), text)
     topic_line = next(line for line in text.splitlines() if " made " in line)
-    assert topic_line.split()[1:7] == ["made", "2", "1", "400", "364k", "400"]
+    assert topic_line.split()[1:7] == ["made", "2", "1", "400", "355K", "400"]
     lines = text.splitlines()
     assert lines.index(topic_line) < next(i for i, line in enumerate(lines) if "__consumer" in line)
 
