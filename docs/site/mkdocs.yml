@@ -51,6 +51,7 @@ nav:
       - start/install.md
       - start/first-cluster.md
       - start/first-test.md
+      - start/ideas.md
   - Guides:
       - Test an application:
           - guides/test-app.md

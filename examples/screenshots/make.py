@@ -60,6 +60,11 @@ def fill(topic: str, rate: int) -> subprocess.Popen[bytes]:
     )
 
 
+def read(group: str, topic: str) -> subprocess.Popen[bytes]:
+    command = kcluster("consume", topic, "-g", group, "--from", "start", "-q")
+    return subprocess.Popen(command, stdout=subprocess.DEVNULL)
+
+
 def pay() -> subprocess.Popen[bytes]:
     """Write four payments a second."""
     paying = subprocess.Popen(
@@ -132,7 +137,10 @@ async def take_all(directory: Path) -> None:
             for each in view.snapshot.partitions
             if (each.topic, each.leader) == ("orders", 3)
         )
-        await screen.press("3", "k", "y")
+        await screen.press("G")
+        await screen.wait(FILLED_S)
+        await screen.take("groups", 110, 34)
+        await screen.press("O", "3", "k", "y")
         await screen.until(lambda: view.selected_process_state == "killed", "the death of broker 3")
         await screen.wait(DEAD_S)
         await screen.press("1")
@@ -176,7 +184,7 @@ def main() -> None:
         try:
             for topic, options in TOPICS.items():
                 subprocess.run(kcluster("topic", "create", topic, *options), check=True)
-            writing += [fill("orders", 500), fill("clicks", 200), pay()]
+            writing += [fill("orders", 500), fill("clicks", 200), pay(), read("billing", "orders")]
             asyncio.run(take_all(directory))
         finally:
             for each in writing:
