@@ -162,6 +162,8 @@ def test_a_plan_is_shown_carried_out_followed_and_cancelled(
     assert all(len(move["adding"]) == 1 for move in ongoing)
     assert "+" in run(four, "topic", "describe", topic)[1]
     assert four.status().is_healthy, "what is being added is not missing"
+    listed = json.loads(run(four, "topic", "ls", "-o", "json")[1])["topics"]
+    assert [row["under_replicated"] for row in listed if row["topic"] == topic] == [0]
     code, _, err = run(four, "reassign", topic, "--cancel")
     assert code == 0, err
     assert {i: sorted(ids) for i, ids in replicas(four, topic).items()} == {

@@ -17,6 +17,7 @@ from kcluster.tools.learn.lesson_files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.trials.checker.waiting import LATE_S
 from tests.support.commands import program
 from tests.support.live.clusters import LiveCluster
+from tests.support.live.command_line import ok
 from tests.support.live.learner import Learner
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
@@ -53,6 +54,14 @@ LESSONS = [
     pytest.param(lesson.name, marks=[] if lesson.name.startswith(QUICK) else pytest.mark.long)
     for lesson in read_lessons(SHIPPED / ENGLISH)
 ]
+
+
+@pytest.fixture(autouse=True)
+def _no_topics_of_other_learners(cluster: LiveCluster) -> None:
+    """Each test is a new learner, whose course deletes no topic that another one has created."""
+    topics = {partition.topic for partition in cluster.status().partitions}
+    if of_lessons := [topic for topic in topics if topic.startswith("learn-")]:
+        ok("topic", "delete", *of_lessons, "-c", cluster.name)
 
 
 @pytest.fixture

@@ -235,16 +235,23 @@ def test_ctrl_z_suspends_the_tui_and_fg_draws_all_of_it_again(
     cluster: LiveCluster, terminal: Callable[..., Terminal]
 ) -> None:
     screen = terminal("top", "-c", "live", TERM="xterm-256color")
-    screen.until_seen("? help")
+
+    def open_help() -> None:
+        """The first picture takes no keys, so only another page shows that the TUI has loaded."""
+        screen.until_seen("live  ● HEALTHY")
+        screen.press("?")
+        screen.until_seen("on this page")
+
+    open_help()
     screen.press("C-z")
     screen.until_seen("no shell could bring the TUI back")
     screen.run("new-window", "bash --norc")
     screen.press(shlex.join([*COMMAND, "top", "-c", "live"]), "Enter")
-    screen.until_seen("live  ● HEALTHY", "? help")
+    open_help()
     screen.press("C-z")
     screen.until_seen("Stopped")
     screen.press("fg", "Enter")
-    screen.until_seen("Overview  Topics", "? help")
+    screen.until_seen("Overview  Topics", "on this page")
 
 
 @pytest.mark.extended

@@ -49,6 +49,8 @@ def any_value(kind: Any, source: random.Random) -> Any:
         }
     if origin is tuple:
         return tuple(any_value(part, source) for part in typing.get_args(kind))
+    if isinstance(kind, type) and issubclass(kind, tuple):  # a NamedTuple
+        return kind(*(any_value(hint, source) for hint in typing.get_type_hints(kind).values()))
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         hints = typing.get_type_hints(kind)
         names = [field.name for field in msgspec.structs.fields(kind)]
