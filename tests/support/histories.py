@@ -182,7 +182,7 @@ class SimulatedRun:
 
     terminate = kill
 
-    def poll_ticks(self) -> Iterator[None]:
+    def poll_ticks(self, what: str) -> Iterator[None]:
         while self.now_s < RUN_S_MAX:
             yield
             self.now_s += TICK_S
@@ -236,7 +236,7 @@ class SimulatedRun:
     def _do_nothing(self, *arguments) -> str:
         return ""
 
-    note = report_wait = with_offsets = expire_client_sessions = observe_clients = _do_nothing
+    note = with_offsets = expire_client_sessions = observe_clients = _do_nothing
     start_first_time = _do_nothing
 
 

@@ -169,7 +169,7 @@ def test_app(
     breaks at-least-once. Duplicates, wrong totals and processed records of aborted transactions
     also break exactly-once. Other findings are warnings. A trial that could not have shown a loss,
     whose results were not compared, or that has results which no input explains, has not passed.
-    With -o wide, each finding is explained, also those with the same cause.
+    With -o wide, each finding is explained, and each trial and each gap is listed.
 
     The clusters take the options of `kcluster run`, and the program gets the same variables. By
     default, topics have 2 partitions, and min.insync.replicas is 2. Each instance of the program
@@ -221,9 +221,9 @@ def test_app(
     except Interrupted as interrupt:
         _print_report(interrupt.report, output_format)
         raise
-    _print_report(report, output_format)
     if report.histories_file:
         output.note(f"for a bug report, the histories of all runs are in {report.histories_file}")
+    _print_report(report, output_format)
     for result in report.trials:
         if result.cluster:
             _restart_kept_cluster(result.cluster)
@@ -243,7 +243,7 @@ def _parse_topic_files(name: str, texts: list[str] | None, *, has_topics: bool) 
 
 
 def _print_report(report: Report, output_format: VerdictFormat) -> None:
-    from kcluster.tools.trials import report_formats
+    from kcluster.tools.trials import report_formats, report_text
 
     match output_format:
         case VerdictFormat.JSON:
@@ -254,7 +254,7 @@ def _print_report(report: Report, output_format: VerdictFormat) -> None:
             output.print_document(report_formats.html_document(report))
         case _:
             is_wide = output_format is VerdictFormat.WIDE
-            lines = list(report_formats.report_lines(report, is_wide=is_wide))
+            lines = list(report_text.report_lines(report, is_wide=is_wide))
             conclusion = report_formats.verdict_sentence(report)
             lines = [*lines, conclusion] if report.trials else [conclusion, *lines]
             for line in lines:

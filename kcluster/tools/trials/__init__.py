@@ -25,6 +25,8 @@ Its files are:
 
 engine            runs the references, then the trials, and reports the verdict: begin here
 trial_runner      runs the trials and the sweeps in parallel
+schedule          estimates how long they take, and chooses their order
+progress_log      shows what is done, and what is left
 checker/          the histories, and the pure functions from them to a verdict
 plan              what the user has asked for, and the records of the input files
 shared_setup      what all runs share
@@ -39,6 +41,8 @@ run               one cluster with the program: starts it, waits for it, and rea
 failed_start      explains why a program does not work without a fault
 open_transactions watches or aborts the transactions that the program has left open
 recorder          writes the history of a run
+topic_results     reads the results in topics
+result_pool       keeps equal results of all runs in memory only once
 program_instance  one instance of the program, with its directory and its output
 feeders           give the program its input, through topics or a command, and see what it has
                   committed
@@ -53,5 +57,6 @@ request_selector  picks the request of a fault point, and its repetitions
 http_sink         the HTTP service of --http-sink, whose requests are results
 history_file      keeps the histories as a file for a bug report
 report            the outcome as one value, which is also the JSON output
-report_formats    the outcome as text, JUnit XML and HTML
+report_formats    the sentences about the outcome, and the outcome as JUnit XML and HTML
+report_text       the outcome for a terminal
 """

@@ -8,8 +8,10 @@ get the real address.
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import re
+import time
 import urllib.parse
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
@@ -278,8 +280,14 @@ class DependencyRelays(contextlib.ExitStack[None]):
         }
 
     @property
-    def request_count(self) -> int:
-        return sum(relay.requests for relay in self.relays.values())
+    def quiet_s(self) -> float:
+        """For how long the program has sent no request."""
+        times_s = [relay.requested_s for relay in self.relays.values()]
+        return time.monotonic() - max(times_s, default=-math.inf)
+
+    @property
+    def new_request_count(self) -> int:
+        return sum(relay.new_requests for relay in self.relays.values())
 
     @property
     def unused_names(self) -> list[str]:

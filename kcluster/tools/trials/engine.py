@@ -30,13 +30,14 @@ from kcluster.cluster.spec import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, NotFound, TimedOut, Unhealthy
 from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.tools.trials import dependencies, report_formats
+from kcluster.tools.trials import dependencies, report_formats, report_text
 from kcluster.tools.trials.checker import verdict
 from kcluster.tools.trials.checker.history import Histories, History, Problem
 from kcluster.tools.trials.checker.profile import initial_pace, learn_profile
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.history_file import save_histories
 from kcluster.tools.trials.plan import TrialPlan, read_input_file
+from kcluster.tools.trials.progress_log import ProgressLog, describe_estimate
 from kcluster.tools.trials.reference_runs import run_reference
 from kcluster.tools.trials.report import Report
 from kcluster.tools.trials.run import ProgramExited
@@ -50,7 +51,8 @@ RUNS_PER_PROCESSOR: Final = 5
 STARTS_PER_TIMEOUT: Final = 4
 """All programs that run at once have to be able to start this many times within the timeout."""
 STOP_AFTER_LOSS_S: Final = 210
-"""From this time on, a lost record ends the other runs, because they cannot change the verdict."""
+"""From this time on, a lost record ends the other runs, because they cannot change the verdict. If
+they go one at a time, it ends them at once."""
 
 CONFIG: Final = {
     "num.partitions": 2,  # One partition would hide the bugs that need two.
@@ -84,7 +86,7 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
     if report.verdict == "ok":
         return report
     kind = CheckFailed if report.verdict == "broken" else Unhealthy
-    why = "\n".join(map(printable, report_formats.report_lines(report)))
+    why = "\n".join(map(printable, report_text.report_lines(report)))
     raise kind(printable(report_formats.verdict_sentence(report)), why)
 
 
@@ -135,15 +137,20 @@ def run_test_plan(
 def _run_all(setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float) -> None:
     """Make the references and the runs of all trials, and add them to the histories."""
     histories = setup.histories
-    setup.on_progress("running the program twice without faults")
-    is_alone = _run_first_references(setup)
+    setup.progress.say("running the program twice without faults")
+    why_alone = _run_first_references(setup)
     profile = learn_profile(histories.options, histories.references)
-    jobs = 1 if is_alone else _max_parallel_runs(setup, profile.first)
-    stop_s = math.inf if setup.plan.trials else begun_s + STOP_AFTER_LOSS_S
-    TrialRunner(setup, profile, stop_s).run_all(scenario_ids, jobs)
-    if verdict.needs_third_reference(histories, profile):
-        setup.on_progress("some values are new; running the program once more without faults")
-        histories.references.append(run_reference(setup, profile.pace, number=2))
+    setup.result_pool.fill(profile)
+    possible_jobs = _max_parallel_runs(setup, profile.first)
+    jobs = 1 if why_alone else possible_jobs
+    stop_s = begun_s + STOP_AFTER_LOSS_S if jobs > 1 else begun_s
+    runner = TrialRunner(setup, profile, scenario_ids, math.inf if setup.plan.trials else stop_s)
+    duration = describe_estimate(runner.estimate_s(jobs))
+    setup.progress.say(f"running the trials, {jobs} at a time, which takes {duration}")
+    shorter = describe_estimate(runner.estimate_s(possible_jobs))
+    if shorter != duration:
+        setup.progress.say(f"they would take {shorter} in parallel, but {why_alone}")
+    runner.run_all(jobs)
 
 
 def _prepare(
@@ -166,7 +173,7 @@ def _prepare(
         mask=mask,
         histories=Histories(options=plan.check_options(inputs)),
         begun_ms=wall_ms(),
-        on_progress=lambda message: on_progress(mask.hide(message)),
+        progress=ProgressLog(lambda message: on_progress(mask.hide(message))),
         warn=lambda message: warn(mask.hide(message)),
         starts=threading.Semaphore(platform.usable_cpu_count() + 1),
     )
@@ -207,11 +214,12 @@ def _keep_histories(setup: SharedSetup) -> str:
         return ""
 
 
-def _run_first_references(setup: SharedSetup) -> bool:
-    """Run the program twice without faults. Return whether the runs could only go one after the
-    other, for example because the program listens on a fixed port."""
+def _run_first_references(setup: SharedSetup) -> str:
+    """Run the program twice without faults. Return why runs can only go one after the other, and
+    what would change that; empty if they can run in parallel."""
     references = setup.histories.references
-    is_alone = _max_parallel_runs(setup) == 1
+    why_alone = _what_runs_share(setup)
+    is_alone = bool(why_alone) or _max_parallel_runs(setup) == 1
     is_job = False
     while True:
         pace = initial_pace(setup.histories.options, is_job=is_job)
@@ -227,23 +235,35 @@ def _run_first_references(setup: SharedSetup) -> bool:
                 raise
             else:
                 is_alone = True
+                why_alone = "two instances cannot run together; if they need a port, use $PORT"
             references.clear()
             setup.stops.clear()
         else:
-            return is_alone
+            return why_alone
+
+
+def _what_runs_share(setup: SharedSetup) -> str:
+    """Return which option keeps runs from going on in parallel; empty if none does. With `--jobs`,
+    the user says that dependencies without {run} keep nothing that `--reset` deletes."""
+    plan = setup.plan
+    services = setup.dependencies
+    shared = [service.name for service in services if service.variables and not service.is_per_run]
+    if plan.cluster.get("port"):
+        return "--port is fixed; let the program read KAFKA_BOOTSTRAP_SERVERS"
+    for service in services:
+        if service.port:
+            return f"the relay's port is fixed; let the program read {service.name}"
+    if plan.reset and not setup.has_database_per_run:
+        return "they share a database; put {run} into its address in --dependency, as in shop_{run}"
+    if plan.reset and shared and not plan.jobs:
+        return f"they share {shared[0]}; put {{run}} into it, or give --jobs if it stores nothing"
+    return ""
 
 
 def _max_parallel_runs(setup: SharedSetup, reference: History | None = None) -> int:
-    """Return how many runs of the program can go on in parallel, given the memory and processor
-    time that a run without faults has needed. With `--jobs`, the user says that dependencies
-    without the placeholder {run} keep nothing that `--reset` deletes."""
+    """Return how many runs of the program the machine can afford in parallel, given the memory and
+    processor time that a run without faults has needed."""
     plan = setup.plan
-    services = setup.dependencies
-    is_shared = any(service.variables and not service.is_per_run for service in services)
-    are_apart = setup.has_database_per_run and (plan.jobs or not is_shared)
-    has_fixed_port = plan.cluster.get("port") or any(service.port for service in services)
-    if (plan.reset and not are_apart) or has_fixed_port:
-        return 1
     reference = reference or History()
     fitting = psutil.virtual_memory().available * 2 // 3 // (reference.rss_bytes + CLUSTER_BYTES)
     if setup.has_database_per_run:

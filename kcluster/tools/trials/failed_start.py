@@ -77,6 +77,8 @@ class Observations(msgspec.Struct, frozen=True, kw_only=True):
     """The dependencies to whose relays the program has sent nothing."""
     skips_partitions: bool = False
     """Whether the program assigns its partitions itself, and reads only some of them."""
+    is_working: bool = False
+    """Whether the program was still writing, or making new requests, when its time was over."""
 
     @property
     def apis(self) -> set[str]:
@@ -186,7 +188,8 @@ def _explain_no_connection(observed: Observations) -> Explanation:
 def _explain_no_acknowledgement(observed: Observations) -> Explanation:
     if missing := _explain_missing_topic(observed, "it has connected"):
         return missing
-    hint = MORE_TIME if observed.is_busy else "another command for --feed, which gets $PORT too"
+    is_slow = observed.is_busy or observed.is_working
+    hint = MORE_TIME if is_slow else "another command for --feed, which gets $PORT too"
     return Explanation("it has connected to the brokers", hint)
 
 
@@ -213,9 +216,8 @@ def _explain_unread_input(observed: Observations, topic: str) -> Explanation:
     if is_subscribed:
         return Explanation(observation, "--input with the topic to which the program subscribes")
     if "Produce" in observed.apis:
-        return Explanation(
-            f"{observation}, and only writes", "--feed, if it gets its input another way"
-        )
+        hint = f"--feed, if it gets its input another way, or {MORE_TIME} if it starts slowly"
+        return Explanation(f"{observation}, and only writes", hint)
     return Explanation(observation, READ_OUTPUT)
 
 
@@ -233,7 +235,7 @@ def _explain_unfinished_input(observed: Observations) -> Explanation:
     if observed.unused_dependencies:
         name = observed.unused_dependencies[0]
         return Explanation(f"{observation}, and has sent nothing to {name}", _check_input(observed))
-    if observed.is_busy:
+    if observed.is_busy or (observed.is_working and observed.exit_code is None):
         return Explanation(f"{observation}, and is still busy", MORE_TIME)
     if history.written or observed.exit_code is not None:
         return Explanation(observation, _check_input(observed))
@@ -247,7 +249,8 @@ def _explain_unfinished_input(observed: Observations) -> Explanation:
 
 def _check_input(observed: Observations) -> str:
     files = join_truncated([str(file) for file in observed.plan.inputs.values()], NAMES_MAX)
-    return f"check that the records in {files} are what the program expects; {READ_OUTPUT}"
+    hint = f"check that the records in {files} are what the program expects; {READ_OUTPUT}"
+    return hint if observed.exit_code is not None else f"{MORE_TIME} if it is slow, or else {hint}"
 
 
 def _explain_missing_topic(observed: Observations, observation: str) -> Explanation | None:

@@ -27,10 +27,10 @@ READ_SHARE: Final = 0.2
 def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> None:
     """Wait for the program, restart it when the rule says so, and complete the history."""
     reader = _ResultReader(run, profile, references)
-    reported = set()
+    was_late = False
     was_overdue = False
     status = Status.PENDING
-    for _ in run.poll_ticks():
+    for _ in run.poll_ticks("the remaining commits and results"):
         run.observe()
         # Only results that were just read can end a wait.
         if reader.is_due or reader.assess() is not status or not status.is_waiting:
@@ -41,6 +41,7 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
             status = reader.assess()
         if status in (Status.DONE, Status.STUCK, Status.CRASH_LOOP):
             break
+        is_quiet = run.progress.quiet_s(run.recorder.now_s) > 2 * READ_S
         if status is Status.DOWN:
             run.restart()
         elif status is Status.OVERDUE and not was_overdue:
@@ -50,9 +51,10 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
             run.watch_open_transactions()
         elif status in (Status.STALLED, Status.OVERDUE):
             _stop_program(run, reader, is_stalled=status is Status.STALLED)
-        elif status not in reported and run.progress.quiet_s(run.recorder.now_s) > 2 * READ_S:
-            reported.add(status)
-            _report_wait(run, status)
+        elif status is Status.LATE and not was_late and is_quiet:
+            was_late = True
+            late_s = run.pace.late_s
+            run.note(f"results are missing; waiting {late_s:g} s for them (--settle extends that)")
     run.record(
         Ended,
         run.with_offsets("the trial ends"),
@@ -60,15 +62,6 @@ def finish_run(run: ProgramRun, profile: Profile, references: list[History]) -> 
         uncommitted=[] if status is Status.DONE else run.feeder.uncommitted_lines(),
     )
     run.recorder.observe_clients()
-
-
-def _report_wait(run: ProgramRun, status: Status) -> None:
-    if status is Status.LATE:
-        late_s = run.pace.late_s
-        run.note(f"results are missing; waiting {late_s:g} s for them (--settle extends that)")
-        run.report_wait("results that are missing", late_s)
-    elif status is Status.PENDING:
-        run.report_wait("the program to process its input", run.pace.pending_s)
 
 
 def _stop_program(run: ProgramRun, reader: _ResultReader, *, is_stalled: bool) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import gzip
 import os
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -47,17 +48,26 @@ def save_histories(histories: Histories, mask: SecretMask) -> Path:
         old.unlink(missing_ok=True)
     path = directory / f"{time.strftime('%Y%m%d-%H%M%S', time.gmtime())}-{os.getpid()}.json.gz"
 
-    def encode(value: object) -> object:
-        """Mask one history at a time, because its copy is much larger than its JSON."""
-        if isinstance(value, list):
-            return [encode(member) for member in value]
-        masked = mask.hide_in_fields(msgspec.to_builtins(value), _TEXT_FIELDS)
-        return msgspec.Raw(msgspec.json.encode(masked))
-
-    parts = {name: encode(part) for name, part in msgspec.structs.asdict(histories).items()}
-    content = msgspec.json.encode(parts)
-    path.write_bytes(gzip.compress(content, compresslevel=1))
+    with gzip.open(path, "wb", compresslevel=1) as file:
+        file.writelines(_json_parts(histories, mask))
     return path
+
+
+def _json_parts(value: object, mask: SecretMask) -> Iterator[bytes]:
+    """Yield the masked JSON of a value in parts, because the whole is as large as all results of
+    all runs together."""
+    if isinstance(value, Histories):
+        for index, (name, part) in enumerate(msgspec.structs.asdict(value).items()):
+            yield (b"," if index else b"{") + f'"{name}":'.encode()
+            yield from _json_parts(part, mask)
+        yield b"}"
+    elif isinstance(value, list) and value:
+        for index, member in enumerate(value):
+            yield b"," if index else b"["
+            yield from _json_parts(member, mask)
+        yield b"]"
+    else:
+        yield msgspec.json.encode(mask.hide_in_fields(msgspec.to_builtins(value), _TEXT_FIELDS))
 
 
 def load_histories(path: Path) -> Histories:

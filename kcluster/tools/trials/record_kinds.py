@@ -5,7 +5,7 @@ A kind is a topic, a field that only some records have, or one of the few values
 
 from __future__ import annotations
 
-from collections import Counter
+import itertools
 from collections.abc import Sequence
 from typing import Final
 
@@ -14,29 +14,26 @@ from kcluster.tools.trials.checker.results import ResultRecord
 
 KIND_VALUES_MAX: Final = 4
 """A field with at most this many values, such as `type`, may choose the path of a record."""
+NAMES_MAX: Final = 1000
+"""Further names of fields are data, as in an object with ids as keys."""
 
 
 def first_of_other_kinds(inputs: Sequence[InputText], known: range) -> list[int]:
     """Return the indexes of the records after `known` that are the first of a kind."""
-    kinds = _kinds_of(inputs)
-    seen = {kind for index in known for kind in kinds[index]}
-    others = []
-    for index in range(known.stop, len(inputs)):
-        if new := kinds[index] - seen:
-            seen |= new
-            others.append(index)
-    return others
+    others = set()
+    for indexes in _indexes_by_kind(inputs):
+        later = [index for index in indexes if index >= known.start]
+        if later and later[0] not in known:
+            others.add(later[0])
+    return sorted(others)
 
 
 def portions_by_kind(inputs: Sequence[InputText]) -> list[list[Line]]:
     """Return the records of each kind that not all records have, the rarest kind first. Before them
     come the records with a negative number, which are the most likely to lower a total."""
-    by_kind: dict[object, list[Line]] = {}
-    for record, kinds in zip(inputs, _kinds_of(inputs), strict=True):
-        for kind in sorted(kinds, key=str):
-            by_kind.setdefault(kind, []).append(record.line)
+    kinds = [[inputs[index].line for index in indexes] for indexes in _indexes_by_kind(inputs)]
     negative = [record.line for record in inputs if _has_negative_number(record)]
-    portions = dict.fromkeys(map(tuple, [negative, *sorted(by_kind.values(), key=len)]))
+    portions = dict.fromkeys(map(tuple, [negative, *sorted(kinds, key=len)]))
     return [list(lines) for lines in portions if 0 < len(lines) < len(inputs)]
 
 
@@ -45,15 +42,19 @@ def _has_negative_number(record: InputText) -> bool:
     return any((parsed.number(name) or 0) < 0 for name in parsed.fields)
 
 
-def _kinds_of(inputs: Sequence[InputText]) -> list[set[object]]:
-    fields = [ResultRecord.from_value(record.value or "null").fields for record in inputs]
-    items = {item for record_fields in fields for item in record_fields.items()}
-    value_counts = Counter(name for name, _ in items)
-    all_kinds = []
-    for record, record_fields in zip(inputs, fields, strict=True):
-        kinds: set[object] = {("topic", record.line[0])}
-        for name, value in record_fields.items():
-            if "[" not in name.removeprefix("value["):  # The length of a list chooses nothing.
-                kinds.add((name, value) if value_counts[name] <= KIND_VALUES_MAX else name)
-        all_kinds.append(kinds)
-    return all_kinds
+def _indexes_by_kind(inputs: Sequence[InputText]) -> list[list[int]]:
+    """Return the indexes of the records of each kind."""
+    by_topic: dict[str, list[int]] = {}
+    by_field: dict[str, dict[str | None, list[int]]] = {}
+    for index, record in enumerate(inputs):
+        by_topic.setdefault(record.line[0], []).append(index)
+        for name, value in ResultRecord.from_value(record.value or "null").fields.items():
+            is_in_list = "[" in name.removeprefix("value[")  # The length of a list chooses nothing.
+            if is_in_list or (name not in by_field and len(by_field) >= NAMES_MAX):
+                continue
+            by_value = by_field.setdefault(name, {})
+            by_value.setdefault(None if None in by_value else value, []).append(index)
+            if len(by_value) > KIND_VALUES_MAX:  # From now on, only the name counts.
+                by_field[name] = {None: sorted(itertools.chain(*by_value.values()))}
+    of_fields = (indexes for by_value in by_field.values() for indexes in by_value.values())
+    return [*by_topic.values(), *of_fields]

@@ -19,6 +19,7 @@ from kcluster.tools.trials.checker.history import (
     InputGiven,
     Reading,
     Started,
+    Worked,
     Written,
 )
 from kcluster.tools.trials.checker.libraries import ClientProfile, Place, find_signs
@@ -74,6 +75,7 @@ class Recorder:
         self._listed_s = 0.0
         self._position = feeder.position
         self._sink_result_count = 0
+        self._new_request_count = 0
         self._assignors: set[str] = set()
 
     @property
@@ -102,11 +104,14 @@ class Recorder:
             self.record(Exited, code=progress.exit.code, is_orderly=progress.exit.is_orderly)
 
     def record(self, kind: type[Event], text: str = "", **fields: Any) -> None:
-        """Add an event that happens now. Of several writes in a row, only the last one is kept."""
+        """Add an event that happens now. Of the signs of work in a row, only the last of each kind
+        is kept."""
         event = kind(at_s=self.now_s, text=text, **fields)
         events = self.history.events
-        if isinstance(event, Written) and events and isinstance(events[-1], Written):
-            events.pop()
+        if isinstance(event, Written | Worked):
+            row = itertools.takewhile(lambda old: isinstance(old, Written | Worked), events[:-3:-1])
+            for old in [old for old in row if isinstance(old, kind)]:
+                events.remove(old)
         events.append(event)
         self.progress.apply(event)
 
@@ -116,6 +121,9 @@ class Recorder:
         if sink_result_count != self._sink_result_count:
             self._sink_result_count = sink_result_count
             self.record(Written)
+        if self._dependencies.new_request_count != self._new_request_count:
+            self._new_request_count = self._dependencies.new_request_count
+            self.record(Worked)
         try:
             self._feeder.refresh_progress()
             self._observe_commits()

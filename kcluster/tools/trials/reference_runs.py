@@ -93,7 +93,7 @@ def ask_program(setup: SharedSetup, profile: Profile, question: Question) -> His
     """Make the reference that answers a question of `checker/repetition.py`. A program that fails
     on this input has answered too, with what it has shown until then. Raises Unhealthy if the
     program does not start."""
-    setup.on_progress(_PROGRESS[question])
+    setup.progress.say(_PROGRESS[question])
     history = History(question=question)
     with open_run(setup, history, profile.pace) as run:
         run.start_first_time()
@@ -178,7 +178,7 @@ def finish_reference(run: ProgramRun) -> None:
     history = run.history
     if not run.await_processed(run.plan.settle):
         raise run.unfinished_input_error()
-    if run.plan.state and run.dependencies.request_count:
+    if run.plan.state:
         _await_stable_database(run)
     if isinstance(run.feeder, CommandFeeder) and history.events_of(InputRejected):
         what = "the program does not acknowledge each input without a fault"
@@ -200,10 +200,11 @@ def _await_stable_database(run: ProgramRun) -> None:
     has committed their input. Its requests alone do not show that, because they may be health
     checks."""
     for _ in clock.attempts_within(run.plan.timeout):
-        request_count = run.dependencies.request_count
+        if run.dependencies.quiet_s >= run.plan.settle:
+            return
         state = run.read_results(STATE)
         run.sleep_until(never, run.plan.settle / 2, "the last results")
-        if run.dependencies.request_count == request_count or run.read_results(STATE) == state:
+        if run.read_results(STATE) == state:
             return
 
 

@@ -11,10 +11,14 @@ import asyncio
 import contextlib
 import enum
 import errno
+import math
 import re
 import socket
 import struct
 import threading
+import time
+import zlib
+from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final, TypeVar
 
@@ -32,6 +36,11 @@ CHUNK_BYTES: Final = 64 << 10
 """Each direction of a connection buffers a few times this much, and then stops reading."""
 WATCHED_MAX: Final = 1000
 """The most requests that `watch` lists."""
+REMEMBERED_MAX: Final = 10_000
+"""After this many different requests, the relay forgets which ones it has seen."""
+ALWAYS_ASKED: Final = 8
+"""`is_due` is asked for the responses to this many requests of one shape, and then each time their
+number has doubled. Asking is slow, and a transaction may have hundreds of equal statements."""
 
 _HTTP_REQUEST: Final = re.compile(rb"[A-Z]{3,7} (/|https?://)")
 _UNAVAILABLE: Final = (
@@ -61,6 +70,8 @@ class _Link(msgspec.Struct):
     shapes: ShapeReader = msgspec.field(default_factory=ShapeReader)
     response_failure: RelayFailure | None = None
     """The failure of the next response, if a selector has picked its request."""
+    may_be_due: bool = True
+    """Whether `is_due` is asked for the responses to the last request."""
 
 
 class TcpRelay:
@@ -75,6 +86,10 @@ class TcpRelay:
         """How many connections and requests have met the last failure."""
         self.requests = 0
         """How many requests the program has sent."""
+        self.new_requests = 0
+        """How many of them differed from all before, which a health check or a retry does not."""
+        self.requested_s = -math.inf
+        """The monotonic time of the last request."""
         self.is_http = False
         """Whether a connection has begun with a request of plain HTTP/1."""
         self.is_opaque = False
@@ -87,6 +102,8 @@ class TcpRelay:
         self._selector: RequestSelector | None = None
         self._failed_digest: int | None = None
         self._watched: list[RequestShape] = []
+        self._checksums: set[int] = set()
+        self._shape_counts: Counter[int] = Counter()
         self._deciding = asyncio.Lock()
         self._held: dict[asyncio.Task[Any], asyncio.Event] = {}
         """The connections whose request waits, each with the event that releases it."""
@@ -112,6 +129,10 @@ class TcpRelay:
         self._watched = []
         return self._watched
 
+    def forget_requests(self) -> None:
+        """Count each request as new again, as after a restart of the program."""
+        self._checksums = set()
+
     @contextlib.contextmanager
     def inject_failure(
         self,
@@ -122,13 +143,14 @@ class TcpRelay:
     ) -> Iterator[None]:
         """Apply a failure during the `with` block.
 
-        For a failure of responses, each response waits until `is_due` has said whether the response
-        fails. Without `is_due`, the first response fails. With a `selector`, only the requests that
-        the selector picks fail, and only their connections.
+        For a failure of responses, a response waits until `is_due` has said whether it fails; see
+        ALWAYS_ASKED. Without `is_due`, the first response fails. With a `selector`, only the
+        requests that the selector picks fail, and only their connections.
         """
         self.hit_count = 0
         self._failed_digest = None
         self._is_due = is_due
+        self._shape_counts = Counter()
         self._selector = selector
         self._failure = failure
         try:
@@ -192,6 +214,9 @@ class TcpRelay:
             if self._refuses_all or len(self._connections) > CONNECTIONS_MAX:
                 self.hit_count += self._refuses_all
                 raise _ResetConnection
+            # Otherwise, the second part of a response waits for the client's delayed ACK (RFC 1122,
+            # 4.2.3.4). asyncio sets the option only on the sockets that it makes itself.
+            client.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             responses, server = await self._connect()
             sides.append(server)
             link = _Link(connection)
@@ -227,14 +252,30 @@ class TcpRelay:
         self.error = ""
         return streams
 
-    def _failure_of(self, link: _Link, chunk: bytes) -> RelayFailure | None:
-        """Note a chunk that the program has sent, and return the failure that applies to it."""
+    def _note_request(self, link: _Link, chunk: bytes) -> RequestShape | None:
+        """Count a chunk that the program has sent, and return its shape if it begins a request."""
         shape = link.shapes.read_request(chunk)
         self.is_opaque |= link.shapes.is_opaque
+        self.requests += 1
+        self.requested_s = time.monotonic()
+        if len(self._checksums) >= REMEMBERED_MAX:
+            self.forget_requests()
+        checksum = zlib.crc32(chunk)
+        self.new_requests += checksum not in self._checksums
+        self._checksums.add(checksum)
         if shape and len(self._watched) < WATCHED_MAX:
             self._watched.append(shape)
         if shape and shape.digest == self._failed_digest:
             self._failed_digest = None
+        if self._failure and (shape or link.shapes.is_opaque):
+            kind = shape.digest if shape else len(chunk)  # With TLS, only the size is known.
+            self._shape_counts[kind] += 1
+            count = self._shape_counts[kind]
+            link.may_be_due = count <= ALWAYS_ASKED or count.bit_count() == 1
+        return shape
+
+    def _failure_of(self, shape: RequestShape | None, chunk: bytes) -> RelayFailure | None:
+        """Return the failure that applies to a chunk that the program has sent."""
         if self._failure is None or self._selector is None:
             return self._failure
         if not (shape and self._selector.selects(shape, chunk)):
@@ -255,10 +296,9 @@ class TcpRelay:
     ) -> None:
         is_first = True
         while chunk := await requests.read(CHUNK_BYTES):
-            self.requests += 1
             self.is_http |= is_first and bool(_HTTP_REQUEST.match(chunk))
             is_first = False
-            failure = self._failure_of(link, chunk)
+            failure = self._failure_of(self._note_request(link, chunk), chunk)
             if failure in (RelayFailure.LOSE_RESPONSE, RelayFailure.HOLD_RESPONSE):
                 link.response_failure = failure if self._selector else None
             elif failure:
@@ -277,11 +317,11 @@ class TcpRelay:
             await server.drain()
         server.write_eof()
 
-    async def _is_response_due(self, failure: RelayFailure) -> bool:
+    async def _is_response_due(self, link: _Link, failure: RelayFailure) -> bool:
         """Whether this failure applies to any response now, and not only to a selected one."""
         if self._failure is not failure or self._selector is not None:
             return False
-        return self._is_due is None or await asyncio.to_thread(self._is_due)
+        return self._is_due is None or (link.may_be_due and await asyncio.to_thread(self._is_due))
 
     async def _forward_responses(
         self, link: _Link, responses: asyncio.StreamReader, client: asyncio.StreamWriter
@@ -291,7 +331,7 @@ class TcpRelay:
             self.is_opaque |= link.shapes.is_opaque
             failure = link.response_failure
             link.response_failure = None
-            if await self._is_response_due(RelayFailure.HOLD_RESPONSE):
+            if await self._is_response_due(link, RelayFailure.HOLD_RESPONSE):
                 failure = RelayFailure.HOLD_RESPONSE
             if failure and failure is self._failure:
                 self.hit_count += 1
@@ -299,7 +339,7 @@ class TcpRelay:
                     raise _ResetConnection
                 await self._hold(link)
             async with self._deciding:
-                if await self._is_response_due(RelayFailure.LOSE_RESPONSE):
+                if await self._is_response_due(link, RelayFailure.LOSE_RESPONSE):
                     # The response to the write may come on another connection.
                     self._failure = None
                     self.hit_count = 1

@@ -1,9 +1,10 @@
-"""The outcome of `kcluster test-app` as text, as JUnit XML and as an HTML page."""
+"""The sentences about the outcome of `kcluster test-app`, and that outcome as JUnit XML and as an
+HTML page. These documents have everything, while `report_text.py` chooses for a terminal."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from kcluster.basics.wording import join_truncated, join_with_and, pluralize
@@ -11,6 +12,7 @@ from kcluster.tools.chaos.reports import html_page, junit
 from kcluster.tools.chaos.reports.escaping import escape_text
 from kcluster.tools.trials.checker.expected_output import FIELDS_NAMED
 from kcluster.tools.trials.checker.fault_points import BREAK, REGISTRY
+from kcluster.tools.trials.checker.history import STOPPED
 from kcluster.tools.trials.checker.results import STATE, FindingKind
 from kcluster.tools.trials.checker.scenarios import Requirement
 from kcluster.tools.trials.report import (
@@ -63,6 +65,8 @@ def summarize_finding(finding: TrialFinding) -> str:
 
 
 def describe_outcome(trial: TrialReport) -> str:
+    if trial.reason == STOPPED.text:
+        return f"not finished: {trial.reason}"
     if trial.reason:
         return f"{UNDECIDED[trial.outcome]}: {trial.reason}"
     restarts = f" (the program exited {pluralize(trial.exits, 'time')})" if trial.exits else ""
@@ -70,7 +74,7 @@ def describe_outcome(trial: TrialReport) -> str:
     return ("; ".join(map(summarize_finding, trial.findings)) or "same") + restarts + uncompared
 
 
-def _junit_status(trial: TrialReport) -> str:
+def junit_status(trial: TrialReport) -> str:
     """Return the JUnit XML element for a trial's outcome (failure, error, skipped or system-out),
     or "" if it has passed without a warning."""
     if any(finding.fails for finding in trial.findings):
@@ -85,7 +89,7 @@ def verdict_sentence(report: Report) -> str:
         return f"no verdict: {report.problem.splitlines()[0]}"
     names: dict[str, list[str]] = {status: [] for status in MARKS}
     for trial in report.trials:
-        names[_junit_status(trial)].append(trial.title)
+        names[junit_status(trial)].append(trial.title)
     if names["failure"]:
         findings = (finding for trial in report.trials for finding in trial.findings)
         kinds = {finding.kind for finding in findings if finding.fails}
@@ -147,11 +151,19 @@ def _no_verdict_reasons(report: Report) -> Iterator[str]:
 
 def describe_coverage(report: Report) -> Iterator[str]:
     """Yield one line about what the verdict covers, and one about what it does not."""
-    if not report.trials:
-        return
-    failed = [dependency.name for dependency in report.dependencies if dependency.failed_in]
+    if report.trials:
+        yield f"covered: {'; '.join(list_covered(report))}"
+        yield f"NOT covered: {'; '.join(list_gaps(report))}"
+
+
+def _output_topics(report: Report) -> list[OutputReport]:
     others = {STATE, *(dependency.name for dependency in report.dependencies)}
-    topics = [output for output in report.outputs if output.name not in others]
+    return [output for output in report.outputs if output.name not in others]
+
+
+def list_covered(report: Report) -> list[str]:
+    failed = [dependency.name for dependency in report.dependencies if dependency.failed_in]
+    topics = _output_topics(report)
     covered = [f"compared {join_with_and(output.name for output in report.outputs)}"]
     if names := [output.name for output in topics if output.failed_in]:
         covered.append(f"made the writes to {join_with_and(names)} fail")
@@ -159,7 +171,13 @@ def describe_coverage(report: Report) -> Iterator[str]:
         covered.append(f"made {join_with_and(names)} fail")
     if BREAK in failed:
         covered.append("ran the command of --break")
-    yield f"covered: {'; '.join(covered)}"
+    return covered
+
+
+def list_gaps(report: Report) -> list[str]:
+    """Return what the verdict does not cover. The limits of the fault points come last."""
+    failed = [dependency.name for dependency in report.dependencies if dependency.failed_in]
+    topics = _output_topics(report)
     gaps = [f"writes to {output.name} never failed" for output in topics if not output.failed_in]
     untried = [dependency.name for dependency in report.dependencies if not dependency.failed_in]
     gaps += [f"{name} was not tried" for name in untried]
@@ -174,7 +192,6 @@ def describe_coverage(report: Report) -> Iterator[str]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
     unseen = Requirement.VISIBLE_WRITES.value
     gaps += [f"{trial.title}: {unseen}" for trial in report.trials if trial.reason == unseen]
-    gaps += _point_gaps(report)
     if seconds := max(trial.outlasted_s for trial in report.trials):
         seconds = round(seconds) or seconds
         gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
@@ -185,7 +202,7 @@ def describe_coverage(report: Report) -> Iterator[str]:
         gaps.append("the runs were ended before all had their outcome")
     elif report.omitted_trials:
         gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
-    yield f"NOT covered: {'; '.join(gaps)}"
+    return [*gaps, *_point_gaps(report)]
 
 
 def _describe_output(output: OutputReport) -> str:
@@ -200,7 +217,7 @@ def _describe_output(output: OutputReport) -> str:
     return f"compared in {output.name}: {what}{hidden}"
 
 
-def _describe_program(report: Report) -> Iterator[str]:
+def describe_program(report: Report) -> Iterator[str]:
     if not report.commits:
         yield "the program commits no offsets, so only its results show when it is done"
     elif report.groups:
@@ -211,13 +228,16 @@ def _describe_program(report: Report) -> Iterator[str]:
         if request not in report.problem:
             yield f"without a fault, the brokers have refused {request}"
     yield from map(_describe_output, report.outputs)
+
+
+def describe_problem(report: Report) -> Iterator[str]:
     # Without a verdict, the conclusion has the first line.
     yield from report.problem.splitlines()[report.verdict != "broken" :]
     if report.hint:
         yield f"try: {report.hint}"
 
 
-def _finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tuple[str, list[str]]]:
+def finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tuple[str, list[str]]]:
     at_point = [f"{WORDS[finding.kind]} when {finding.point}"]
     if finding.steps:
         yield "point", at_point
@@ -229,12 +249,12 @@ def _finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tupl
     yield "fix", [finding.cure]
 
 
-def _explain_finding(trial: TrialReport, finding: TrialFinding) -> Iterator[str]:
-    for label, texts in _finding_details(trial, finding):
+def labelled_lines(details: Iterable[tuple[str, list[str]]]) -> Iterator[str]:
+    for label, texts in details:
         yield from (f"  {'' if index else label:<10} {text}" for index, text in enumerate(texts))
 
 
-def _sorted_findings(report: Report) -> list[tuple[TrialReport, TrialFinding]]:
+def sorted_findings(report: Report) -> list[tuple[TrialReport, TrialFinding]]:
     """Return all findings with their trials, first those that fail the test."""
     pairs = [(trial, finding) for trial in report.trials for finding in trial.findings]
     return sorted(
@@ -242,64 +262,33 @@ def _sorted_findings(report: Report) -> list[tuple[TrialReport, TrialFinding]]:
     )
 
 
-def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
-    """Yield the lines of the text report, without the conclusion.
-
-    Findings of the same kind and cause are explained once, unless `is_wide`.
-    """
-    yield from _describe_program(report)
-    explained = set()
-    for trial, finding in _sorted_findings(report):
-        subject = finding.kind, finding.cause, finding.fails and bool(finding.point)
-        if is_wide or subject not in explained:
-            explained.add(subject)
-            yield ""
-            prefix = "" if finding.fails else "warning from "
-            yield f"{prefix}{trial.title}: {summarize_finding(finding)}"
-            yield from _explain_finding(trial, finding)
-    if not report.trials:
-        return
-    yield ""
-    # A trial that has run need not say to which other targets it does not apply.
-    run = {trial.name for trial in report.trials if not trial.reason}
-    listed_trials = [
-        trial
-        for trial in report.trials
-        if trial.topic or trial.outcome != "not-applicable" or trial.name not in run
-    ]
-    title_width = max((len(trial.title) for trial in listed_trials), default=0)
-    width = max((len(trial.about) for trial in listed_trials), default=0)
-    for trial in listed_trials:
-        mark = MARKS[_junit_status(trial)]
-        outcome = describe_outcome(trial)
-        yield f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}  {outcome}"
-    yield ""
-    yield from describe_coverage(report)
-
-
 def junit_document(report: Report) -> str:
     """Return JUnit XML with one test case for each trial, and one that has an error if there is no
     verdict."""
     cases = []
     for trial in report.trials:
-        details = [line for finding in trial.findings for line in _explain_finding(trial, finding)]
-        status = _junit_status(trial)
+        details = [
+            line
+            for finding in trial.findings
+            for line in labelled_lines(finding_details(trial, finding))
+        ]
+        status = junit_status(trial)
         lines = [describe_outcome(trial), *details] if status else []
         cases.append(junit.JUnitCase(f"{trial.title}: {trial.about}", status, lines))
     status = "system-out"
     lines = [verdict_sentence(report), *describe_coverage(report)]
     if report.verdict == "incomplete":
         status = "error"
-        lines = [*lines, *_describe_program(report)]
+        lines = [*lines, *describe_program(report), *describe_problem(report)]
     cases.append(junit.JUnitCase("there is a verdict", status, lines))
     return junit.render_suite("test-app", report.seconds, cases)
 
 
 def html_document(report: Report) -> str:
     title = verdict_sentence(report)
-    summary = [*describe_coverage(report), *_describe_program(report)]
+    summary = [*describe_coverage(report), *describe_program(report), *describe_problem(report)]
     trial_rows = [
-        (MARKS[_junit_status(trial)], trial.title, trial.about, describe_outcome(trial))
+        (MARKS[junit_status(trial)], trial.title, trial.about, describe_outcome(trial))
         for trial in report.trials
     ]
     body = [
@@ -309,10 +298,10 @@ def html_document(report: Report) -> str:
         "</header><h2>Trials</h2>",
         *html_page.html_table(("", "trial", "what happens", "outcome"), trial_rows),
     ]
-    for trial, finding in _sorted_findings(report):
+    for trial, finding in sorted_findings(report):
         heading = f"{escape_text(trial.title)}: {escape_text(summarize_finding(finding))}"
         body.append(f"<h2>{heading}</h2>")
-        details = _finding_details(trial, finding)
+        details = finding_details(trial, finding)
         rows = [(label, texts[0] if len(texts) == 1 else texts) for label, texts in details]
         body += html_page.html_table(("", ""), rows)
     return html_page.wrap_page(title, body)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import copy
 import itertools
-import math
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -13,9 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import pluralize
-from kcluster.client import Consumer
 from kcluster.cluster import Cluster
 from kcluster.cluster.program_env import program_environment
 from kcluster.errors import ApiError, KclusterError, Unhealthy
@@ -36,6 +33,7 @@ from kcluster.tools.trials.checker.history import (
     Started,
     TransactionsEnded,
     TransactionsLeftOpen,
+    Worked,
 )
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import dirty_database_error
@@ -50,12 +48,15 @@ from kcluster.tools.trials.program_instance import ProgramInstance
 from kcluster.tools.trials.recorder import Recorder
 from kcluster.tools.trials.schemas import SchemaCodec
 from kcluster.tools.trials.shared_setup import SharedSetup
+from kcluster.tools.trials.topic_results import TopicResults
 
 POLL_S: Final = 0.15
 SLOW_POLL_S: Final = 0.8
 SLOW_AFTER_S: Final = 6
-"""When the program has been quiet for this long, a run asks the brokers less often. A wait that
-takes this long is shown as progress."""
+"""When the program has been quiet for this long, a run asks the brokers less often. While its
+input is pending, the run reads the state this often."""
+BLOCKED_STATE_S: Final = 10
+"""How long the command of `--state` may take while a fault or a lock may be blocking it."""
 QUIET_S: Final = 0.3
 """Between two portions of the input, a run waits for this long in place of `--settle`."""
 UNREAD_S: Final = 15.0
@@ -110,6 +111,8 @@ class ProgramRun:
         self._started_at: object = None
         """The position at which the program was last started."""
         self._left_open: OpenTransactions | None = None
+        self._state_digest: int | None = None
+        self._state_read_s = 0.0
         self.schemas = SchemaCodec(cluster)
         for file in setup.lookups:
             TopicFeeder(cluster, [file], setup.begun_ms).send(self.schemas.encode_file(file))
@@ -123,6 +126,12 @@ class ProgramRun:
             CommandFeeder(plan, self.instance)
             if plan.feed
             else TopicFeeder(cluster, setup.inputs, setup.begun_ms)
+        )
+        self._topics = TopicResults(
+            cluster_name=cluster.name,
+            feeder=self.feeder,
+            schemas=self.schemas,
+            pool=setup.result_pool,
         )
         self.recorder = Recorder(
             history,
@@ -214,6 +223,8 @@ class ProgramRun:
         if isinstance(self.feeder, CommandFeeder):
             self.feeder.is_starting = True
         self._started_at = self.feeder.position
+        for relay in self.dependencies.relays.values():
+            relay.forget_requests()
         self.instance.start(self.plan.program)
         self.record(Started, text, cause=cause)
 
@@ -286,6 +297,9 @@ class ProgramRun:
             is_secured=self.cluster.client_settings().protocol != "PLAINTEXT",
             unused_dependencies=self.dependencies.unused_names,
             skips_partitions=self.feeder.skips_partitions,
+            is_working=self.recorder.now_s - self.progress.worked_s < self.plan.timeout
+            and self.progress.worked_s > self.progress.advanced_s
+            and not self.is_all_committed,
         )
         explanation = explain_failed_start(observed)
         why = "\n".join([explanation.observation, *(["it printed:", *tail] if tail else [])])
@@ -303,7 +317,8 @@ class ProgramRun:
             return self.failure_error(feeder.refusal)
         if self.progress.extent is CommitExtent.NONE and self.pace.commits is not CommitExtent.NONE:
             progress_text = f"only {feeder.progress_text}" if feeder.has_commits else "nothing"
-            what = f"the program has {self.commit_verb} {progress_text} in {self.plan.timeout:g} s"
+            waited_s = self.recorder.now_s - self.progress.advanced_s
+            what = f"the program has {self.commit_verb} {progress_text} in {waited_s:.0f} s"
         elif self.pace.is_job:
             what = "the job has not exited"
         else:
@@ -388,6 +403,19 @@ class ProgramRun:
             text = f"the program exits with code {exit_code}"
             self.record(Exited, text, code=exit_code, printed=self.instance.output_tail())
 
+    def _observe_state(self) -> None:
+        """Record work if the state has changed, because a slow program may show nothing else."""
+        progress = self.progress
+        seen_s = max(progress.advanced_s, progress.worked_s, self._state_read_s)
+        is_pending = bool(self.history.events_of(InputGiven)) and not self.is_all_committed
+        if self.plan.state and is_pending and self.recorder.now_s - seen_s > SLOW_AFTER_S:
+            rows = self.results_so_far(STATE, BLOCKED_STATE_S)
+            digest = hash(tuple(row.value for row in rows))
+            if digest != self._state_digest:
+                self.record(Worked)
+            self._state_digest = digest
+            self._state_read_s = self.recorder.now_s
+
     def _has_done_its_work(self) -> bool:
         """Whether the program had done its work when it exited.
 
@@ -406,8 +434,9 @@ class ProgramRun:
     def await_processed(self, settle_s: float) -> bool:
         """Wait by the rule until the program has processed its input, and has been quiet for
         `settle_s`. Returns False if it exits or uses up its time."""
-        for _ in self.poll_ticks("the program to process its input", self.pace.pending_s):
+        for _ in self.poll_ticks("the program to process its input"):
             self.observe()
+            self._observe_state()
             if not (status := self.status(settle_s)).is_waiting:
                 break
         return status is Status.DONE
@@ -421,42 +450,38 @@ class ProgramRun:
         """Wait until `is_over` is true. Returns False when the program has exited, or after
         `seconds`. By default, the program has as long as for pending input."""
         begun_s = self.recorder.now_s
-        for _ in self.poll_ticks(what, self.pace.pending_s if seconds is None else seconds):
+        limit_s = self.pace.pending_s if seconds is None else seconds
+        for _ in self.poll_ticks(what):
             self.observe()
             if is_over():
                 return True
-            stalled_s = max(begun_s, self.progress.advanced_s) + self.pace.pending_s
-            deadline_s = stalled_s if seconds is None else begun_s + seconds
-            if self.progress.has_crashed or self.recorder.now_s > deadline_s:
+            waited_s = self.recorder.now_s - begun_s
+            if seconds is None:
+                self._observe_state()
+                waited_s = min(waited_s, self.progress.idle_s(self.pace, self.recorder.now_s))
+            if self.progress.has_crashed or waited_s > limit_s:
                 break
         return False
 
     def sleep_until(self, is_over: Callable[[], object], seconds: float, what: str) -> None:
         """Wait until `is_over` is true, at most for `seconds`, without asking the brokers."""
         deadline_s = time.monotonic() + seconds
-        for _ in self.poll_ticks(what, seconds):
+        for _ in self.poll_ticks(what):
             if is_over() or time.monotonic() > deadline_s:
                 return
 
-    def poll_ticks(self, what: str = "", limit_s: float = 0) -> Iterator[None]:
-        """Yield at each polling interval, and report a long wait for `what` once.
+    def poll_ticks(self, what: str) -> Iterator[None]:
+        """Yield at each polling interval. The progress may show that the run waits for `what`.
 
         Raises RunsCancelled.
         """
-        report_s = time.monotonic() + SLOW_AFTER_S if what else math.inf
         while True:
             yield
-            if time.monotonic() > report_s:
-                report_s = math.inf
-                self.report_wait(what, limit_s)
+            self.setup.progress.say_waiting(f"{run_title(self.history)}: waiting for {what}")
             is_slow = self.progress.quiet_s(self.recorder.now_s) >= SLOW_AFTER_S
             pause_s = SLOW_POLL_S if is_slow else POLL_S
             if self.setup.stops.wait(pause_s):
                 raise RunsCancelled
-
-    def report_wait(self, what: str, limit_s: float) -> None:
-        title = run_title(self.history)
-        self.setup.on_progress(f"{title}: waiting up to {limit_s:.0f} s for {what}")
 
     # --- results --------------------------------------------------------------------------
 
@@ -464,25 +489,15 @@ class ProgramRun:
         """Return the results of an output: the committed records of a topic, in the order of each
         partition, the requests to an HTTP sink, or the state. `timeout_s` limits the command of
         `--state`."""
+        pool = self.setup.result_pool
         if sink := self.dependencies.sinks.get(output):
-            return list(sink.results)
+            return [pool.share(output, result) for result in list(sink.results)]
         if output == STATE:
             timeout_s = timeout_s or self.plan.timeout
             text = self.instances[0].run_shell_command("--state", self.plan.state, timeout_s)
-            return [ResultRecord.from_value(line) for line in text.splitlines() if line.strip()]
-        if output not in self.history.partition_counts:
-            return []
-        given_offsets = self.feeder.offsets
-        consumer = Consumer(
-            cluster=self.cluster.name, topics=output, isolation_level="read_committed"
-        )
-        with consumer:
-            return [
-                self.schemas.to_result(record)
-                for record in consumer.read_to_end()
-                if record.offset
-                not in given_offsets.get(TopicPartition(output, record.partition), ())
-            ]
+            lines = filter(str.strip, text.splitlines())
+            return [pool.share(output, ResultRecord.from_value(line)) for line in lines]
+        return self._topics.read(output) if output in self.history.partition_counts else []
 
     def results_so_far(self, output: str, timeout_s: float = 0) -> list[ResultRecord]:
         try:

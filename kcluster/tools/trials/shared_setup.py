@@ -15,6 +15,8 @@ from kcluster.tools.trials.checker.history import Histories
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.dependencies import Dependency
 from kcluster.tools.trials.plan import InputFile, TrialPlan
+from kcluster.tools.trials.progress_log import ProgressLog
+from kcluster.tools.trials.result_pool import ResultPool
 from kcluster.tools.trials.secret_mask import SecretMask
 
 
@@ -31,11 +33,12 @@ class SharedSetup(msgspec.Struct, frozen=True, kw_only=True):
     """Hides the secrets, which no output may show."""
     histories: Histories
     begun_ms: int
-    on_progress: Callable[[str], object]
+    progress: ProgressLog
     warn: Callable[[str], object]
     starts: threading.Semaphore
     """Limits how many programs start at once, because a start needs the most processor time."""
     stops: threading.Event = msgspec.field(default_factory=threading.Event)
+    result_pool: ResultPool = msgspec.field(default_factory=ResultPool)
     kept_clusters: dict[str, DeletionPermit] = {}
     """The clusters whose data stays after their run, for `--keep`. Each name has the permit to
     delete the cluster after all."""

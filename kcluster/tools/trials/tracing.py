@@ -7,6 +7,8 @@ one record before it sends the next.
 from __future__ import annotations
 
 import contextlib
+import itertools
+import zlib
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -28,7 +30,7 @@ from kcluster.tools.trials.record_kinds import first_of_other_kinds
 from kcluster.tools.trials.reference_runs import finish_reference
 from kcluster.tools.trials.relay import WATCHED_MAX
 from kcluster.tools.trials.request_shapes import RequestShape
-from kcluster.tools.trials.run import ProgramRun, open_run
+from kcluster.tools.trials.run import ProgramRun, never, open_run
 from kcluster.tools.trials.scenario_steps.context import inject_faults, writers_of
 from kcluster.tools.trials.scenario_steps.point_faults import KAFKA_ERRORS
 from kcluster.tools.trials.shared_setup import SharedSetup
@@ -51,6 +53,16 @@ BATCH_POINTS_MAX: Final = 8
 SWEEP_COMMITS_S: Final = 120
 """Each record of a trace or a sweep takes a commit interval. All these records together get this
 long."""
+
+IDLE_S: Final = 15
+"""The longest wait for a request that may come without any record."""
+_ONLY_READING: Final = {
+    TargetKind.TCP: frozenset({"SELECT", "SHOW", "PING", "INFO"}),
+    TargetKind.HTTP: frozenset({"GET", "HEAD", "OPTIONS"}),
+}
+"""The verbs of health checks and of the queries of pollers. A request with another verb stays a
+point although it also comes without a record, because it may commit or take a record's result. So
+does GET of Redis, which has one shape for all keys."""
 
 _NO_TLS: Final = (
     "sslmode=disable turns it off for PostgreSQL, and sslMode=DISABLED or --ssl-mode=DISABLED for"
@@ -135,12 +147,12 @@ def trace_requests(setup: SharedSetup, profile: Profile) -> Trace:
             tracer.trace(index)
         if profile.dependencies_with_points:
             tracer.send_until(len(lines))
-            tracer.add_batch(len(first_fifth))
+            tracer.watch_idle_program()
+        records = tracer.records
+        records += tracer.batch(len(first_fifth))
         relays = run.dependencies.relays
         opaque = [name for name in relays if relays[name].is_opaque and name != REGISTRY]
-    return Trace(
-        lines=lines, records=tracer.records, opaque=opaque, commit_s=min(tracer.commit_times_s)
-    )
+    return Trace(lines=lines, records=records, opaque=opaque, commit_s=min(tracer.commit_times_s))
 
 
 class _Tracer:
@@ -152,9 +164,23 @@ class _Tracer:
         self._batch_requests: Counter[tuple[Target, RequestShape]] = Counter()
         """The requests of the records after the first fifth that were not given alone."""
         self.given_count = 0
-        self.records: list[TracedRecord] = []
+        self._requests: dict[int, dict[Target, list[RequestShape]]] = {}
+        """The requests that have followed each traced record, by the record's index."""
+        self._background: set[tuple[Target, RequestShape]] = set()
+        """The requests that only read, and also come without a record."""
         self.commit_times_s: list[float] = []
         """How long each traced record has waited for its commit."""
+
+    @property
+    def records(self) -> list[TracedRecord]:
+        records = []
+        for index, requests in self._requests.items():
+            path: list[FaultPoint] = []
+            for target, shapes in requests.items():
+                caused = [shape for shape in shapes if (target, shape) not in self._background]
+                path += _points_of(target, caused)
+            records.append(TracedRecord(index, path))
+        return records
 
     @property
     def spare_count(self) -> int:
@@ -200,8 +226,30 @@ class _Tracer:
         self.given_count = count
         return {target: list(watched[target]) for target in relays if not relays[target].is_opaque}
 
-    def add_batch(self, index: int) -> None:
-        """Add the fault points that occur only when the program gets many records at once.
+    def watch_idle_program(self) -> None:
+        """Learn which requests come without a record. The wait is longer while a request is
+        unexplained that has followed some records more often than others."""
+        run = self._run
+        counts = [
+            Counter((target, shape) for target in requests for shape in requests[target])
+            for requests in self._requests.values()
+        ]
+        reading = set(filter(_only_reads, itertools.chain(*counts, self._batch_requests)))
+        irregular = {request for request in reading if len({c[request] for c in counts}) > 1}
+        targets = self._profile.dependencies_with_points
+        watched = {target: run.dependencies.relays[target.name].watch() for target in targets}
+
+        def idle_requests() -> set[tuple[Target, RequestShape]]:
+            return {(target, shape) for target in targets for shape in list(watched[target])}
+
+        if reading:
+            run.sleep_until(never, run.plan.settle, "health checks")
+            run.sleep_until(lambda: irregular <= idle_requests(), IDLE_S, "health checks")
+        self._background = reading & idle_requests()
+
+    def batch(self, index: int) -> list[TracedRecord]:
+        """Return an entry with the fault points that occur only when the program gets many records
+        at once, if there are such points.
 
         Each request that no traced record has caused becomes a point. If most records cause a
         request, its second occurrence becomes a point too, because a program may treat a failure
@@ -214,7 +262,8 @@ class _Tracer:
         path = []
         for (target, shape), count in self._batch_requests.items():
             is_known = (target, shape.digest) in known_points
-            if not is_known or count > max(record_count / 4, 2):
+            is_caused = (target, shape) not in self._background
+            if is_caused and (not is_known or count > max(record_count / 4, 2)):
                 point = FaultPoint(
                     target=target,
                     name=shape.name,
@@ -223,8 +272,7 @@ class _Tracer:
                     is_in_batch=True,
                 )
                 path.append(point)
-        if path:
-            self.records.append(TracedRecord(index, path[:BATCH_POINTS_MAX], is_batch=True))
+        return [TracedRecord(index, path[:BATCH_POINTS_MAX], is_batch=True)] if path else []
 
     def trace(self, index: int) -> None:
         run = self._run
@@ -234,21 +282,25 @@ class _Tracer:
         given_s = run.history.events_of(InputGiven)[-1].at_s
         commit_s = run.progress.advanced_s - given_s
         self.commit_times_s.append(commit_s if run.is_all_committed else run.pace.commit_s)
-        path = [point for target in requests for point in _points_of(target, requests[target])]
         for (target, api), count in (self._count_hits() - hits_before).items():
             request_count = 1 if target == COORDINATORS else count
-            shape = RequestShape(api, 0)
-            path += _points_of(target, [shape] * request_count)
+            shape = RequestShape(api, zlib.crc32(api.encode()))
+            requests.setdefault(target, []).extend([shape] * request_count)
         if any(
             output.count_run_by_fields(before) != output.count_run_by_fields(run.history.results)
             for output in self._profile.outputs
         ):
-            self.records.append(TracedRecord(index, path))
+            self._requests[index] = requests
 
     def _count_hits(self) -> Counter[tuple[Target, str]]:
         return Counter(
             {key: sum(fault.hit_count for fault in faults) for key, faults in self._probes.items()}
         )
+
+
+def _only_reads(request: tuple[Target, RequestShape]) -> bool:
+    target, shape = request
+    return shape.name.removeprefix("BEGIN+") in _ONLY_READING.get(target.kind, ())
 
 
 def _points_of(target: Target, shapes: Sequence[RequestShape]) -> Iterator[FaultPoint]:

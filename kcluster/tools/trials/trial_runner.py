@@ -20,7 +20,7 @@ from kcluster.tools.trials import report_formats
 from kcluster.tools.trials.checker.check import CheckedRun, check
 from kcluster.tools.trials.checker.decision import Obstacle
 from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
-from kcluster.tools.trials.checker.history import STOPPED, Abandoned, History, Question
+from kcluster.tools.trials.checker.history import STOPPED, Abandoned, FaultEnded, History, Question
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import FindingKind, Results
@@ -32,11 +32,13 @@ from kcluster.tools.trials.checker.run_comparison import (
     needed_references,
 )
 from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.progress_log import total_s
 from kcluster.tools.trials.reference_runs import ask_program, run_reference
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.run import POLL_S, ProgramExited, RunsCancelled, never, run_title
 from kcluster.tools.trials.scenario_steps import run_scenario
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
+from kcluster.tools.trials.schedule import Task, estimate_points_s, estimate_trial_s, in_order
 from kcluster.tools.trials.shared_setup import SharedSetup
 from kcluster.tools.trials.sweeps import Sweep, SweepRunner, sweeps_of
 from kcluster.tools.trials.tracing import Trace, describe_gaps, trace_requests
@@ -51,14 +53,13 @@ from kcluster.tools.trials.trial_planning import (
 
 T = TypeVar("T")
 
-Call = Callable[[], None]
-SweepRun = tuple[Sweep, list[Trial]]
-"""A sweep, and the trials with a single record that it replaces."""
-
 
 class TrialRunner:
-    def __init__(self, setup: SharedSetup, profile: Profile, stop_s: float) -> None:
-        """From the monotonic time `stop_s` on, a lost record ends all runs."""
+    def __init__(
+        self, setup: SharedSetup, profile: Profile, scenario_ids: Sequence[str], stop_s: float
+    ) -> None:
+        """Plan the trials of these scenarios. From the monotonic time `stop_s` on, a lost record
+        ends all runs."""
         self._setup = setup
         self._profile = profile
         self._stop_s = stop_s
@@ -66,64 +67,63 @@ class TrialRunner:
         self._references = setup.histories.references
         self._locks: dict[object, threading.Lock] = {}
         self._trace: Trace | None = None
-        self._sweeps: list[Sweep] = []
-        self._finished_points: list[History] = []
+        self._trials = [trial for key in scenario_ids for trial in trials_of(key, profile)]
+        self._tasks = self._plan_tasks(scenario_ids)
 
-    def run_all(self, scenario_ids: Sequence[str], jobs: int) -> None:
-        """Run the trials of these scenarios, up to `jobs` in parallel.
+    def _plan_tasks(self, scenario_ids: Sequence[str]) -> list[Task]:
+        """Return a task for each sweep, and for each trial that no sweep replaces."""
+        profile = self._profile
+        plan = self._setup.plan
+        applicable = [
+            trial for trial in self._trials if not why_not_applicable(trial, profile, self._setup)
+        ]
+        tasks = []
+        remaining = list(self._trials)
+        for key in scenario_ids:
+            whole = [
+                trial for trial in applicable if trial.scenario_id == key and not trial.is_single
+            ]
+            for sweep in sweeps_of(whole, profile):
+                singles = [
+                    trial for trial in remaining if trial in applicable and sweep.replaces(trial)
+                ]
+                remaining = [trial for trial in remaining if trial not in singles]
+                run = partial(self._run_sweep, sweep, singles)
+                estimates_s = estimate_points_s(sweep, None, profile, plan)
+                tasks.append(Task(run=run, subject=sweep, estimates_s=estimates_s))
+        for trial in remaining:
+            run = partial(self._run_trial, trial)
+            estimates_s = [estimate_trial_s(trial, profile, plan)] if trial in applicable else []
+            tasks.append(Task(run=run, subject=trial, estimates_s=estimates_s))
+        return tasks
+
+    def estimate_s(self, jobs: int) -> float:
+        return total_s((sum(task.estimates_s) for task in self._tasks), jobs)
+
+    def run_all(self, jobs: int) -> None:
+        """Run the trials, up to `jobs` in parallel, and then a reference if one has new values.
 
         Trials of `--break` run one at a time, because that command may break something for all
         runs.
         """
-        trials = [trial for key in scenario_ids for trial in trials_of(key, self._profile)]
-        sweep_runs, remaining = self._plan_sweeps(scenario_ids, trials)
-        serial_calls: list[Call] = []
-        trial_calls: list[Call] = []
-        for trial in remaining:
-            if trial.target.kind is TargetKind.COMMANDS:
-                serial_calls.append(partial(self._run_trial, trial))
+        setup = self._setup
+        setup.progress.begin(jobs)
+        serial_calls = []
+        parallel_calls = []
+        for task in in_order(self._tasks, jobs):
+            setup.progress.expect(task.subject, task.estimates_s)
+            if isinstance(task.subject, Trial) and task.subject.target.kind is TargetKind.COMMANDS:
+                serial_calls.append(task.run)
             else:
-                trial_calls.append(partial(self._run_trial, trial))
-        sweep_calls: list[Call] = [
-            partial(self._run_sweep, sweep, singles) for sweep, singles in sweep_runs
-        ]
-        # The longest sweep begins first, and learns the fault points while the trials run.
-        parallel_calls = [*sweep_calls[:1], *trial_calls, *sweep_calls[1:]]
+                parallel_calls.append(task.run)
         try:
-            self._run_calls("trials of --break", serial_calls, jobs=1)
-            self._run_calls("trials", parallel_calls, jobs=jobs)
+            run_in_parallel(setup, serial_calls, 1, lambda: self._is_stopped)
+            run_in_parallel(setup, parallel_calls, jobs, lambda: self._is_stopped)
         finally:
-            self._setup.histories.trials.sort(key=partial(_position_in_report, trials=trials))
-        self._setup.stops.clear()
-
-    def _plan_sweeps(
-        self, scenario_ids: Sequence[str], trials: Sequence[Trial]
-    ) -> tuple[list[SweepRun], list[Trial]]:
-        """Return the runs of the sweeps, the longest first, and the trials that none replaces."""
-        applicable = [
-            trial for trial in trials if not why_not_applicable(trial, self._profile, self._setup)
-        ]
-        for key in scenario_ids:
-            scenario_trials = [
-                trial for trial in applicable if trial.scenario_id == key and not trial.is_single
-            ]
-            self._sweeps += sweeps_of(scenario_trials, self._profile)
-        sweep_runs = []
-        remaining = list(trials)
-        for sweep in self._sweeps:
-            singles = [
-                trial for trial in remaining if trial in applicable and sweep.replaces(trial)
-            ]
-            remaining = [trial for trial in remaining if trial not in singles]
-            sweep_runs.append((sweep, singles))
-        return _with_longest_first(sweep_runs), remaining
-
-    def _run_calls(self, title: str, calls: Sequence[Call], *, jobs: int) -> None:
-        if not calls:
-            return
-        jobs = min(jobs, len(calls))
-        self._setup.on_progress(f"running the {title}, {jobs} at a time")
-        run_in_parallel(self._setup, calls, jobs, lambda: self._is_stopped)
+            setup.histories.trials.sort(key=partial(_position_in_report, trials=self._trials))
+        setup.stops.clear()
+        if any(map(self._has_unconfirmed_values, setup.histories.trials)):
+            self._confirm(setup.histories.trials)
 
     @property
     def _is_stopped(self) -> bool:
@@ -151,7 +151,35 @@ class TrialRunner:
 
     def _is_ready_for_check(self, history: History) -> bool:
         is_comparable = has_references(history, self._profile, self._references)
-        return is_comparable and self._open_question(history) is None
+        if not is_comparable or self._open_question(history):
+            return False
+        return not self._may_have_first_loss(history)
+
+    def _has_unconfirmed_values(self, history: History) -> bool:
+        """Whether a run has values that the references lack, and that may vary without faults."""
+        if history.abandoned or history.is_confirmed:
+            return False
+        if not has_references(history, self._profile, self._references):
+            return False
+        return RunComparison(history, self._profile, self._references).has_unexpected_values()
+
+    def _may_have_first_loss(self, history: History) -> bool:
+        """Whether a further reference may turn this run into the loss that ends the others."""
+        is_open = not self._has_loss and self._has_unconfirmed_values(history)
+        return is_open and self._shows_loss(history)
+
+    def _shows_loss(self, history: History) -> bool:
+        checked = check(history, self._profile, self._references)
+        return FindingKind.LOST in checked.outcome.finding_kinds
+
+    def _confirm(self, finished: Sequence[History]) -> None:
+        """Run the program once more without faults, which shows whether the new values of these
+        runs vary anyway."""
+        self._setup.progress.say("some values are new; running the program again without faults")
+        self._references.append(run_reference(self._setup, self._profile.pace, number=2))
+        self._profile = self._profile.with_outputs_of(self._references)
+        for history in finished:
+            history.is_confirmed = True
 
     def _add_needed_references(self, history: History) -> None:
         """Run the references that the checker needs for a finished run. They do not run beside it,
@@ -161,6 +189,10 @@ class TrialRunner:
                 self._results_without_faults(lines)
             while question := self._open_question(history):
                 self._ask(question)
+            with self._locks.setdefault(self._confirm, threading.Lock()):
+                if self._may_have_first_loss(history):
+                    self._confirm([*self._setup.histories.trials, history])
+                    self._has_loss |= self._shows_loss(history)
         except Unhealthy as error:  # The checker sees that the reference is missing.
             self._setup.warn(error.what)
         except RunsCancelled as error:
@@ -174,23 +206,18 @@ class TrialRunner:
             raise error
         return STOPPED
 
-    def _report(self, history: History) -> CheckedRun:
+    def _report(self, history: History, task: Trial | Sweep) -> CheckedRun:
         """Keep the history of a run, and show its outcome as progress."""
         setup = self._setup
         setup.histories.trials.append(history)
         checked = check(history, self._profile, self._references)
         if FindingKind.LOST in checked.outcome.finding_kinds:
-            comparison = RunComparison(history, self._profile, self._references)
-            # A finding with unexpected values may be withdrawn.
-            self._has_loss |= not comparison.has_unexpected_values()
-        text = f"{run_title(history)}: {report_formats.describe_outcome(checked.report)}"
-        if self._trace and history.trial and history.trial.point_fault:
-            self._finished_points.append(history)
-            done_count = len(self._finished_points)
-            total = sum(len(sweep.points(self._trace)) for sweep in self._sweeps)
-            text += f" (faults at points: {done_count} done, {total - done_count} left)"
-        if history.abandoned != STOPPED:
-            setup.on_progress(text)
+            self._has_loss |= not self._has_unconfirmed_values(history)
+        if history.events and history.abandoned != STOPPED:
+            outcome = report_formats.describe_outcome(checked.report)
+            setup.progress.say_done(task, f"{run_title(history)}: {outcome}")
+        if self._is_stopped:
+            setup.stops.set()
         return checked
 
     # --- trials ---------------------------------------------------------------------------
@@ -205,6 +232,9 @@ class TrialRunner:
             if history.abandoned:
                 setup.histories.discarded.append(history)
                 history = self._try(trial, phases, is_second_try=True)
+            if _may_be_too_short(history) and not self._shows_loss(history):
+                self._report(history, trial)
+                history = self._try(trial, phases, is_second_try=True)
         except TrialNotApplicable as error:
             history = History(trial=trial, abandoned=Abandoned(Obstacle.NOT_APPLICABLE, str(error)))
         except TrialInconclusive as error:
@@ -213,7 +243,8 @@ class TrialRunner:
             )
         except (ProgramExited, RunsCancelled) as error:
             history = History(trial=trial, abandoned=self._abandoned_by(error))
-        self._report(history)
+        self._report(history, trial)
+        setup.progress.expect(trial, ())
 
     def _try(self, trial: Trial, phases: InputPhases, *, is_second_try: bool) -> History:
         history = History(trial=trial)
@@ -236,7 +267,8 @@ class TrialRunner:
         with self._locks.setdefault(Trace, threading.Lock()):
             if self._trace is not None:
                 return self._trace
-            self._setup.on_progress("learning the requests that one record causes")
+            if not self._is_stopped:
+                self._setup.progress.say("learning the requests that one record causes")
             try:
                 self._trace = trace_requests(self._setup, self._profile)
             except (Unhealthy, RunsCancelled) as error:
@@ -249,6 +281,12 @@ class TrialRunner:
                         "no request failed alone, because no single record changed a result"
                     )
             gaps += describe_gaps(self._trace)
+            for task in self._tasks:
+                if isinstance(sweep := task.subject, Sweep):
+                    points_s = estimate_points_s(
+                        sweep, self._trace, self._profile, self._setup.plan
+                    )
+                    self._setup.progress.expect(sweep, points_s)
             return self._trace
 
     def _run_sweep(self, sweep: Sweep, singles: Sequence[Trial]) -> None:
@@ -258,7 +296,7 @@ class TrialRunner:
 
         def judge(history: History) -> TrialReport:
             self._add_needed_references(history)
-            checked = self._report(history)
+            checked = self._report(history, sweep)
             if not checked.report.reason:
                 compared.add(checked.outcome.trial.fault_target)
             return checked.report
@@ -275,17 +313,15 @@ class TrialRunner:
             runner.run()
         except (Unhealthy, RunsCancelled) as error:
             runner.leave_out(self._abandoned_by(error))
+        self._setup.progress.expect(sweep, ())
         for trial in singles:
             if trial.target not in compared:
                 self._run_trial(trial)
 
 
-def _with_longest_first(sweep_runs: list[SweepRun]) -> list[SweepRun]:
-    """Move the first sweep whose requests always fail to the front, because it takes longest."""
-    for index, (sweep, _) in enumerate(sweep_runs):
-        if sweep.failure is PointFailure.ALWAYS:
-            return [sweep_runs[index], *sweep_runs[:index], *sweep_runs[index + 1 :]]
-    return sweep_runs
+def _may_be_too_short(history: History) -> bool:
+    refusals = (event.refusal for event in history.events_of(FaultEnded))
+    return any(refusal and refusal.may_be_too_short for refusal in refusals)
 
 
 def _position_in_report(history: History, trials: Sequence[Trial]) -> tuple[int, int]:

@@ -325,4 +325,16 @@ WITH_A_REMAINDER = [
 ]  # fmt: skip
 """The services with a result that is missing or has no reason, and their twins."""
 
-CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED + WITH_A_REMAINDER + AT_EACH_POINT
+UNHURRIED = [
+    # A batch takes longer than the timeout, but new rows show that the service works.
+    Entry("after exit unique-rows slow", HELD, "no-commit", "", "--timeout 15s --fail-on stuck"),
+    # The command of --state waits for the lock, while the relay holds a response.
+    Entry("after exit stored-once postgres locks-table", HELD, "lost-answer", never_says="stuck"),
+    # A health check is no fault point.
+    Entry(
+        "after exit stored-once postgres checks-health", HELD, "lost-answer", never_says="SELECT",
+    ),
+]  # fmt: skip
+"""Right services that are slow, or that do other things beside their records."""
+
+CATALOGUE += IN_PRODUCTION + EASILY_MISJUDGED + WITH_A_REMAINDER + UNHURRIED + AT_EACH_POINT

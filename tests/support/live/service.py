@@ -41,6 +41,7 @@ PATIENCE_S = 20
 LEASE_S = 10
 RESEND_S = 5
 SLOW_RESTART_S = 10
+SLOW_RECORD_S = 0.5
 PAUSE_S = 20
 PAUSING_ORDER = 31
 LOCK_S = 45
@@ -250,6 +251,8 @@ class Service:
     def writes_of(self, order):
         if self.is_restarted and "pauses" in self.habits and order.id == PAUSING_ORDER:
             time.sleep(PAUSE_S)
+        if "slow" in self.habits:
+            time.sleep(SLOW_RECORD_S)
         return [write._replace(source=order) for write in SHAPES[self.shape](self, order) or ()]
 
     def store(self, name, value, on_conflict="nothing"):

@@ -12,6 +12,8 @@ import functools
 import http.client
 import json
 import os
+import threading
+import time
 import urllib.parse
 from pathlib import Path
 
@@ -32,6 +34,15 @@ class Postgres:
         self.habits = habits
         self.connect = psycopg.connect
         self.connection = None
+        if "checks-health" in habits:
+            threading.Thread(target=self.check_health, daemon=True).start()
+
+    def check_health(self):
+        connection = self.connect(os.environ["STORE_URL"], autocommit=True)
+        with contextlib.suppress(Exception):
+            while True:
+                connection.execute("select 1")
+                time.sleep(4)
 
     def put(self, name, value, mode):
         is_closed = self.connection is None or self.connection.closed
@@ -39,6 +50,8 @@ class Postgres:
             self.connection = self.connect(os.environ["STORE_URL"], autocommit=True)
         statement = f"insert into results values (%s, %s) on conflict (name) do {ON_CONFLICT[mode]}"
         with self.connection.transaction():
+            if "locks-table" in self.habits:
+                self.connection.execute("lock table results")
             self.connection.execute(statement, (None if mode == "append" else name, value))
 
 

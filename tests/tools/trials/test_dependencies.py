@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import socket
 from pathlib import Path
 
@@ -66,7 +67,7 @@ def test_each_dependency_has_its_trials(app: Scripted, name, kind, trials) -> No
 def test_a_dependency_has_to_fail_if_the_user_has_named_it(app: Scripted, name, code) -> None:
     app.dependencies = [Target(TargetKind.TCP, name)]
     app.raises(f"refuse ({name})", MISSED)
-    exit_code, printed, _ = app.command()
+    exit_code, printed, _ = app.command("-o", "wide")
     assert (exit_code, f"refuse ({name}) could not be tried" in printed) == (code, True)
 
 
@@ -91,8 +92,8 @@ def test_a_loss_has_the_cause_of_its_trial_and_not_that_of_the_producer(app, tit
     app.dependencies = [Target(TargetKind.HTTP, "$API")]
     app.acks = 0
     app.leaves(title, results(range(1, COUNT)))
-    code, printed, _ = app.command()
-    assert (code, cause.text in printed, "; made $API fail" in printed) == (11, True, True)
+    code, printed, _ = app.command("-o", "wide")
+    assert (code, cause.text in printed, "- made $API fail" in printed) == (11, True, True)
 
 
 def test_a_fallback_value_is_shown_beside_the_right_one_and_is_not_called_a_replay(app) -> None:
@@ -119,9 +120,15 @@ def test_a_fallback_value_is_shown_beside_the_right_one_and_is_not_called_a_repl
     ],
     ids=str,
 )
-def test_runs_are_parallel_only_with_databases_of_their_own(options, is_parallel, monkeypatch):
-    monkeypatch.setattr(engine, "CLUSTER_BYTES", 1)
-    assert (engine._max_parallel_runs(setup_of(**options)) > 1) is is_parallel
+def test_runs_are_parallel_only_with_databases_of_their_own(options, is_parallel):
+    assert (not engine._what_runs_share(setup_of(**options))) is is_parallel
+
+
+def test_runs_that_go_one_at_a_time_say_at_the_start_what_would_be_quicker(app: Scripted):
+    notes = app.command("--reset", "true")[2].partition("twice without faults")[2].splitlines()
+    assert re.fullmatch(r"running the trials, 1 at a time, which takes about \d+ min", notes[1])
+    assert re.match(r"they would take about \d+ min in parallel, but .* put \{run\} into", notes[2])
+    assert "in parallel, but" not in app.command()[2]
 
 
 def test_a_run_has_the_lowest_free_number_in_its_address_and_its_commands() -> None:

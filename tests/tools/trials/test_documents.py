@@ -10,8 +10,10 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
+from kcluster.tools.trials import report_text, trial_runner
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.run import RunsCancelled
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from tests.support.histories import At
 from tests.support.trials import COUNT, Scripted, results
@@ -45,21 +47,68 @@ def is_plain(text: str) -> bool:
     return text.replace("\n", "").isprintable()
 
 
-def test_the_text_explains_what_fails_first_and_has_a_line_for_each_trial(app: Scripted) -> None:
+def lines_of(app: Scripted, *options: str) -> list[str]:
+    return [" ".join(line.split()) for line in app.command(*options)[1].splitlines()]
+
+
+def test_a_red_text_has_timelines_and_trials_and_ends_with_the_loss_and_its_fix(app) -> None:
     with_each_outcome(app)
-    lines = [" ".join(line.split()) for line in app.command()[1].splitlines()]
+    lines = lines_of(app)
     begin = lines.index("hold-one: lost: 2 in out")
     assert lines[begin + 1 : begin + 4] == [
         'such as k0: {"id": 0}',
         'k1: {"id": 1}',
         "timeline 1.0 s it is killed",
     ]
-    assert lines[begin + 4].endswith("has made no progress for 30 s, and is stopped")
-    assert lines[begin + 5].startswith("cause offsets are committed while")
-    assert lines[begin + 6].startswith("fix commit only after the result is stored")
     assert lines.index("warning from no-commit: duplicates: 1 in out") > begin
-    assert "".join(line[0] for line in lines[-19:-4]) == "✗!✓✓✓-?✓✓✓✓✓✓✓✓"
+    assert "".join(line[0] for line in lines[-22:-7]) == "✗!✓✓✓-?✓✓✓✓✓✓✓✓"
+    assert lines[-6:-3] == [
+        "✗ hold-one: lost: 2 in out",
+        'such as k0: {"id": 0}',
+        "when killed while one write waits",
+    ]
+    assert lines[-3].startswith("cause offsets are committed while")
+    assert lines[-2].startswith("fix commit only after the result is stored")
     assert lines[-1] == "at-least-once failed in hold-one: lost"
+
+
+def test_trials_that_have_not_run_take_one_line(app: Scripted, monkeypatch) -> None:
+    def run_scenario(setup, *arguments, **more):
+        if setup.stops.is_set():
+            raise RunsCancelled
+        app.run_scenario(setup, *arguments, **more)
+
+    monkeypatch.setattr(trial_runner, "run_scenario", run_scenario)
+    app.has_group = False
+    app.leaves("refuse", results(range(2, COUNT)))
+    lines = lines_of(app, "--jobs", "1")
+    assert app.started == ["reference", "reference", "hold-one", "refuse"]
+    assert [line for line in lines if line.startswith("-")] == [
+        "- 10 trials not finished, because a record was lost; not for this program: zombie and"
+        " evict (-o wide has each trial)"
+    ]
+    app.leaves("refuse", results(range(2, COUNT)))
+    wide = "\n".join(lines_of(app, "--jobs", "1", "-o", "wide"))
+    assert (wide.count("not finished: "), "not triggered" in wide) == (10, False)
+
+
+def test_a_green_text_ends_with_a_short_list(app: Scripted, monkeypatch) -> None:
+    monkeypatch.setattr(report_text, "GAPS_MAX", 2)
+    assert lines_of(app, "--trial", "no-commit", "--results", "out")[-8:] == [
+        "covered:",
+        "- compared out",
+        "- withstood no-commit",
+        "NOT covered:",
+        "- writes to out never failed",
+        "- no database or other service was compared or made to fail",
+        "- and 3 more, which -o wide shows",
+        "at-least-once held in 1 trial",
+    ]
+
+
+def test_a_text_without_a_verdict_ends_with_the_reasons(app: Scripted) -> None:
+    app.raises("overtake", FaultNotTriggered("it wrote nothing"))
+    assert lines_of(app)[-2] == "? overtake: not triggered: it wrote nothing"
 
 
 @pytest.mark.parametrize(("form", "count"), [("table", 1), ("wide", 2)])
@@ -76,7 +125,7 @@ def test_the_text_says_what_was_not_compared(app: Scripted) -> None:
     assert "a duplicate can hide a loss" in printed
 
 
-@pytest.mark.parametrize("form", ["table", "junit", "html"])
+@pytest.mark.parametrize("form", ["junit", "html"])
 def test_the_verdict_says_what_it_covers(app: Scripted, form: str) -> None:
     printed = app.command("-o", form)[1]
     assert "covered: compared out; made the writes to out fail" in printed
@@ -115,7 +164,7 @@ def test_junit_has_a_case_for_each_trial(app: Scripted) -> None:
         "outage (group coordinator)": "skipped",
         "outage (transaction coordinator)": "skipped",
     }
-    assert "enable.auto.commit=false" in suite.findtext("*/failure", "")
+    assert "with librdkafka: " in suite.findtext("*/failure", "")
 
 
 def test_junit_is_green_only_with_a_verdict(app: Scripted) -> None:

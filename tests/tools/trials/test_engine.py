@@ -16,7 +16,13 @@ import pytest
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
 from kcluster.tools.trials import engine, trial_runner
-from kcluster.tools.trials.checker.history import CommitExtent, History, Rebalanced
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    FaultEnded,
+    History,
+    Rebalanced,
+    Refusal,
+)
 from kcluster.tools.trials.checker.results import FindingKind, ResultRecord
 from kcluster.tools.trials.checker.scenarios import NAMES, SCENARIOS
 from kcluster.tools.trials.run import ProgramExited, RunsCancelled
@@ -129,9 +135,8 @@ def test_a_trial_of_an_ordinary_day_that_was_not_provoked_takes_no_verdict_away(
 ) -> None:
     app.raises(name, MISSED)
     code, printed, _ = app.command()
-    *_, gaps, last = printed.splitlines()
-    assert (code, last) == (0, "at-least-once held in 14 trials")
-    assert f"{name} could not be tried" in gaps
+    assert (code, printed.splitlines()[-1]) == (0, "at-least-once held in 14 trials")
+    assert f"  - {name} could not be tried\n" in printed
     app.raises(name, MISSED)
     for variant in ("SIGTERM", "SIGKILL"):
         app.raises(f"{name} ({variant})", MISSED)
@@ -143,6 +148,21 @@ def test_a_trial_has_a_second_try(app: Scripted) -> None:
     code, report = app.report()
     assert (code, of_trial(report, "hold-one")["outcome"]) == (0, "same")
     assert app.started.count("hold-one") == 2
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "code", "count"),
+    [(ALL, ALL, 0, 2), (ALL, ALL[1:], 11, 2), (ALL[1:], ALL, 11, 1)],
+)
+def test_a_refusal_that_may_have_been_too_short_is_repeated_unless_it_shows_a_loss(
+    app: Scripted, first, second, code, count
+) -> None:
+    short = Refusal(seconds=4, attempt_count=0, is_outlasted=False, may_be_too_short=True)
+    ends_early = [(FaultEnded, {"refusal": short})]
+    tries = [{"lifetimes": [leaving(first)], "further_events": ends_early}]
+    app.tries["refuse"] = iter([*tries, {"lifetimes": [leaving(second)]}])
+    assert app.command("--trial", "refuse")[0] == code
+    assert [is_single for _, is_single, _ in app.phases].count(False) == count
 
 
 def test_a_program_that_ends_before_the_fault_has_not_passed_the_trial(app: Scripted) -> None:
@@ -200,6 +220,28 @@ def test_a_loss_ends_a_long_test_unless_the_trials_are_named(
     finds(app, FindingKind.LOST)
     code, report = app.report(*options)
     assert (code, "a record was lost" in of_trial(report, "evict")["reason"]) == (11, is_stopped)
+
+
+@pytest.mark.parametrize(("third_minute", "code"), [(1, 11), (3, 0)])
+def test_a_loss_with_new_values_ends_the_runs_once_a_reference_has_confirmed_it(
+    app: Scripted, monkeypatch: pytest.MonkeyPatch, third_minute: int, code: int
+) -> None:
+    def run_scenario(setup, *arguments, **more):
+        if setup.stops.is_set():
+            raise RunsCancelled
+        app.run_scenario(setup, *arguments, **more)
+
+    monkeypatch.setattr(trial_runner, "run_scenario", run_scenario)
+    app.references = [results(minute=1), results(minute=1), results(minute=third_minute)]
+    app.leaves("hold-one", results(minute=2))
+    assert app.command("--jobs", "1")[0] == code
+    assert ("refuse" in app.started, app.started.count("reference")) == (code == 0, 3)
+
+
+def test_the_most_revealing_trials_come_first_and_then_the_quickest(app: Scripted) -> None:
+    app.command("--jobs", "1")
+    trials = [name for name in app.started if name != "reference"]
+    assert (trials[:2], trials[-2:]) == (["hold-one", "refuse"], ["outage", "refuse"])
 
 
 def test_a_trial_that_does_not_apply_is_not_run_and_is_no_verdict_alone(app: Scripted) -> None:
@@ -431,7 +473,7 @@ def test_run_trials_returns_only_if_the_expectation_has_held(app: Scripted) -> N
     finds(app, FindingKind.LOST)
     with pytest.raises(CheckFailed, match="at-least-once failed in hold-one: lost") as error:
         kcluster.run_trials(*arguments)
-    assert 'k0: {"id": 0}' in error.value.why and "enable.auto.commit=false" in error.value.why
+    assert 'k0: {"id": 0}' in error.value.why and "with librdkafka: " in error.value.why
     app.raises("hold-one", MISSED)
     with pytest.raises(Unhealthy, match="no verdict"):
         kcluster.run_trials(*arguments)

@@ -91,7 +91,10 @@ def test_one_request_fails_while_all_others_work(relay, sink, send, failure, sto
     with relay.inject_failure(failure, selector=RequestSelector(point, is_repeated=True)):
         other = send("1", target="POST /a")
         assert status(other) == 200
-        failing = send("2", target="PUT /b")
+        # The relay may reset the connection before a body that is sent after the head.
+        failing = http.client.HTTPConnection("localhost", relay.port, timeout=30)
+        with contextlib.suppress(ConnectionError):
+            send("2", target="PUT /b", on=failing)
         wait_until(lambda: relay.hit_count == 1)
         assert (
             status(send("3", target="POST /a", on=other)),
@@ -243,3 +246,35 @@ def test_the_sink_refuses_more_than_its_limit(sink, send, monkeypatch) -> None:
     monkeypatch.setattr(http_sink, "BYTES_MAX", 2 * http_sink.REQUEST_BYTES)
     assert [status(send("1")), status(send("2"))] == [200, 400]
     assert (bodies(sink), sink.is_full) == (["1"], True)
+
+
+def test_only_requests_that_differ_count_as_new(relay, send) -> None:
+    for path in ("/health", "/health", "/orders/1", "/orders/2", "/health"):
+        status(send(None, target=f"GET {path}"))
+    assert (relay.requests, relay.new_requests) == (5, 3)
+    relay.forget_requests()
+    status(send(None, target="GET /health"))
+    assert relay.new_requests == 4
+
+
+def test_many_equal_requests_are_not_all_followed_by_a_look_at_the_results(relay, sink, send):
+    has_committed = Mock(side_effect=lambda: len(sink.results) > 160)
+    with relay.inject_failure(RelayFailure.LOSE_RESPONSE, has_committed):
+        for number in range(160):
+            assert status(send(None, target=f"POST /insert/{number}")) == 200
+        with pytest.raises(ConnectionError):
+            status(send(None, target="POST /commit"))
+    assert has_committed.call_count <= 2 * 13  # The sink may send a response in two parts.
+
+
+def test_the_relay_sends_each_part_of_a_response_at_once(relay, send, monkeypatch) -> None:
+    delays = []
+
+    async def forward_responses(self, link, responses, client):
+        option = client.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+        delays.append(not option)
+
+    monkeypatch.setattr(TcpRelay, "_forward_responses", forward_responses)
+    send("1")
+    wait_until(lambda: delays)
+    assert delays == [False]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from kcluster.tools.trials import tracing
@@ -68,7 +70,8 @@ def test_each_request_fails_in_each_way_and_the_last_line_counts_them(app: Scrip
     assert printed.endswith(
         "; withstood 25 faults at 5 points, and failures of up to 21 attempts and 40 s\n"
     )
-    assert "(faults at points: 25 done, 0 left)" in notes
+    assert re.match(r"\[(\d+) of \1 done\]", notes.splitlines()[-1])
+    assert re.search(r"^\[1 of \d+ done, about \d+ min left\] ", notes, re.MULTILINE)
     assert "outlasted --refuse-for 40s" in printed
     for failure in set(PointFailure) - {PointFailure.UNAVAILABLE}:
         assert runs_of(app, failure) == [[("BEGIN", 5), ("INSERT", 6), ("COMMIT", 7)]]

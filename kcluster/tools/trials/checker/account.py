@@ -82,12 +82,12 @@ class _Reasons:
         self._optional = _MoreInput(evidence, evidence.with_optional, evidence.optional_count)
         self._aborted = _MoreInput(evidence, evidence.with_aborted, evidence.aborted_count)
         self._malformed_left = evidence.malformed_results_max
-        self._repeatable = set(map(self._output.compared_fields, evidence.required))
+        self._repeatable = set(map(self._output.fingerprint, evidence.required))
         """The results that are required or have a reason."""
 
     def for_further(self, result: ResultRecord) -> Reason | None:
         """Return why the run may have this result in addition to the required ones."""
-        fields = self._output.compared_fields(result)
+        fields = self._output.fingerprint(result)
         if self._optional.explains(result, None):
             reason = Reason.OPTIONAL
         elif self._aborted.explains(result, None):
@@ -177,18 +177,16 @@ class _MoreInput:
         self._all = output.count_by_fields(results)
         self._unused = self._all - output.count_by_fields(evidence.required)
         self._rows = {
-            evidence.row_of(row): row
-            for row in results
-            if output.compared_fields(row) in self._unused
+            evidence.row_of(row): row for row in results if output.fingerprint(row) in self._unused
         }
         """The rows that these records add or change."""
 
     def explains(self, result: ResultRecord, expected: ResultRecord | None) -> bool:
         """Whether these records give `result`, and change `expected` to it if that is given."""
         output = self._evidence.output
-        if expected is not None and output.compared_fields(expected) in self._all:
+        if expected is not None and output.fingerprint(expected) in self._all:
             return False
-        fields = output.compared_fields(result)
+        fields = output.fingerprint(result)
         if self._unused[fields] > 0:
             self._unused[fields] -= 1
             return True
@@ -198,7 +196,7 @@ class _MoreInput:
         """Whether `result` is a version of its row that only some of these records give."""
         output = self._evidence.output
         full = self._rows.get(self._evidence.row_of(result))
-        if full is None or output.compared_fields(result) in output.earlier:
+        if full is None or output.fingerprint(result) in output.earlier:
             return False
         changed = output.differing_fields(result, full)
         is_behind = expected is not None and output.has_less_input(result, expected)

@@ -12,26 +12,27 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence, Set
 
+from msgspec.structs import replace
+
 from kcluster.tools.trials.checker.batches import Batching, possible_batchings
 from kcluster.tools.trials.checker.expected_output import (
     DISTINCT,
-    ComparedFields,
     ExpectedOutput,
     varying_fields,
 )
-from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.checker.results import Fingerprint, ResultRecord, fingerprint_of
 
 Runs = Sequence[list[ResultRecord]]
 
 
 def infer_batching(references: Runs, ignored: Set[str], input_count: int) -> Batching:
     """Return the lists that the references show to be batches."""
-    return _choose_lists(references, ignored, lambda lists: lists.are_batches(input_count))
+    return _choose_lists(references, ignored, input_count, _Lists.are_batches)
 
 
 def suspect_batching(references: Runs, ignored: Set[str], input_count: int) -> Batching:
     """Return the lists that look like batches, although the references have the same groups."""
-    return _choose_lists(references, ignored, lambda lists: lists.look_like_batches(input_count))
+    return _choose_lists(references, ignored, input_count, _Lists.look_like_batches)
 
 
 def has_other_batches(output: ExpectedOutput, results: list[ResultRecord]) -> bool:
@@ -40,10 +41,10 @@ def has_other_batches(output: ExpectedOutput, results: list[ResultRecord]) -> bo
     divided = output.if_batched
     assert divided is not None
 
-    def group_of(result: ResultRecord) -> tuple[ComparedFields, ...]:
-        return tuple(map(divided.compared_fields, divided.batching.elements_of(result)))
+    def group_of(result: ResultRecord) -> tuple[Fingerprint, ...]:
+        return tuple(map(divided.fingerprint, divided.batching.elements_of(result)))
 
-    def id_of(result: ResultRecord) -> ComparedFields:
+    def id_of(result: ResultRecord) -> Fingerprint:
         return _select(result, divided.batching.left_out & output.stable)
 
     known_batches = {(id_of(result), group_of(result)) for result in output.results}
@@ -57,18 +58,44 @@ def has_other_batches(output: ExpectedOutput, results: list[ResultRecord]) -> bo
 
 
 def _choose_lists(
-    references: Runs, ignored: Set[str], is_chosen: Callable[[_Lists], bool]
+    references: Runs, ignored: Set[str], input_count: int, is_chosen: Callable[[_Lists, int], bool]
 ) -> Batching:
     paths: frozenset[str] = frozenset()
     for batching in possible_batchings(references[0]):
         # A list inside a batch is judged by its groups in the elements of that batch.
         outer = Batching(paths & batching.lists)
-        if is_chosen(_Lists(batching, [outer.split(run) for run in references], ignored)):
+        runs = [outer.split(run) for run in references]
+        path = min(batching.lists - outer.lists, key=len)
+        if _is_part_of_a_record(path, runs, set(map(outer.name_in_element, ignored)), input_count):
+            continue
+        if is_chosen(_Lists(batching, runs, ignored), input_count):
             paths |= batching.lists
     if not paths:
         return Batching()
     lists = _Lists(Batching(paths), references, ignored)
     return Batching(paths, frozenset(filter(lists.describes_batch, lists.envelope_fields)))
+
+
+def _is_part_of_a_record(path: str, runs: Runs, ignored: Set[str], input_count: int) -> bool:
+    """Whether there are many results, which the fields beside the list tell apart. `_Lists` would
+    find no batch then either, but needs much time and memory for its elements."""
+    if len(runs[0]) <= input_count / 2:
+        return False
+    start = f"{path}["
+    envelopes: list[list[ResultRecord]] = [[] for _ in runs]
+    for run, of_run in zip(runs, envelopes, strict=True):
+        for result in run:
+            fields = {
+                name: text for name, text in result.fields.items() if not name.startswith(start)
+            }
+            if len(fields) < len(result.fields):
+                of_run.append(replace(result, fields=fields))
+    left_out = varying_fields(envelopes, with_keys=False) | ignored
+    distinct = {
+        fingerprint_of(item for item in envelope.fields.items() if item[0] not in left_out)
+        for envelope in envelopes[0]
+    }
+    return len(distinct) > len(envelopes[0]) / 2
 
 
 class _Lists:
@@ -92,7 +119,7 @@ class _Lists:
         envelopes = {_select(first, stable_in_envelope - left_out) for first in firsts[0]}
         self._has_equal_envelopes = len(envelopes) <= len(firsts[0]) / 2
 
-    def _identity(self, element: ResultRecord) -> ComparedFields:
+    def _identity(self, element: ResultRecord) -> Fingerprint:
         return _select(element, self._stable_in_element)
 
     def _has_few_results(self, input_count: int) -> bool:
@@ -150,8 +177,8 @@ def _is_only(result: ResultRecord, elements: list[ResultRecord]) -> bool:
     return len(elements) == 1 and elements[0] is result
 
 
-def _select(result: ResultRecord, names: Set[str]) -> ComparedFields:
-    return frozenset(item for item in result.fields.items() if item[0] in names)
+def _select(result: ResultRecord, names: Set[str]) -> Fingerprint:
+    return fingerprint_of(item for item in result.fields.items() if item[0] in names)
 
 
 def _are_equal(values: Sequence[object]) -> bool:

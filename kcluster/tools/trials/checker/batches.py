@@ -8,19 +8,25 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
-from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.checker.results import LIST_END, ResultRecord, divide_list_end
 
 LISTS_MAX: Final = 16
 """Only so many lists of an output can be batches: those with the most fields. Each is tried on all
 results, and an object with ids as keys has another list for each id."""
 
+FIELDS_MAX: Final = 2_000_000
+ELEMENT_FIELDS: Final = 15
+"""A list is no batch if its elements would need more memory than FIELDS_MAX fields, as the numbers
+of embeddings would. An element needs as much as ELEMENT_FIELDS, and has a copy of its envelope."""
+
 _INDEX: Final = re.compile(r"\[\d+\]")
+_INDEX_OR_END: Final = re.compile(r"\[\d+:?\]")
 _EMPTY_LISTS: Final = ("[]", "None")
 """Go writes a list to which nothing was appended as null."""
 
@@ -45,7 +51,7 @@ class Batching(msgspec.Struct, frozen=True):
         """Return the elements of a batch. Any other result is its own only element."""
         own_fields: dict[_Position, dict[str, str]] = {(): {}}
         envelopes: set[_Position] = set()
-        for field, text in result.fields.items():
+        for field, text in self._divide_list_ends(result.fields):
             position, name = self._locate(field)
             envelopes.update(position[:depth] for depth in range(len(position)))
             if name in self.lists and text in _EMPTY_LISTS:
@@ -68,6 +74,15 @@ class Batching(msgspec.Struct, frozen=True):
             value = _describe_element(fields)
             elements.append(replace(result, key=key, value=value, fields=fields | envelope))
         return elements
+
+    def _divide_list_ends(self, fields: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+        """Yield the fields, with one for each number of a batch of numbers."""
+        for field, text in fields.items():
+            path = field.removesuffix(LIST_END)
+            if path != field and self.name_in_element(path) in self.lists:
+                yield from self._divide_list_ends(divide_list_end(field, text))
+            else:
+                yield field, text
 
     def name_in_element(self, field: str) -> str:
         _, name = self._locate(field)
@@ -97,21 +112,33 @@ class Batching(msgspec.Struct, frozen=True):
         return tuple(position), name + field[end:]
 
 
-def possible_batchings(results: Iterable[ResultRecord]) -> Iterator[Batching]:
+def possible_batchings(results: Sequence[ResultRecord]) -> Iterator[Batching]:
     """Yield a batching for each list in the JSON values of the results, the outer ones first."""
     names: Counter[str] = Counter()
     for result in results:
         # The columns of a text also have the names value[0], value[1], and so on.
         is_array = (result.value or "").rstrip().endswith("]")
         starts = ("value.", "value[") if is_array else ("value.",)
-        names.update(_INDEX.sub("[0]", name) for name in result.fields if name.startswith(starts))
-    nestings: Counter[tuple[str, ...]] = Counter()
+        for name, text in result.fields.items():
+            if "[" in name and name.startswith(starts):
+                number_count = text.count(",") + 1 if name.endswith(LIST_END) else 1
+                names[name] += number_count
+    field_counts: Counter[tuple[str, ...]] = Counter()
+    element_counts: dict[tuple[str, ...], Counter[str]] = {}
     for name, count in names.items():
-        paths = [name[: index.start()] for index in _INDEX.finditer(name)]
-        for depth in range(len(paths)):
-            nestings[tuple(paths[: depth + 1])] += count
-    for nesting, _ in sorted(nestings.most_common(LISTS_MAX)):
-        yield Batching(frozenset(nesting))
+        nesting: tuple[str, ...] = ()
+        for index in _INDEX_OR_END.finditer(name):
+            nesting += (_INDEX.sub("[0]", name[: index.start()]),)
+            field_counts[nesting] += count
+            counts = element_counts.setdefault(nesting, Counter())
+            is_own = index.end() == len(name) or not name.endswith(LIST_END)
+            position = name[: index.end()]
+            counts[position] = max(counts[position], count if is_own else 0)
+    all_count = sum(len(result.fields) for result in results)
+    for nesting, count in sorted(field_counts.most_common(LISTS_MAX)):
+        envelope_size = max(all_count - count, 0) / len(results)
+        if element_counts[nesting].total() * (ELEMENT_FIELDS + envelope_size) <= FIELDS_MAX:
+            yield Batching(frozenset(nesting))
 
 
 def _describe_element(fields: dict[str, str]) -> str:

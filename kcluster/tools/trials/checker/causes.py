@@ -14,6 +14,12 @@ import msgspec
 from kcluster.tools.trials.checker.fixes import MOST_LIBRARIES, Change, Words, words_of
 from kcluster.tools.trials.checker.libraries import JAVA, SPRING, ClientProfile
 
+_CHANGES_OF_COMMITS: Final = (
+    Change.COMMIT_AFTER_WRITE,
+    Change.COMMIT_AFTER_WORK,
+    Change.TRANSACTION,
+)
+
 
 class FindingCause(msgspec.Struct, frozen=True):
     text: str
@@ -28,15 +34,24 @@ class FindingCause(msgspec.Struct, frozen=True):
     in_share_group: FindingCause | None = None
     """The cause that is reported instead if the program reads in a share group."""
 
-    def fix_for(self, clients: Collection[ClientProfile]) -> str:
-        """Return the fix, with the words of each library or framework that may have the cause."""
+    def fix_for(
+        self, clients: Collection[ClientProfile], *, has_manual_commits: bool = False
+    ) -> str:
+        """Return the fix, with the words of each library or framework that may have the cause. A
+        setting that the program is known to have is left out."""
         readers = [client for client in clients if client.isolation_level]
         writers = [client for client in clients if client.acks is not None]
-        changes = [self.change] if self.change else []
-        if self.change is Change.COMMIT_AFTER_WRITE and readers and not writers:
-            changes = [Change.COMMIT_AFTER_WORK]  # The program has no producer to wait for.
-        if self.needs_acks_all and any(client.acks != -1 for client in writers):
-            changes.insert(0, Change.ACKS_ALL)
+        change = self.change
+        if change is Change.COMMIT_AFTER_WRITE and readers and not writers:
+            change = Change.COMMIT_AFTER_WORK  # The program has no producer to wait for.
+        is_needed = {
+            Change.ACKS_ALL: self.needs_acks_all and any(client.acks != -1 for client in writers),
+            Change.MANUAL_COMMITS: change in _CHANGES_OF_COMMITS and not has_manual_commits,
+            Change.TRANSACTIONAL_ID: change is Change.TRANSACTION
+            and not any(client.is_transactional for client in writers),
+        }
+        changes = [setting for setting in is_needed if is_needed[setting]]
+        changes += [change] if change else []
         parts = [self.fix]
         for name, words in _words_by_name(readers if self.is_of_reader else writers).items():
             if steps := [words[change] for change in changes if change in words]:
@@ -269,7 +284,11 @@ DEAD_LETTERS: Final = FindingCause(
 
 
 def explain_cause(
-    cause: FindingCause, clients: Collection[ClientProfile], is_share_group: bool
+    cause: FindingCause,
+    clients: Collection[ClientProfile],
+    is_share_group: bool,
+    *,
+    has_manual_commits: bool = False,
 ) -> tuple[str, str]:
     """Return the text of a cause with what the brokers have seen, and its fix for this program."""
     if is_share_group:
@@ -279,4 +298,5 @@ def explain_cause(
     summaries = {client.consumer_summary for client in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
         summaries = {client.producer_summary for client in writers}
-    return "; ".join([cause.text, *sorted(summaries)]), cause.fix_for(clients)
+    fix = cause.fix_for(clients, has_manual_commits=has_manual_commits)
+    return "; ".join([cause.text, *sorted(summaries)]), fix

@@ -222,7 +222,9 @@ def _make_finding(difference: ResultDifference, history: History, profile: Profi
     cause = diagnose(difference, history, profile)
     first = profile.first
     clients = identify_clients(history.clients | first.clients, history.signs | first.signs)
-    text, fix = causes.explain_cause(cause, clients, first.is_share_group)
+    text, fix = causes.explain_cause(
+        cause, clients, first.is_share_group, has_manual_commits=profile.has_manual_commits
+    )
     return TrialFinding(
         kind=difference.kind,
         fails=_fails(difference, profile),

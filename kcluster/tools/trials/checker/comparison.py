@@ -82,8 +82,8 @@ def _explain_remainder(account: Account, evidence: Evidence) -> Iterator[Mismatc
             yield Mismatch(FindingKind.LOST, expected.text, is_missing=True)
             continue
         if index < EXAMPLES_MAX:  # An example shows the most similar result.
-            fields = output.compared_fields(expected)
-            others.sort(key=lambda other: len(output.compared_fields(other) & fields))
+            fields = set(output.compared_fields(expected))
+            others.sort(key=lambda other: len(fields.intersection(other.fields.items())))
         result = others.pop()
         is_total = output.has_rows and all(
             change_direction(expected, result, field)
@@ -97,7 +97,7 @@ def _explain_remainder(account: Account, evidence: Evidence) -> Iterator[Mismatc
         )
     for result in (result for others in unexplained.values() for result in reversed(others)):
         # A row that the input should have deleted shows a loss.
-        was_to_go = output.compared_fields(result) in output.earlier
+        was_to_go = output.fingerprint(result) in output.earlier
         if was_to_go or evidence.is_from_before_the_record(result):
             yield Mismatch(FindingKind.LOST, f"{result.text} is still there", is_missing=True)
         else:
@@ -143,6 +143,6 @@ def _find_wrong_order(
     yield from ordering.find_stale_resources(output, results, absent)
     expected_counts = output.count_by_fields(output.results)
     changed_keys = {result.key for result in absent} | {
-        result.key for result in effective if output.compared_fields(result) not in expected_counts
+        result.key for result in effective if output.fingerprint(result) not in expected_counts
     }
     yield from ordering.find_reordered_keys(output, effective, changed_keys)

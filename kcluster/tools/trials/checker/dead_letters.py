@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import functools
 import itertools
 import json
 import re
@@ -92,13 +93,17 @@ class _RecordFinder:
 
     def __init__(self, records: list[InputText], features_of: Callable[[str], Features]) -> None:
         self._features_of = features_of
-        self._values = {
-            record: features
-            for record in records
-            if record.value
-            if (features := features_of(record.value))
-        }
+        self._records = records
         self._indexes: dict[int, _SubsetIndex] = {}
+
+    @functools.cached_property
+    def _values(self) -> dict[InputText, Features]:
+        return {
+            record: features
+            for record in self._records
+            if record.value
+            if (features := self._features_of(record.value))
+        }
 
     def find(self, text: str, features: Features) -> list[InputText]:
         """Return the records whose value the text contains, and that fit the letter best.

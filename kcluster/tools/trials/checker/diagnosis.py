@@ -6,14 +6,58 @@ from typing import Final
 
 from kcluster.tools.trials.checker import causes
 from kcluster.tools.trials.checker.comparison import ResultDifference
-from kcluster.tools.trials.checker.fault_points import PointFailure
-from kcluster.tools.trials.checker.history import CommitExtent, History, Started
-from kcluster.tools.trials.checker.libraries import ClientProfile
+from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    Committed,
+    FaultBegan,
+    Histories,
+    History,
+    Killed,
+    Started,
+)
+from kcluster.tools.trials.checker.libraries import AIOKAFKA, FRANZ_GO, LIBRDKAFKA, ClientProfile
 from kcluster.tools.trials.checker.profile import Profile
 from kcluster.tools.trials.checker.results import STATE, FindingKind
 from kcluster.tools.trials.checker.waiting import Progress
 
 _COMMITS_TOO_EARLY: Final = (causes.EARLY_COMMIT, causes.IGNORED_ERROR, causes.COMMIT_AT_SHUTDOWN)
+
+MANUAL_COMMIT_S: Final = 0.4
+"""A commit that comes this soon is not automatic. `auto.commit.interval.ms` is 5 s by default, and
+few programs set less than half a second."""
+_COMMIT_IN_BACKGROUND: Final = frozenset({LIBRDKAFKA, AIOKAFKA, FRANZ_GO})
+"""These libraries also commit automatically while the program waits; others only in poll()."""
+
+
+def has_manual_commits(histories: Histories, profile: Profile) -> bool:
+    """Whether the program has shown that its library does not commit for it."""
+    first = profile.first
+    apis = {api for _, api in first.served_requests}
+    if "TxnOffsetCommit" in apis and "OffsetCommit" not in apis:
+        return True
+    if profile.pace.commits is not CommitExtent.ALL or profile.pace.is_job:
+        return False
+    libraries = {client.library for client in first.clients if client.isolation_level}
+    would_commit = bool(libraries) and libraries <= _COMMIT_IN_BACKGROUND
+    has_waited = would_commit and any(map(_has_waited_for_write, histories.trials))
+    return has_waited or profile.pace.commit_s < MANUAL_COMMIT_S
+
+
+def _has_waited_for_write(history: History) -> bool:
+    """Whether this is a run of `hold-one` in which nothing was committed while the write waited."""
+    trial = history.trial
+    if (
+        not trial
+        or trial.scenario_id != "hold-one"
+        or trial.fault_target.kind is TargetKind.COMMITS
+    ):
+        return False
+    return any(
+        not any(begin.at_s < commit.at_s <= kill.at_s for commit in history.events_of(Committed))
+        for begin in history.events_of(FaultBegan)
+        for kill in history.events_of(Killed)[:1]
+    )
 
 
 def diagnose(

@@ -5,12 +5,12 @@ from __future__ import annotations
 
 import functools
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Set
 from dataclasses import dataclass, field
 
-from kcluster.tools.trials.checker.expected_output import ComparedFields, ExpectedOutput
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.repetition import Repetition
-from kcluster.tools.trials.checker.results import STATE, ResultRecord, words_of
+from kcluster.tools.trials.checker.results import STATE, Fingerprint, ResultRecord, words_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -38,7 +38,7 @@ class Evidence:
     """Whether a request of the record has failed, and the program has never made it again."""
     has_cause_for_repetition: bool = False
     """Whether anything in the run can have made a record take effect twice."""
-    known_words: Callable[[], Collection[str]] = frozenset
+    known_words: Callable[[], Set[str]] = frozenset
     """Returns the words that the input and the results without faults have."""
 
     @property
@@ -49,9 +49,7 @@ class Evidence:
         """Return a value that is equal for all versions of a row."""
         if self.output.by_last_value:
             return result.key
-        changing = self.output.trends.keys() | self.repetition.fields
-        fields = self.output.compared_fields(result)
-        return frozenset(item for item in fields if item[0] not in changing)
+        return self.output.fingerprint_without(result, self._changing_fields)
 
     def allowed_version(self, result: ResultRecord) -> ResultRecord | None:
         """Return the last version that the result's row has without faults."""
@@ -69,18 +67,20 @@ class Evidence:
 
     def is_from_before_the_record(self, result: ResultRecord) -> bool:
         """Whether the single record changes or deletes this result, which it has not done."""
-        return self.output.compared_fields(result) in self._changed_by_record
+        return self.output.fingerprint(result) in self._changed_by_record
 
     def has_value_of_one_record(self, result: ResultRecord) -> bool:
         """Whether the malformed record may have repeated a required result under its own key."""
-        return bool(self.malformed_results_max) and self._values[self._value_of(result)] == 1
+        if not self.malformed_results_max:
+            return False
+        return self._values[self.output.fingerprint_of_value(result)] == 1
 
     def is_row_of_input(self, result: ResultRecord) -> bool:
         """Whether only words of the input name this row of the state. A record that deletes it may
         be lost, so it does not count as a result of the malformed record."""
-        names = self.output.stable - self.output.trends.keys()
-        words = words_of(" ".join(text for name, text in result.fields.items() if name in names))
-        return self.output.name == STATE and bool(words) and words <= self._known_words
+        fields = self.output.compared_fields(result)
+        words = words_of(" ".join(text for name, text in fields if name not in self.output.trends))
+        return self.output.name == STATE and bool(words) and words <= self.known_words()
 
     def directions(self, result: ResultRecord, expected: ResultRecord, name: str) -> set[int]:
         """Return the directions, 1 and -1, in which a repetition can move a number of a row.
@@ -105,27 +105,21 @@ class Evidence:
 
     def has_known_values(self, result: ResultRecord, names: Iterable[str]) -> bool:
         """Whether these fields have values that the input could give: numbers or known words."""
-        return (
-            all(
-                result.number(name) is not None
-                or words_of(result.fields[name]) <= self._known_words
-                for name in names
-                if name in result.fields
-            )
-            and result.fields.keys() >= set(names) & self._common_fields
+        wanted = frozenset(names)
+        has_all = all(name in result.fields for name in self._common_fields if name in wanted)
+        return has_all and all(
+            result.number(name) is not None or words_of(text) <= self.known_words()
+            for name, text in result.fields.items()
+            if name in wanted
         )
 
-    def _value_of(self, result: ResultRecord) -> ComparedFields:
-        fields = self.output.compared_fields(result)
-        return frozenset(item for item in fields if item[0].startswith("value"))
+    @functools.cached_property
+    def _values(self) -> Counter[Fingerprint]:
+        return Counter(map(self.output.fingerprint_of_value, self.required))
 
     @functools.cached_property
-    def _values(self) -> Counter[ComparedFields]:
-        return Counter(map(self._value_of, self.required))
-
-    @functools.cached_property
-    def _known_words(self) -> set[str]:
-        return set(self.known_words())
+    def _changing_fields(self) -> set[str]:
+        return self.output.trends.keys() | self.repetition.fields
 
     @functools.cached_property
     def _common_fields(self) -> set[str]:
@@ -142,9 +136,9 @@ class Evidence:
         return {self.row_of(row): row for row in self.before}
 
     @functools.cached_property
-    def _changed_by_record(self) -> set[ComparedFields]:
+    def _changed_by_record(self) -> set[Fingerprint]:
         return set(
-            map(self.output.compared_fields, self.output.subtract(self.before, self.output.results))
+            map(self.output.fingerprint, self.output.subtract(self.before, self.output.results))
         )
 
     @functools.cached_property

@@ -15,7 +15,7 @@ from __future__ import annotations
 import itertools
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from typing import Final
 
 import msgspec
@@ -25,8 +25,10 @@ from kcluster.basics.wording import join_truncated
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.batches import Batching
 from kcluster.tools.trials.checker.results import (
+    Fingerprint,
     ResultRecord,
     change_direction,
+    fingerprint_of,
     group_by_key,
     is_partitioned_by_key,
     last_values,
@@ -43,9 +45,6 @@ apart."""
 INTERMEDIATE: Final = 0.15
 """In an aggregation, at least this share of the results differs between the references."""
 
-ComparedFields = frozenset[tuple[str, str]]
-"""The fields of a result that are compared, with their values."""
-
 
 class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
     """The results that an output has without faults, and how others are compared with them."""
@@ -61,7 +60,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
     trends: dict[str, int] = {}
     """The fields of rows that later input changes: 1 for a number that only grows, -1 for a number
     that only shrinks, and 0 for other fields. Empty if the results are no rows."""
-    earlier: frozenset[ComparedFields] = frozenset()
+    earlier: frozenset[Fingerprint] = frozenset()
     """Rows that the references had before their end, and that only a loss can bring back."""
     batching: Batching = Batching()
     """`results` has the elements of these batches."""
@@ -76,8 +75,22 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         batch."""
         return self.batching.split(by_output.get(self.name, []))
 
-    def compared_fields(self, result: ResultRecord) -> ComparedFields:
-        return frozenset(item for item in result.fields.items() if item[0] in self.stable)
+    def fingerprint(self, result: ResultRecord) -> Fingerprint:
+        """Return a value that is equal for results which are equal in all compared fields."""
+        return result.fingerprint(self.stable)
+
+    def compared_fields(self, result: ResultRecord) -> list[tuple[str, str]]:
+        return [item for item in result.fields.items() if item[0] in self.stable]
+
+    def fingerprint_without(self, result: ResultRecord, names: Collection[str]) -> Fingerprint:
+        if not names:
+            return self.fingerprint(result)
+        return fingerprint_of(item for item in self.compared_fields(result) if item[0] not in names)
+
+    def fingerprint_of_value(self, result: ResultRecord) -> Fingerprint:
+        """Return the fingerprint without the key and the headers."""
+        fields = self.compared_fields(result)
+        return fingerprint_of(item for item in fields if item[0].startswith("value"))
 
     def row_identity(self, result: ResultRecord) -> object:
         """Return what identifies the row of which a result is a version.
@@ -85,9 +98,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         A row is identified by its key, or by the fields that later input does not change.
         """
         if self.trends and not self.by_last_value:
-            return frozenset(
-                item for item in self.compared_fields(result) if item[0] not in self.trends
-            )
+            return self.fingerprint_without(result, self.trends)
         return result.key if "key" in self.stable else None
 
     @property
@@ -98,8 +109,9 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
     def has_less_input(self, result: ResultRecord, other: ResultRecord) -> bool:
         """Whether a number shows that `result` is an older version of its row than `other`."""
         return any(
-            trend * change_direction(result, other, field) > 0
-            for field, trend in self.trends.items()
+            self.trends[field] * change_direction(result, other, field) > 0
+            for field in result.fields
+            if field in self.trends
         )
 
     def differing_fields(self, result: ResultRecord, other: ResultRecord) -> list[str]:
@@ -121,36 +133,36 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         counts = self.count_by_fields(others)
         left = []
         for result in results:
-            fields = self.compared_fields(result)
+            fields = self.fingerprint(result)
             counts[fields] -= 1
             if counts[fields] < 0:
                 left.append(result)
         return left
 
-    def count_by_fields(self, results: Iterable[ResultRecord]) -> Counter[ComparedFields]:
-        return Counter(map(self.compared_fields, results))
+    def count_by_fields(self, results: Iterable[ResultRecord]) -> Counter[Fingerprint]:
+        return Counter(map(self.fingerprint, results))
 
     def count_run_by_fields(
         self, by_output: Mapping[str, list[ResultRecord]]
-    ) -> Counter[ComparedFields]:
+    ) -> Counter[Fingerprint]:
         """Count the results that a run has in this output, by their compared fields."""
         return self.count_by_fields(self.final_results(by_output))
 
     def sequences_by_key(
         self, results: Iterable[ResultRecord]
-    ) -> dict[str | None, list[ComparedFields]]:
+    ) -> dict[str | None, list[Fingerprint]]:
         return {
-            key: list(map(self.compared_fields, key_results))
+            key: list(map(self.fingerprint, key_results))
             for key, key_results in group_by_key(results).items()
         }
 
     def sequences_by_resource(
         self, results: Iterable[ResultRecord]
-    ) -> dict[str, list[ComparedFields]]:
-        sequences: dict[str, list[ComparedFields]] = {}
+    ) -> dict[str, list[Fingerprint]]:
+        sequences: dict[str, list[Fingerprint]] = {}
         for result in results:
             if result.resource is not None:
-                sequences.setdefault(result.resource, []).append(self.compared_fields(result))
+                sequences.setdefault(result.resource, []).append(self.fingerprint(result))
         return sequences
 
     def describe_difference(self, result: ResultRecord, word: str, other: ResultRecord) -> str:
@@ -163,7 +175,7 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
             return shorten(", ".join(values) or result.value or "null")
 
         common = (
-            result.fields[field] for field in result.fields if field in self.stable - set(differing)
+            text for field, text in self.compared_fields(result) if other.fields.get(field) == text
         )
         name = result.key if result.key is not None else next(common, None)
         contrast = f"{format_result(result)} {word} {format_result(other)}"
@@ -243,29 +255,34 @@ def with_row_trends(
     """Return the output with what `history` shows about its rows: which fields later input changes,
     and in which direction. `history` has the results after more and more input. For an output that
     is compared by last values, it may have all values that each key had."""
-    final = Counter(item for result in output.results for item in output.compared_fields(result))
-    changing = {
-        field
-        for results in history
-        for field, _ in Counter(item for row in results for item in output.compared_fields(row))
-        - final
-    }
+
+    def count_fields(results: list[ResultRecord]) -> Counter[tuple[str, str]]:
+        return Counter(item for result in results for item in output.compared_fields(result))
+
+    changing: set[str] = set()
+    for results in history:
+        if gone := output.subtract(results, output.results):
+            new = output.subtract(output.results, results)
+            changing.update(field for field, _ in count_fields(gone) - count_fields(new))
     output = replace(output, trends=dict.fromkeys(changing, 0))
-    if len(set(map(output.row_identity, output.results))) < len(output.results):
+    if not changing or len(set(map(output.row_identity, output.results))) < len(output.results):
         return replace(output, trends={})
     values: dict[object, list[ResultRecord]] = {}
     for result in itertools.chain(*history, output.results):
         values.setdefault(output.row_identity(result), []).append(result)
     pairs = [pair for key_results in values.values() for pair in itertools.pairwise(key_results)]
-    directions = {field: {change_direction(*pair, field) for pair in pairs} for field in changing}
+    directions: dict[str, set[int]] = {field: set() for field in changing}
+    for old, later in pairs:
+        for field in changing.intersection(old.fields):
+            directions[field].add(change_direction(old, later, field))
     trends = {field: sum(directions[field]) for field in changing}
     # A duplicate can bring a number back to an earlier value, but not a text.
-    texts = [field for field in changing if not any(directions[field])]
+    texts = {field for field in changing if not any(directions[field])}
     earlier = {
-        output.compared_fields(result)
+        output.fingerprint(result)
         for key_results in values.values()
         for result in key_results
-        if any(result.fields.get(field) != key_results[-1].fields.get(field) for field in texts)
+        if texts.intersection(output.differing_fields(result, key_results[-1]))
     }
     return replace(output, trends=trends, earlier=frozenset(earlier))
 
@@ -301,38 +318,47 @@ def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> b
     The answer is False if nothing would be left to compare: if the values are all alike without the
     varying fields, or if a varying field holds a batch.
     """
-    if not output.has_distinct_results and any(
-        _holds_batch(runs, field) for field in output.varying
-    ):
-        return False
+    if not output.has_distinct_results:
+        first, second = (_texts_by_field(run, set(output.varying)) for run in runs[:2])
+        if any(_holds_batch(first[field], second.get(field, []), len(runs[0])) for field in first):
+            return False
     marks = output.count_by_fields(output.results)
-    values = {frozenset(item for item in mark if item[0].startswith("value")) for mark in marks}
+    values = {output.fingerprint_of_value(result) for result in output.results}
     is_empty = len(values) == 1 and any(field.startswith("value") for field in output.varying)
     return not is_empty and all(output.count_by_fields(results) == marks for results in runs)
 
 
-def _holds_batch(runs: Sequence[list[ResultRecord]], field: str) -> bool:
+def _texts_by_field(results: list[ResultRecord], names: Set[str]) -> dict[str, list[str]]:
+    texts: dict[str, list[str]] = {}
+    for result in results:
+        for name, text in result.fields.items():
+            if name in names:
+                texts.setdefault(name, []).append(text)
+    return texts
+
+
+def _holds_batch(texts: list[str], other_texts: list[str], result_count: int) -> bool:
     """Whether two runs have the same words in a field, several in each result, but mostly in other
     groups, as `ids=3,4,5` has."""
-    words_by_run = [
-        [re.findall(r"\w+", result.fields.get(field, "")) for result in run] for run in runs[:2]
-    ]
+    words_by_run = [[re.findall(r"\w+", text) for text in run] for run in (texts, other_texts)]
     counts = [Counter(itertools.chain(*words)) for words in words_by_run]
     ids = {word for word in counts[0] if all(count[word] == 1 for count in counts)}
     first, second = (
         {frozenset(ids.intersection(result_ids)) for result_ids in run} for run in words_by_run
     )
-    return len(ids) >= 2 * len(runs[0]) and len(first & second) <= len(first) / 2
+    return len(ids) >= 2 * result_count and len(first & second) <= len(first) / 2
 
 
 def varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> set[str]:
     """The fields that do not have the same values in all runs, in any order."""
-    first, *others = (
-        Counter(
-            (*item, with_keys and result.key)
-            for result in results
-            for item in result.fields.items()
-        )
-        for results in runs
-    )
-    return {field for other in others for field, *_ in (first - other) + (other - first)}
+    varying: set[str] = set()
+    for other in runs[1:]:
+        # The hashes of equal values cancel each other, and need less memory than the values.
+        balances: Counter[str] = Counter()
+        for sign, results in ((1, runs[0]), (-1, other)):
+            for result in results:
+                prefix = repr(result.key) if with_keys else ""
+                for field, text in result.fields.items():
+                    balances[field] += sign * hash(prefix + text)
+        varying.update(field for field, balance in balances.items() if balance)
+    return varying

@@ -15,6 +15,8 @@ class Change(enum.Enum):
     """A change to a program that removes one or more causes."""
 
     ACKS_ALL = enum.auto()
+    MANUAL_COMMITS = enum.auto()
+    TRANSACTIONAL_ID = enum.auto()
     IDEMPOTENCE = enum.auto()
     EARLIEST = enum.auto()
     READ_COMMITTED = enum.auto()
@@ -42,34 +44,35 @@ _KAFKA_SETTINGS: Final[Words] = {
     Change.EARLIEST: "set auto.offset.reset=earliest",
     Change.READ_COMMITTED: "set isolation.level=read_committed",
 }
-MOST_LIBRARIES: Final[Words] = {
+_CLIENT_SETTINGS: Final[Words] = {
     **_KAFKA_SETTINGS,
-    Change.COMMIT_AFTER_WRITE: "set enable.auto.commit=false, and exit without a commit when a"
-    " write has failed",
-    Change.COMMIT_AFTER_WORK: "set enable.auto.commit=false",
-    Change.TRANSACTION: "set enable.auto.commit=false, and a transactional.id for each instance",
+    Change.MANUAL_COMMITS: "set enable.auto.commit=false",
+    Change.TRANSACTIONAL_ID: "set a transactional.id for each instance",
+}
+MOST_LIBRARIES: Final[Words] = {
+    **_CLIENT_SETTINGS,
+    Change.COMMIT_AFTER_WRITE: "exit without a commit when a write has failed",
 }
 """The words for a library that is not recognised: Kafka's own names, which most others use too."""
 
 _LIBRDKAFKA: Final[Words] = {
-    **_KAFKA_SETTINGS,
-    Change.COMMIT_AFTER_WRITE: "set enable.auto.commit=false; call flush(), exit if a delivery"
-    " report has an error, and then commit()",
-    Change.COMMIT_AFTER_WORK: "set enable.auto.commit=false, and call commit() once the work"
-    " has succeeded",
-    Change.TRANSACTION: "set enable.auto.commit=false, and a transactional.id for each instance;"
-    " write in transactions, commit only with send_offsets_to_transaction(), and exit on an error",
+    **_CLIENT_SETTINGS,
+    Change.COMMIT_AFTER_WRITE: "call flush(), exit if a delivery report has an error, and then"
+    " commit()",
+    Change.COMMIT_AFTER_WORK: "commit only with commit(), once the work has succeeded",
+    Change.TRANSACTION: "write in transactions, commit only with send_offsets_to_transaction(), and"
+    " exit on an error",
 }
 _JAVA: Final[Words] = {
-    **_KAFKA_SETTINGS,
-    Change.COMMIT_AFTER_WRITE: "set enable.auto.commit=false; call get() on the result of each"
-    " send(), exit on an exception, and then commitSync()",
-    Change.COMMIT_AFTER_WORK: "set enable.auto.commit=false, and call commitSync() once the work"
-    " has succeeded",
-    Change.TRANSACTION: "set enable.auto.commit=false, and a transactional.id for each instance;"
-    " write in transactions, commit only with sendOffsetsToTransaction(), and exit on an exception",
+    **_CLIENT_SETTINGS,
+    Change.COMMIT_AFTER_WRITE: "call get() on the result of each send(), exit on an exception, and"
+    " then commitSync()",
+    Change.COMMIT_AFTER_WORK: "commit only with commitSync(), once the work has succeeded",
+    Change.TRANSACTION: "write in transactions, commit only with sendOffsetsToTransaction(), and"
+    " exit on an exception",
 }
 _PYTHON_SETTINGS: Final[Words] = {
+    Change.MANUAL_COMMITS: "set enable_auto_commit=False",
     Change.ACKS_ALL: 'set acks="all"',
     # After a refused batch, the idempotent producers of kafka-python and aiokafka fail later sends
     # as well.
@@ -79,22 +82,19 @@ _PYTHON_SETTINGS: Final[Words] = {
 }
 _KAFKA_PYTHON: Final[Words] = {
     **_PYTHON_SETTINGS,
-    Change.COMMIT_AFTER_WRITE: "set enable_auto_commit=False; call get() on the result of each"
-    " send(), exit on an error, and then commit()",
-    Change.COMMIT_AFTER_WORK: "set enable_auto_commit=False, and call commit() once the work"
-    " has succeeded",
+    Change.COMMIT_AFTER_WRITE: "call get() on the result of each send(), exit on an error, and then"
+    " commit()",
+    Change.COMMIT_AFTER_WORK: "commit only with commit(), once the work has succeeded",
 }
 _AIOKAFKA: Final[Words] = {
     **_PYTHON_SETTINGS,
-    Change.COMMIT_AFTER_WRITE: "set enable_auto_commit=False; write with await send_and_wait(),"
-    " exit on an error, and then await commit()",
-    Change.COMMIT_AFTER_WORK: "set enable_auto_commit=False, and await commit() once the work"
-    " has succeeded",
+    Change.COMMIT_AFTER_WRITE: "write with await send_and_wait(), exit on an error, and then await"
+    " commit()",
+    Change.COMMIT_AFTER_WORK: "commit only with await commit(), once the work has succeeded",
     Change.ANSWER_AFTER_WRITE: "write with await send_and_wait()",
     # This call sends no generation (KIP-447), so only the transactional id fences a zombie.
-    Change.TRANSACTION: "set enable_auto_commit=False, and a transactional_id for each input"
-    " partition; write in transactions, commit only with send_offsets_to_transaction(), and exit on"
-    " an error",
+    Change.TRANSACTION: "have a transactional_id for each input partition; write in transactions,"
+    " commit only with send_offsets_to_transaction(), and exit on an error",
 }
 _KAFKAJS: Final[Words] = {
     Change.ACKS_ALL: "send with acks: -1",
@@ -129,12 +129,13 @@ _FRANZ_GO: Final[Words] = {
     Change.IDEMPOTENCE: "leave out kgo.DisableIdempotentWrite()",
     Change.EARLIEST: "begin at kgo.NewOffset().AtStart() in place of AtEnd()",
     Change.READ_COMMITTED: "set kgo.FetchIsolationLevel(kgo.ReadCommitted())",
-    Change.COMMIT_AFTER_WRITE: "set kgo.DisableAutoCommit(); write with ProduceSync, exit on an"
-    " error, and then CommitUncommittedOffsets",
-    Change.COMMIT_AFTER_WORK: "set kgo.DisableAutoCommit(), and call CommitUncommittedOffsets after"
-    " the work",
-    Change.TRANSACTION: "set a kgo.TransactionalID for each instance; write with ProduceSync"
-    " between Begin and End of a GroupTransactSession, and exit on an error",
+    Change.MANUAL_COMMITS: "set kgo.DisableAutoCommit()",
+    Change.TRANSACTIONAL_ID: "set a kgo.TransactionalID for each instance",
+    Change.COMMIT_AFTER_WRITE: "write with ProduceSync, exit on an error, and then"
+    " CommitUncommittedOffsets",
+    Change.COMMIT_AFTER_WORK: "call CommitUncommittedOffsets after the work",
+    Change.TRANSACTION: "write with ProduceSync between Begin and End of a GroupTransactSession,"
+    " and exit on an error",
 }
 _SARAMA: Final[Words] = {
     Change.ACKS_ALL: "set Producer.RequiredAcks = sarama.WaitForAll",

@@ -109,6 +109,11 @@ class Written(_Event, frozen=True, kw_only=True):
     """The program has written to a topic or an HTTP sink, or has changed its state."""
 
 
+class Worked(_Event, frozen=True, kw_only=True):
+    """The program has sent a dependency a request that it had not sent before, or its state has
+    changed while its input was pending."""
+
+
 class NewResults(_Event, frozen=True, kw_only=True):
     """Results have come that were missing until now."""
 
@@ -132,6 +137,8 @@ class Refusal(msgspec.Struct, frozen=True, kw_only=True):
     """How many requests have failed; 0 if nobody can see them."""
     is_outlasted: bool
     """Whether the failure has lasted for `--refuse-for`, and the program was still retrying."""
+    may_be_too_short: bool = False
+    """Whether it has ended with the program's commit, although retries could not be seen."""
 
 
 class FaultEnded(_Event, frozen=True, kw_only=True):
@@ -180,6 +187,7 @@ Event = (
     | InputRejected
     | Committed
     | Written
+    | Worked
     | NewResults
     | ResultsRead
     | FaultBegan
@@ -219,6 +227,9 @@ class History(msgspec.Struct, kw_only=True, omit_defaults=True):
     """None for a run without faults."""
     question: Question | None = None
     abandoned: Abandoned | None = None
+    is_confirmed: bool = False
+    """Whether a reference with the whole input has run after it. Values that are new in this run
+    would differ there too, if they varied without faults."""
     events: list[Event] = []
     is_job: bool = False
     """Whether the program was started anew for each portion of the input."""

@@ -11,9 +11,10 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
-from kcluster.tools.trials.checker.expected_output import ComparedFields, ExpectedOutput
+from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.results import (
     FindingKind,
+    Fingerprint,
     ResultRecord,
     group_by_key,
     is_partitioned_by_key,
@@ -46,14 +47,14 @@ def without_harmless_repetitions(
         for previous, fields in itertools.pairwise(sequence)
         if fields == previous
     )
-    latest: dict[str, ComparedFields] = {}
-    counted_fields: set[tuple[str, ComparedFields]] = set()
+    latest: dict[str, Fingerprint] = {}
+    counted_fields: set[tuple[str, Fingerprint]] = set()
     kept = []
     for result in results:
         if result.resource is None:
             kept.append(result)
             continue
-        fields = output.compared_fields(result)
+        fields = output.fingerprint(result)
         is_ordered = result.resource in output.ordered_resources
         is_in_a_row = latest.get(result.resource) == fields
         is_repetition = is_in_a_row or (is_ordered and (result.resource, fields) in counted_fields)
@@ -79,9 +80,9 @@ def find_stale_resources(
     expected_counts = output.count_by_fields(output.results)
     newest_by_resource = {result.resource: result for result in output.results}
     for resource, last in {request.resource: request for request in requests}.items():
-        fields = output.compared_fields(last)
+        fields = output.fingerprint(last)
         newest = newest_by_resource.get(resource) if resource in complete else None
-        if newest and fields in expected_counts and fields != output.compared_fields(newest):
+        if newest and fields in expected_counts and fields != output.fingerprint(newest):
             yield Mismatch(FindingKind.STALE, f"{last.text} came after {newest.text}")
 
 
@@ -104,13 +105,13 @@ def _compare_order(
     """Yield a finding if the results of one key are out of order, or its last value is stale. After
     a refused batch, a correct program may write later results first, and then all again. So it is
     enough that the expected results occur in their order, with others between them."""
-    rest = map(output.compared_fields, results)
+    rest = map(output.fingerprint, results)
     late = (
-        index for index, result in enumerate(expected) if output.compared_fields(result) not in rest
+        index for index, result in enumerate(expected) if output.fingerprint(result) not in rest
     )
     if index := next(late, 0):
         contrast = output.describe_difference(expected[index], "came before", expected[index - 1])
         yield Mismatch(FindingKind.REORDERED, contrast)
-    elif output.compared_fields(results[-1]) != output.compared_fields(expected[-1]):
+    elif output.fingerprint(results[-1]) != output.fingerprint(expected[-1]):
         contrast = output.describe_difference(results[-1], "came after", expected[-1])
         yield Mismatch(FindingKind.STALE, contrast)

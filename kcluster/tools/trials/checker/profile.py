@@ -42,6 +42,11 @@ COMMIT_PROBE_S: Final = 10
 """If a program without a group has committed nothing for this long, it counts as a program that
 never commits. Clients commit automatically every 5 s."""
 
+WORK_TIMEOUTS: Final = 10
+"""In the first references, a program may work for this many timeouts without a commit."""
+WORK_FACTOR: Final = 2
+"""Later, it may work this many times as long as those references have taken."""
+
 _LIBRARY_TOPICS: Final = (
     # Kafka Streams: "Managing Streams Application Topics" in its developer guide
     ("StreamThread", r"{group}-(.+-(changelog|repartition)|.*subscription-re.+-topic)"),
@@ -63,6 +68,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True):
     usual_letters: dict[str, set[Line]]
     """The dead-letter topics that the program also uses without faults, as for invalid records.
     Each topic has the input records that go there without faults."""
+    has_manual_commits: bool = False
+    """Whether the runs have shown that automatic commits are off. Only the fixes depend on it."""
 
     @property
     def output_topics(self) -> list[str]:
@@ -154,6 +161,7 @@ def initial_pace(options: CheckOptions, *, is_job: bool) -> Pace:
     return Pace(
         timeout_s=options.timeout_s,
         settle_s=options.settle_s,
+        work_s=WORK_TIMEOUTS * options.timeout_s,
         is_fed=options.is_fed,
         is_job=is_job,
     )
@@ -171,7 +179,13 @@ def learn_pace(options: CheckOptions, references: Sequence[History]) -> Pace:
         initial_pace(options, is_job=references[0].is_job),
         commits=commits,
         commit_s=max(commit_interval_s(options, history) for history in references),
+        work_s=WORK_FACTOR * max(map(_processing_s, references)),
     )
+
+
+def _processing_s(reference: History) -> float:
+    """Return the time from the first input of a reference to its end."""
+    return reference.events[-1].at_s - reference.events_of(InputGiven)[0].at_s
 
 
 def _has_committed_first_portion(reference: History) -> bool:

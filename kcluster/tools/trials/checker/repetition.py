@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections import Counter
 from collections.abc import Collection, Sequence
 
 import msgspec
@@ -59,10 +60,12 @@ def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readin
     later_part, whole = growing or ([], [])
     changed = _without_equal(output, twice, once)
     repeated_fields = _changed_fields(output, once, changed)
+    growing_fields = _changed_fields(output, whole, _without_equal(output, later_part, whole))
     totals = {
         field
-        for field in _changed_fields(output, whole, _without_equal(output, later_part, whole))
-        if any(result.number(field) is not None for result in whole)
+        for result in whole
+        for field in growing_fields.intersection(result.fields)
+        if result.number(field) is not None
     }
     fields = repeated_fields | totals
     directions: dict[str, set[int]] = {}
@@ -74,20 +77,25 @@ def learn_repetition(output: ExpectedOutput, repeated: Readings, growing: Readin
             seen.update([trend] if trend else [1, -1])
     return Repetition(
         fields=frozenset(fields),
-        values=frozenset(
-            (field, result.fields.get(field)) for result in changed for field in repeated_fields
-        ),
+        values=frozenset(_values_of(changed, repeated_fields)),
         directions=directions,
         guarded_fields=frozenset(totals - repeated_fields),
         replaces_results=bool(output.subtract(once, twice)),
     )
 
 
+def _values_of(results: list[ResultRecord], fields: set[str]) -> set[tuple[str, str | None]]:
+    """Return each of these fields with each of its values, and with None if a result lacks it."""
+    items = [item for result in results for item in result.fields.items() if item[0] in fields]
+    counts = Counter(field for field, _ in items)
+    return {*items, *((field, None) for field in fields if counts[field] < len(results))}
+
+
 def _without_equal(
     output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
 ) -> list[ResultRecord]:
     known = output.count_by_fields(others)
-    return [result for result in results if output.compared_fields(result) not in known]
+    return [result for result in results if output.fingerprint(result) not in known]
 
 
 def _changed_fields(
@@ -98,24 +106,48 @@ def _changed_fields(
     The fields are tried in turn, and those that tell most originals apart come first."""
     if not changed:
         return set()
+    if not originals:
+        return set(output.stable)
+    results = [*originals, *changed]
+    holders: dict[str, list[int]] = {}
+    for index, result in enumerate(results):
+        for field, _ in output.compared_fields(result):
+            holders.setdefault(field, []).append(index)
 
     def priority(field: str) -> tuple[bool, int, str]:
-        value_count = len({result.fields.get(field) for result in originals})
+        texts = [results[i].fields[field] for i in holders[field] if i < len(originals)]
+        value_count = len(set(texts)) + (len(texts) < len(originals))
         return field != "key" and field in output.trends, -value_count, field
 
-    results = [*originals, *changed]
-    groups = [0] * len(results)  # Results of one group are equal in all fields that stay.
+    # Results of one group are equal in all fields that stay. A field stays if each group with a
+    # changed result keeps an original when the results that have the field move to finer groups.
+    groups = [0] * len(results)
+    sizes = Counter({(0, True): len(originals), (0, False): len(changed)})
+    numbers = itertools.count(1)
     fields = set()
-    for field in sorted(output.stable, key=priority):
-        numbers: dict[object, int] = {}
-        finer = [
-            numbers.setdefault((group, result.fields.get(field)), len(numbers))
-            for group, result in zip(groups, results, strict=True)
-        ]
-        if set(finer[len(originals) :]) <= set(finer[: len(originals)]):
-            groups = finer
-        else:
+    for field in sorted(holders, key=priority):
+        finer: dict[tuple[int, str], int] = {}
+        moves = {
+            index: finer.setdefault((groups[index], results[index].fields[field]), next(numbers))
+            for index in holders[field]
+        }
+        changes: Counter[tuple[int, bool]] = Counter()
+        for index, group in moves.items():
+            changes[groups[index], index < len(originals)] -= 1
+            changes[group, index < len(originals)] += 1
+        new_sizes = {
+            group: [sizes[group, side] + changes[group, side] for side in (True, False)]
+            for group, _ in changes
+        }
+        if any(changed_count and not count for count, changed_count in new_sizes.values()):
             fields.add(field)
+            continue
+        sizes.update(changes)
+        for place in changes:
+            if not sizes[place]:
+                del sizes[place]
+        for index, group in moves.items():
+            groups[index] = group
     return fields
 
 
@@ -125,15 +157,13 @@ def _movements(
     """Return each of these fields with each direction in which it has moved in some row."""
 
     def by_row(results: list[ResultRecord]) -> dict[object, ResultRecord]:
-        return {
-            frozenset(item for item in output.compared_fields(row) if item[0] not in fields): row
-            for row in results
-        }
+        return {output.fingerprint_without(row, fields): row for row in results}
 
     return {
         (field, direction)
         for old_rows, new_rows in itertools.pairwise(map(by_row, readings if fields else ()))
         for row in old_rows.keys() & new_rows.keys()
-        for field in fields
+        for field in old_rows[row].fields
+        if field in fields
         if (direction := change_direction(old_rows[row], new_rows[row], field))
     }

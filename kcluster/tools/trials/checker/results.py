@@ -2,19 +2,23 @@
 
 A result is a record of an output topic, a request to an HTTP sink, or a line that the command of
 `--state` prints. It is divided into fields: `key`, `header NAME`, and `value.a.b[0]` for each part
-of a JSON value.
+of a JSON value. Some parts stay together as one field, because they would give very many: the end
+of a long list of numbers, the last of very many columns, and what is nested very deeply.
 """
 
 from __future__ import annotations
 
 import contextlib
 import enum
+import functools
+import hashlib
 import json
 import math
 import re
+import sys
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
 
 import msgspec
 
@@ -26,6 +30,17 @@ EXAMPLE_CHARACTERS: Final = 80
 GZIP_MAGIC: Final = b"\x1f\x8b"
 INFLATED_BYTES_MAX: Final = 1 << 20
 """A value in gzip that would become larger stays compressed."""
+
+NUMBERS_MAX: Final = 128
+"""In a list of numbers, such as an embedding, only this many are fields of their own."""
+LIST_END: Final = f"[{NUMBERS_MAX}:]"
+"""Ends the name of the field that has the further numbers, as JSON."""
+COLUMNS_MAX: Final = 256
+NAME_CHARACTERS_MAX: Final = 256
+"""A part of a JSON value whose name is longer is not divided any further."""
+
+Fingerprint = bytes
+"""Stands for some fields of a result with their values, and is equal only if these are."""
 
 _SEPARATOR: Final = re.compile(r"[\t|,;]")
 """Divides a value that is not JSON, such as a row that a database client prints."""
@@ -46,7 +61,7 @@ class FindingKind(enum.StrEnum):
     REBALANCE_EXIT = "rebalance-exit"
 
 
-class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True):
+class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
     partition: int
     key: str | None
     value: str | None
@@ -62,17 +77,31 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True):
         for name, text in headers.items():
             path = f"header {name}"
             inner = _parse_json_object(text)
-            fields |= dict(_flatten_json(path, inner)) if inner else {path: text}
+            fields |= _flatten_json(path, inner) if inner else {path: text}
         try:
             fields |= _flatten_json("value", json.loads(value or "null"))
         except (ValueError, RecursionError):
-            fields |= _flatten_json("value", _SEPARATOR.split(value or ""))
-        return cls(partition, key, value, fields if key is None else fields | {"key": key})
+            fields |= _flatten_json("value", _SEPARATOR.split(value or "", COLUMNS_MAX))
+        if key is not None:
+            fields["key"] = key
+        return cls(partition, key, value, fields)
 
     @classmethod
     def from_value(cls, value: str) -> ResultRecord:
         """Parse a result that has no key, headers or partition, such as a row of a database."""
         return cls.parse(0, None, value, {})
+
+    def fingerprint(self, names: frozenset[str]) -> Fingerprint:
+        """Return the fingerprint of the fields with these names. The last one is remembered."""
+        last_names, fingerprint = self._last_fingerprint[0]
+        if names is not last_names:
+            fingerprint = fingerprint_of(item for item in self.fields.items() if item[0] in names)
+            self._last_fingerprint[0] = names, fingerprint
+        return fingerprint
+
+    @functools.cached_property
+    def _last_fingerprint(self) -> list[tuple[frozenset[str] | None, Fingerprint]]:
+        return [(None, b"")]
 
     def number(self, field: str) -> float | None:
         """Return the value of a field if it is a finite number, and otherwise None."""
@@ -88,6 +117,10 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
 Results = dict[str, list[ResultRecord]]
 """The results of a run, by the name of their output."""
+
+
+def fingerprint_of(fields: Iterable[tuple[str, str]]) -> Fingerprint:
+    return hashlib.blake2b(msgspec.msgpack.encode(sorted(fields)), digest_size=16).digest()
 
 
 def decode_text(content: bytes | None) -> str | None:
@@ -124,25 +157,52 @@ def shorten(text: str) -> str:
 
 def _parse_json_object(text: str) -> object:
     """Return the parsed object if the string is a JSON object, and otherwise None."""
-    with contextlib.suppress(ValueError, RecursionError):
-        return json.loads(text) if text.startswith("{") else None
+    if text.startswith("{"):
+        with contextlib.suppress(ValueError, RecursionError):
+            return json.loads(text)
     return None
 
 
-def _flatten_json(path: str, value: object) -> Iterator[tuple[str, str]]:
-    """Yield the path and the value of each leaf of a JSON value. JSON inside a string is flattened
+def _flatten_json(path: str, value: object) -> dict[str, str]:
+    """Return the path and the text of each leaf of a JSON value. JSON inside a string is flattened
     too, because the order of its keys means nothing."""
+    fields: dict[str, str] = {}
+    _add_leaves(fields, path, value)
+    return fields
+
+
+def _add_leaves(fields: dict[str, str], path: str, value: object) -> None:
+    """The texts are interned, because each run has the same ones again."""
     if isinstance(value, str):
         value = _parse_json_object(value) or value
-    if isinstance(value, dict) and value:
+    if not (value and isinstance(value, dict | list)):
+        fields[sys.intern(path)] = sys.intern(repr(value))
+    elif len(path) > NAME_CHARACTERS_MAX:
+        fields[sys.intern(path)] = sys.intern(json.dumps(value, sort_keys=True))
+    elif isinstance(value, dict):
         for name, inner in value.items():
-            inner_path = f"{path}.{name}".encode(errors="backslashreplace").decode()
-            yield from _flatten_json(inner_path, inner)
-    elif isinstance(value, list) and value:
-        for index, inner in enumerate(value):
-            yield from _flatten_json(f"{path}[{index}]", inner)
+            _add_leaves(fields, f"{path}.{name}".encode(errors="backslashreplace").decode(), inner)
     else:
-        yield path, repr(value)
+        end = value[NUMBERS_MAX:]
+        is_folded = bool(end) and _has_only_numbers(end)
+        for index, inner in enumerate(value[:NUMBERS_MAX] if is_folded else value):
+            _add_leaves(fields, f"{path}[{index}]", inner)
+        if is_folded:
+            fields[sys.intern(path + LIST_END)] = sys.intern(msgspec.json.encode(end).decode())
+
+
+def _has_only_numbers(values: list[Any]) -> bool:
+    """Whether these are numbers, or lists of them as in a matrix."""
+    types = set(map(type, values))
+    return types <= {int, float} or (types == {list} and all(map(_has_only_numbers, values)))
+
+
+def divide_list_end(field: str, text: str) -> dict[str, str]:
+    """Return a field for each number in a field whose name ends with LIST_END."""
+    fields: dict[str, str] = {}
+    for index, inner in enumerate(json.loads(text), NUMBERS_MAX):
+        _add_leaves(fields, f"{field.removesuffix(LIST_END)}[{index}]", inner)
+    return fields
 
 
 def change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:

@@ -200,7 +200,7 @@ class RunComparison:
                 # the right value. A value that the first has written for less input is an old one.
                 old_values = output.count_by_fields(usual)
                 late = [
-                    row for row in last_values(results) if output.compared_fields(row) in old_values
+                    row for row in last_values(results) if output.fingerprint(row) in old_values
                 ]
                 keys = {row.key for row in late} & {row.key for row in versions}
                 versions += [row for row in last_values(of_required) if row.key in keys]
@@ -230,7 +230,7 @@ class RunComparison:
             for reading in (reference.results, *readings):
                 results += itertools.chain(*reading.values())
         texts = {text for result in results for text in result.fields.values()}
-        return words_of(" ".join(texts))
+        return {word for text in texts for word in words_of(text)}
 
     def _results_of(self, record_count: int, output: ExpectedOutput) -> int:
         """Return how many results so many input records have at most, if all have equally many."""
@@ -255,12 +255,12 @@ class RunComparison:
             carried = [result for result in carried if result.resource is None]
             # A row that the record should have deleted is no repetition.
             expected_counts = output.count_by_fields(output.results)
-            carried = [row for row in carried if output.compared_fields(row) in expected_counts]
+            carried = [row for row in carried if output.fingerprint(row) in expected_counts]
             output_results = output.subtract(output_results[::-1], carried)[::-1]
         if output.name in self._profile.usual_letters:
-            letters = set(map(output.compared_fields, output.batching.split(self.ledger.letters)))
+            letters = set(map(output.fingerprint, output.batching.split(self.ledger.letters)))
             output_results = [
-                result for result in output_results if output.compared_fields(result) not in letters
+                result for result in output_results if output.fingerprint(result) not in letters
             ]
         return output_results
 

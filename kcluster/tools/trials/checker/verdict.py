@@ -10,6 +10,7 @@ from kcluster.errors import TimedOut, Unhealthy, UsageError
 from kcluster.tools.trials.checker import refusals
 from kcluster.tools.trials.checker.check import NO_EFFECT, CheckedRun, check
 from kcluster.tools.trials.checker.decision import Circumstances, Obstacle, allows_pass, decide
+from kcluster.tools.trials.checker.diagnosis import has_manual_commits
 from kcluster.tools.trials.checker.fault_points import PointFault
 from kcluster.tools.trials.checker.history import (
     CommitExtent,
@@ -24,10 +25,8 @@ from kcluster.tools.trials.checker.profile import (
     is_library_topic,
     learn_profile,
     result_topics,
-    whole_references,
 )
 from kcluster.tools.trials.checker.results import FindingKind
-from kcluster.tools.trials.checker.run_comparison import RunComparison, has_references
 from kcluster.tools.trials.checker.scenarios import NAMES, Trial
 from kcluster.tools.trials.report import (
     DependencyReport,
@@ -38,33 +37,24 @@ from kcluster.tools.trials.report import (
 )
 
 
-def needs_third_reference(histories: Histories, profile: Profile) -> bool:
-    """Whether a trial has values that the first two references lack."""
-    references = histories.references
-    return any(
-        RunComparison(history, profile, references).has_unexpected_values()
-        for history in histories.trials
-        if not history.abandoned and has_references(history, profile, references)
-    )
-
-
 def judge(histories: Histories) -> Report:
     """Return the report of all runs that are over, also if a problem has ended the others."""
     references = histories.references
     problem = histories.problem
     profile = None
-    is_confirmed = False
     try:
         if len(references) >= 2:
             profile = learn_profile(histories.options, references[:2])
             profile = profile.with_outputs_of(references)
-            is_confirmed = len(whole_references(references)) > 2
+            profile = replace(profile, has_manual_commits=has_manual_commits(histories, profile))
     except Unhealthy as error:
         problem = problem or describe_problem(error, histories)
     runs = []
     if profile is not None:
-        may_vary = problem is not None and not is_confirmed
-        runs = [check(run, profile, references, may_vary=may_vary) for run in histories.trials]
+        runs = [
+            check(run, profile, references, may_vary=problem is not None and not run.is_confirmed)
+            for run in histories.trials
+        ]
     circumstances = Circumstances(
         has_run_to_end=problem is None,
         finding_kinds={kind for run in runs for kind in run.outcome.finding_kinds},

@@ -8,6 +8,9 @@ All times count from the last start, commit or new result:
     missing results    get LATE_S or --settle, whichever is longer
     complete results   get --settle without a write
 
+Pending input gets its time anew whenever the program writes or works, but for at most `Pace.work_s`
+after a start, commit or new result, because heartbeats and retries look like work too.
+
 A program that has used up its time is stopped and restarted once, and the rule applies again. One
 that exits is restarted until it has exited EXITS_MAX times. Only then is anything lost or stuck.
 """
@@ -34,6 +37,7 @@ from kcluster.tools.trials.checker.history import (
     Stopped,
     TransactionsEnded,
     TransactionsLeftOpen,
+    Worked,
     Written,
 )
 
@@ -52,6 +56,8 @@ class Pace(msgspec.Struct, frozen=True, kw_only=True):
     settle_s: float
     commit_s: float = 0
     """How long the program takes to commit."""
+    work_s: float = 0
+    """For how long it may work on its input without a commit."""
     commits: CommitExtent = CommitExtent.ALL
     """How much of its input it commits without faults."""
     is_fed: bool = False
@@ -113,6 +119,8 @@ class Progress(msgspec.Struct, kw_only=True):
     advanced_s: float = 0
     """The time of the last start, portion of input, commit or new result."""
     written_s: float = 0
+    worked_s: float = 0
+    """The time of the last write or other sign of work."""
     extent: CommitExtent = CommitExtent.NONE
     has_committed: bool = False
     unanswered_count: int = 0
@@ -170,6 +178,9 @@ class Progress(msgspec.Struct, kw_only=True):
                     self.advanced_s = event.at_s
             case Written():
                 self.written_s = event.at_s
+                self.worked_s = event.at_s
+            case Worked():
+                self.worked_s = event.at_s
             case NewResults():
                 self.advanced_s = event.at_s
             case TransactionsLeftOpen():
@@ -184,6 +195,11 @@ class Progress(msgspec.Struct, kw_only=True):
     @property
     def has_crashed(self) -> bool:
         return self.exit is not None and not self.exit.is_orderly
+
+    def idle_s(self, pace: Pace, now_s: float) -> float:
+        """Return how much of the time for pending input has passed."""
+        work_s = 0 if self.extent is CommitExtent.ALL else pace.work_s
+        return now_s - max(self.advanced_s, min(self.worked_s, self.advanced_s + work_s))
 
     def quiet_s(self, now_s: float) -> float:
         """Return for how long the program has neither advanced nor written anything."""
@@ -201,7 +217,7 @@ def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) 
     if progress.is_stopped:
         return Status.DOWN if owes_commit or is_missing else Status.DONE
 
-    waited_s = now_s - progress.advanced_s
+    idle_s = progress.idle_s(pace, now_s)
     is_job_running = pace.is_job and progress.exit is None
     # If a program's commits do not show its progress, its results do. If the results are unknown,
     # any commit counts as progress.
@@ -211,15 +227,15 @@ def assess(progress: Progress, pace: Pace, results: Completeness, now_s: float) 
         owes_results = results is Completeness.MISSING and (pace.is_fed or not is_committed)
     is_pending = progress.exit is None and (owes_commit or owes_results or pace.is_job)
     is_pending |= is_missing and progress.has_open_transactions
-    if is_pending and waited_s < pace.pending_s:
+    if is_pending and idle_s < pace.pending_s:
         return Status.PENDING
 
     # A program whose next commit is outstanding may also write more with it.
     quiet_s = pace.settle_s + (0 if is_committed else pace.commit_s)
     is_quiet = progress.exit is not None or progress.quiet_s(now_s) >= quiet_s
-    if not is_quiet and waited_s < pace.pending_s + quiet_s:
+    if not is_quiet and idle_s < pace.pending_s + quiet_s:
         return Status.SETTLING
-    if is_missing and waited_s < pace.late_s:
+    if is_missing and now_s - progress.advanced_s < pace.late_s:
         return Status.LATE
 
     leaves_last_record = progress.extent is CommitExtent.PART and not is_missing

@@ -99,7 +99,7 @@ def _repair_with_retry(run: ProgramRun, first: _RepairAttempt) -> None:
         second.run_command()
     except Unhealthy as error:
         command = run.setup.mask.hide(run.plan.repair_command)
-        run.setup.on_progress(f"the break is NOT repaired: {command}")  # Ctrl-C prints no verdict.
+        run.setup.progress.say(f"the break is NOT repaired: {command}")  # Ctrl-C prints no verdict.
         raise error.reworded(f"{error.what}, so the break is NOT repaired", hint=command) from None
 
 

@@ -31,7 +31,7 @@ from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.checker.scenarios import Trial
 from kcluster.tools.trials.checker.waiting import Status
 from kcluster.tools.trials.finishing import dead_letter_topics, read_dead_letters
-from kcluster.tools.trials.run import QUIET_S, ProgramRun
+from kcluster.tools.trials.run import BLOCKED_STATE_S, QUIET_S, ProgramRun
 from kcluster.tools.trials.trial_planning import InputPhases
 
 COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit")
@@ -40,9 +40,6 @@ ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
 
 UNTIL_HEALED_S: Final = 3600
 """A delay that ends with its fault."""
-
-BLOCKED_STATE_S: Final = 10
-"""How long the command of `--state` may take while a fault may be blocking it."""
 
 REFUSE_FOR_S: Final = 40
 """The default of `--refuse-for`."""
@@ -97,7 +94,7 @@ class TrialContext(msgspec.Struct, kw_only=True):
     trial: Trial
     phases: InputPhases
     is_second_try: bool
-    """Whether a first try has not triggered the failure."""
+    """Whether a first try has not triggered the failure, or may have ended it too early."""
     refusal: Refusal | None = None
     """How long a lasting failure has gone on."""
 
@@ -230,18 +227,19 @@ class TrialContext(msgspec.Struct, kw_only=True):
         returns None if it may be trying unseen.
 
         A commit alone is not enough, because it may be that of earlier records, and because the
-        relay of an outbox retries after the commit."""
+        relay of an outbox retries after the commit. If tries cannot be seen, only the second try of
+        the trial assumes that there are some. The first shows an ignored failure much sooner."""
         run = self.run
         begun_s = attempted_s = time.monotonic()
         attempt_count = letter_count = 0
-        is_used_up = False
+        is_used_up = may_be_too_short = False
 
         def is_over() -> bool:
-            nonlocal attempted_s, attempt_count, letter_count, is_used_up
+            nonlocal attempted_s, attempt_count, letter_count, is_used_up, may_be_too_short
             now_s = time.monotonic()
-            count = count_attempts()
-            if count is None or count > attempt_count:
-                attempt_count = count or 0
+            seen_count = count_attempts()
+            if (seen_count or 0) > attempt_count or (seen_count is None and self.is_second_try):
+                attempt_count = seen_count or 0
                 attempted_s = now_s
             topics = dead_letter_topics(run, self.profile)
             if (count := sum(run.history.written[topic] for topic in topics)) > letter_count:
@@ -253,6 +251,7 @@ class TrialContext(msgspec.Struct, kw_only=True):
             pause_s = now_s - attempted_s
             has_stopped = pause_s > attempted_s - begun_s + 2 * run.plan.settle
             if has_stopped and (run.is_all_committed or run.has_exited_orderly):
+                may_be_too_short = seen_count is None
                 return True
             is_used_up = patience.is_used_up(now_s - begun_s, attempt_count, pause_s)
             return is_used_up
@@ -264,6 +263,7 @@ class TrialContext(msgspec.Struct, kw_only=True):
             seconds=round(min(lasted_s, patience.max_s), 1),
             attempt_count=attempt_count,
             is_outlasted=is_retrying and patience.min_s > 0,
+            may_be_too_short=may_be_too_short,
         )
 
 

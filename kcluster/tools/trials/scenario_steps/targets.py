@@ -5,20 +5,27 @@ from __future__ import annotations
 import abc
 import contextlib
 import enum
+import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from kcluster.cluster.faults import InjectedFault
+from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.fault_points import REGISTRY, TargetKind
 from kcluster.tools.trials.checker.results import STATE
 from kcluster.tools.trials.relay import RelayFailure
+from kcluster.tools.trials.run import BLOCKED_STATE_S
 from kcluster.tools.trials.scenario_steps.break_and_repair import break_then_repair
 from kcluster.tools.trials.scenario_steps.context import (
-    BLOCKED_STATE_S,
     UNTIL_HEALED_S,
     TrialContext,
     count_hits,
 )
+
+LOCKED_MIN_S: Final = 2
+LOCKED_FACTOR: Final = 5
+"""A command of `--state` that takes this many times as long as before, and at least LOCKED_MIN_S,
+waits for a lock of the program. The program cannot release it while its response is held."""
 
 
 class Failure(enum.Enum):
@@ -192,8 +199,17 @@ class RelayTarget(FaultTarget):
         has_results = output in self._context.profile.first.results and self._name != REGISTRY
         if self._context.is_second_try or not has_results:
             return None
+        begun_s = time.monotonic()
         before = run.results_so_far(output)
-        return lambda: run.results_so_far(output) != before
+        timeout_s = max(LOCKED_FACTOR * (time.monotonic() - begun_s), LOCKED_MIN_S)
+
+        def have_results_changed() -> bool:
+            try:
+                return run.read_results(output, timeout_s) != before
+            except Unhealthy:
+                return False
+
+        return have_results_changed
 
     def count_attempts(self) -> int | None:
         """Nobody sees the tries at a port that refuses them."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
+from msgspec.structs import replace
 
 from kcluster.tools.trials.checker import causes, libraries
 from kcluster.tools.trials.checker.causes import FindingCause
@@ -112,6 +113,22 @@ def test_a_cure_for_java_also_has_that_for_spring() -> None:
     fix = causes.IGNORED_ERROR.fix_for([usage("Java")])
     assert WORDS["Java"][Change.COMMIT_AFTER_WRITE] in fix
     assert fix.endswith(f"; with {SPRING}: {WORDS[SPRING][Change.COMMIT_AFTER_WRITE]}")
+
+
+@pytest.mark.parametrize("name", ["", "librdkafka", "Java", "kafka-python", "aiokafka", "franz-go"])
+@pytest.mark.parametrize("cause", [*LOSSES, causes.REPLAY])
+def test_a_fix_turns_off_automatic_commits_unless_they_are_off(name, cause) -> None:
+    setting = r"(?i)auto.?commit"
+    assert re.search(setting, cause.fix_for([usage(name)]))
+    assert not re.search(setting, cause.fix_for([usage(name)], has_manual_commits=True))
+
+
+def test_a_transactional_producer_is_not_told_to_become_one() -> None:
+    client = usage(libraries.JAVA)
+    assert "transactional.id" in causes.OUTSIDE.fix_for([client])
+    assert "transactional.id" not in causes.OUTSIDE.fix_for(
+        [replace(client, is_transactional=True)]
+    )
 
 
 def test_all_that_can_be_recognised_has_words() -> None:

@@ -6,13 +6,23 @@ import pytest
 from msgspec.structs import replace
 
 from kcluster.tools.trials.checker import causes
+from kcluster.tools.trials.checker.diagnosis import has_manual_commits
 from kcluster.tools.trials.checker.fault_points import (
     COORDINATORS,
     FaultPoint,
     PointFailure,
     PointFault,
 )
+from kcluster.tools.trials.checker.history import (
+    CommitExtent,
+    Committed,
+    FaultBegan,
+    Histories,
+    History,
+    Killed,
+)
 from kcluster.tools.trials.checker.results import STATE
+from kcluster.tools.trials.checker.scenarios import Trial
 from tests.support.histories import LIBRDKAFKA, ORDERS, Program, copies, finishes
 
 REORDERED = copies([ORDERS[4], *ORDERS[:4], *ORDERS[5:]])
@@ -153,3 +163,26 @@ def test_a_share_group_is_told_nothing_of_offsets_and_commits(scenario, results)
     assert "acknowledg" in text
     assert "offset" not in text
     assert "commit" not in text
+
+
+@pytest.mark.parametrize(
+    ("library", "commit_s", "commits_under_fault", "is_manual"),
+    [
+        ("librdkafka", 5, True, False),
+        ("librdkafka", 0.5, True, False),
+        ("librdkafka", 0.3, True, True),
+        ("librdkafka", 5, False, True),
+        ("Java", 5, False, False),
+    ],
+)
+def test_commits_are_manual_if_they_come_at_once_or_wait_for_a_write(
+    library, commit_s, commits_under_fault, is_manual
+):
+    program = program_with(library=library)
+    profile = program.profile
+    profile = replace(profile, pace=replace(profile.pace, commit_s=commit_s))
+    hold_one = History(trial=Trial("hold-one", profile.main_target))
+    commits = [Committed(at_s=2, extent=CommitExtent.PART)] if commits_under_fault else []
+    hold_one.events = [FaultBegan(at_s=1), *commits, Killed(at_s=9)]
+    histories = Histories(options=profile.options, trials=[hold_one])
+    assert has_manual_commits(histories, profile) is is_manual

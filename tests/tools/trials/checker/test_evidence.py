@@ -8,7 +8,7 @@ from kcluster.tools.trials.checker.account import Reason, make_account
 from kcluster.tools.trials.checker.evidence import Evidence
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
 from kcluster.tools.trials.checker.repetition import Repetition
-from kcluster.tools.trials.checker.results import STATE, ResultRecord
+from kcluster.tools.trials.checker.results import STATE, ResultRecord, fingerprint_of
 
 COUNT = "value[1]"
 STATUS = "value[2]"
@@ -32,7 +32,7 @@ def reasons(results, *, required, allowed=None, trends=ROWS, earlier="", **more)
         varying=[],
         by_last_value=more.pop("by_last_value", False),
         trends=trends,
-        earlier=frozenset(frozenset(row.fields.items()) for row in rows(earlier)),
+        earlier=frozenset(fingerprint_of(row.fields.items()) for row in rows(earlier)),
     )
     more = {name: rows(value) if isinstance(value, str) else value for name, value in more.items()}
     evidence = Evidence(output=output, required=rows(required), known_words=lambda: WORDS, **more)

@@ -24,9 +24,9 @@ from kcluster.tools.trials.checker.history import (
     Refusal,
     Started,
 )
-from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultRecord
+from kcluster.tools.trials.checker.results import STATE, FindingKind
 from kcluster.tools.trials.checker.scenarios import NAMES, Trial
-from kcluster.tools.trials.checker.verdict import judge, needs_third_reference
+from kcluster.tools.trials.checker.verdict import judge
 from kcluster.tools.trials.checker.waiting import EXITS_MAX
 from kcluster.tools.trials.report import Report
 from kcluster.wire.bus.monitoring import RefusedRequest
@@ -101,13 +101,6 @@ def test_a_crash_loop_leaves_a_verdict_only_if_a_malformed_record_causes_it(scen
     program = Program()
     crashed = ending_in_crash_loop(program.finished(COMPLETE, scenario=scenario))
     assert report_of(program, crashed).verdict == verdict
-
-
-def test_a_new_value_in_one_trial_is_enough_for_a_third_reference():
-    program = Program()
-    with_new_value = {"out": [*COMPLETE["out"], ResultRecord.from_value("new")]}
-    runs = program.finished(COMPLETE), program.finished(with_new_value)
-    assert needs_third_reference(histories_of(program, *runs), program.profile)
 
 
 # --- the worst run of a trial ---------------------------------------------------------------

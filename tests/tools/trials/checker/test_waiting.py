@@ -19,6 +19,7 @@ from kcluster.tools.trials.checker.history import (
     Stopped,
     TransactionsEnded,
     TransactionsLeftOpen,
+    Worked,
     Written,
 )
 from kcluster.tools.trials.checker.results import STATE, ResultRecord
@@ -465,3 +466,19 @@ def test_results_are_lost_only_if_the_restarted_program_has_passed_their_input(
 ):
     restarted = [Reading(at_s=0), STOP, RESTART, *events]
     assert status_of(*restarted, now_s=100, results=MISSING, commits=commits) is status
+
+
+@pytest.mark.parametrize("sign", [Written, Worked])
+@pytest.mark.parametrize(
+    ("worked_s", "now_s", "status"),
+    [
+        (50, 124, Status.PENDING),
+        (50, 126, Status.STALLED),
+        (370, 374, Status.PENDING),
+        (370, 380, Status.STALLED),
+    ],
+)
+def test_work_gives_pending_input_more_time_but_not_for_ever(sign, worked_s, now_s, status):
+    pace = Pace(timeout_s=75, settle_s=2, work_s=300)
+    progress = Progress.from_events([InputGiven(at_s=0, lines=[]), sign(at_s=worked_s)])
+    assert assess(progress, pace, Completeness.UNKNOWN, now_s) is status

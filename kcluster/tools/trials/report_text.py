@@ -1,0 +1,120 @@
+"""The outcome of `kcluster test-app` for a terminal, which shows only the last lines.
+
+    the program --> the timelines of the findings --> the trials --> the end
+
+The end has what the reader acts on: each failure with its cause and its fix, or else why there is
+no verdict, or else what was withstood and what was not covered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from kcluster.basics.wording import join_with_and, pluralize
+from kcluster.tools.trials import report_formats as formats
+from kcluster.tools.trials.checker.history import STOPPED
+from kcluster.tools.trials.report import Report, TrialFinding, TrialReport
+
+GAPS_MAX: Final = 6
+"""The end of a green report lists this many gaps."""
+
+_ADVICE: Final = ("cause", "fix")
+
+Findings = list[tuple[TrialReport, TrialFinding]]
+
+
+def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
+    """Yield the lines of the text report, without the conclusion. With `is_wide`, it has each
+    finding, each trial and each gap."""
+    findings = formats.sorted_findings(report)
+    findings = findings if is_wide else _first_of_each_cause(findings)
+    sections = [
+        list(formats.describe_program(report)),
+        *(_timeline_of(trial, finding) for trial, finding in findings),
+        list(_trial_table(report.trials, is_wide=is_wide)),
+    ]
+    if report.trials and (is_wide or report.verdict == "ok"):
+        sections.append(list(_coverage(report, is_wide=is_wide)))
+    if report.verdict == "incomplete":
+        needed = [trial for trial in report.trials if trial.is_needed]
+        sections.append([f"? {trial.title}: {formats.describe_outcome(trial)}" for trial in needed])
+    sections.append(list(formats.describe_problem(report)))
+    # The worst failure comes last.
+    sections += [_advice_for(trial, found) for trial, found in reversed(findings) if found.fails]
+    for index, lines in enumerate(filter(None, sections)):
+        yield from ["", *lines] if index else lines
+
+
+def _first_of_each_cause(findings: Findings) -> Findings:
+    """Keep one finding of each kind and cause. Of failures, one at a fault point is preferred,
+    because it names the request."""
+    chosen: dict[object, tuple[TrialReport, TrialFinding]] = {}
+    for trial, finding in findings:
+        subject = finding.kind, finding.cause
+        if subject not in chosen or (
+            finding.fails and finding.point and not chosen[subject][1].point
+        ):
+            chosen[subject] = trial, finding
+    return list(chosen.values())
+
+
+def _timeline_of(trial: TrialReport, finding: TrialFinding) -> list[str]:
+    """Return the details of a finding. The advice for a failure is left to the end."""
+    details = formats.finding_details(trial, finding)
+    shown = [detail for detail in details if not (finding.fails and detail[0] in _ADVICE)]
+    prefix = "" if finding.fails else "warning from "
+    heading = f"{prefix}{trial.title}: {formats.summarize_finding(finding)}"
+    return [heading, *formats.labelled_lines(shown)]
+
+
+def _advice_for(trial: TrialReport, finding: TrialFinding) -> list[str]:
+    when = trial.about
+    if finding.point:  # Without steps of its own, the count is that of the whole trial.
+        when = finding.point if finding.steps else f"{when}; also when {finding.point}"
+    details = [
+        ("such as", finding.examples[:1])
+        if finding.count
+        else ("it printed", finding.examples[-1:]),
+        ("when", [when]),
+        ("cause", [finding.cause]),
+        ("fix", [finding.cure]),
+    ]
+    heading = f"✗ {trial.title}: {formats.summarize_finding(finding)}"
+    return [heading, *formats.labelled_lines(details)]
+
+
+def _trial_table(trials: Sequence[TrialReport], *, is_wide: bool) -> Iterator[str]:
+    """Yield a row for each trial that has an outcome of its own, and one line for the others."""
+    stopped = [trial for trial in trials if trial.reason == STOPPED.text and not trial.findings]
+    needless = [trial for trial in trials if trial.outcome == "not-applicable"]
+    rows = [trial for trial in trials if is_wide or trial not in (*stopped, *needless)]
+    title_width = max((len(trial.title) for trial in rows), default=0)
+    width = max((len(trial.about) for trial in rows), default=0)
+    for trial in rows:
+        mark = formats.MARKS[formats.junit_status(trial)]
+        outcome = formats.describe_outcome(trial)
+        yield f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}  {outcome}"
+    parts = []
+    if stopped:
+        parts.append(f"{pluralize(len(stopped), 'trial')} not finished, because a record was lost")
+    # A trial that applies need not say to which other targets it does not.
+    applicable = {trial.name for trial in trials if trial not in needless}
+    if names := dict.fromkeys(trial.name for trial in needless if trial.name not in applicable):
+        parts.append(f"not for this program: {join_with_and(names)}")
+    if parts and not is_wide:
+        yield f"- {'; '.join(parts)} (-o wide has each trial)"
+
+
+def _coverage(report: Report, *, is_wide: bool) -> Iterator[str]:
+    passed = [trial for trial in report.trials if formats.junit_status(trial) in ("", "system-out")]
+    yield "covered:"
+    yield from (f"  - {text}" for text in formats.list_covered(report))
+    if names := dict.fromkeys(trial.name for trial in passed if trial.is_compared):
+        yield f"  - withstood {join_with_and(names)}"
+    yield "NOT covered:"
+    gaps = formats.list_gaps(report)
+    shown = gaps if is_wide else gaps[:GAPS_MAX]
+    yield from (f"  - {gap}" for gap in shown)
+    if len(shown) < len(gaps):
+        yield f"  - and {len(gaps) - len(shown)} more, which -o wide shows"

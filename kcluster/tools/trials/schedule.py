@@ -1,0 +1,73 @@
+"""Estimates how long the runs of the trials take, and chooses their order.
+
+The estimates are for a program that passes. Only the order and the progress lines depend on them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import msgspec
+
+from kcluster.tools.trials.checker.history import Reading
+from kcluster.tools.trials.checker.profile import Profile
+from kcluster.tools.trials.checker.scenarios import Trial
+from kcluster.tools.trials.plan import TrialPlan
+from kcluster.tools.trials.scenario_steps.context import REFUSE_FOR_S, SHORT_FAILURE_S
+from kcluster.tools.trials.scenario_steps.operations import OUTAGE_S
+from kcluster.tools.trials.sweeps import Sweep
+from kcluster.tools.trials.tracing import Trace
+
+MOST_REVEALING: Final = ("hold-one", "refuse")
+"""These scenarios find the two common bugs: a commit that is too early, and an ignored error."""
+
+FAULT_S: Final = 3
+"""About how long a fault lasts that the program does not have to outlast."""
+USUAL_POINT_COUNT: Final = 5
+"""How many fault points a dependency is assumed to have until they are known."""
+
+
+class Task(msgspec.Struct, frozen=True, eq=False, kw_only=True):
+    """The work of one thread: a trial, or a sweep."""
+
+    run: Callable[[], None]
+    subject: Trial | Sweep
+    estimates_s: list[float]
+    """One for each fault that it injects; empty for a trial that does not apply."""
+
+
+def in_order(tasks: Iterable[Task], jobs: int) -> list[Task]:
+    """Put the most revealing trials first. If the others run one at a time, the quickest comes
+    first, so that a loss shows early. Otherwise the longest does, so that all end together."""
+
+    def priority(task: Task) -> tuple[int, bool, float]:
+        trial = task.subject
+        if isinstance(trial, Trial) and trial.scenario_id in MOST_REVEALING and not trial.is_single:
+            return MOST_REVEALING.index(trial.scenario_id), not trial.target.is_dependency, 0
+        seconds = sum(task.estimates_s)
+        return len(MOST_REVEALING), False, seconds if jobs == 1 else -seconds
+
+    return sorted(tasks, key=priority)
+
+
+def estimate_trial_s(trial: Trial, profile: Profile, plan: TrialPlan) -> float:
+    refusal_s = plan.refuse_for or REFUSE_FOR_S
+    fault_s = {"refuse": refusal_s, "outage": OUTAGE_S}.get(trial.scenario.name, FAULT_S)
+    return profile.first.events[-1].at_s + fault_s
+
+
+def estimate_points_s(
+    sweep: Sweep, trace: Trace | None, profile: Profile, plan: TrialPlan
+) -> list[float]:
+    """Return the estimate for each fault point of a sweep."""
+    usual_count = USUAL_POINT_COUNT if sweep.dependency else len(profile.target_topics) + 1
+    count = len(sweep.points(trace)) if trace else usual_count
+    point_s = profile.pace.commit_s + plan.settle + 1
+    if sweep.failure.kills:
+        start_s = sum(event.at_s for event in profile.first.events_of(Reading))
+        point_s += profile.pace.commit_s + FAULT_S + start_s
+    if not sweep.failure.is_lasting:
+        return [point_s] * count
+    refusal_s = plan.refuse_for or REFUSE_FOR_S
+    return [point_s + (SHORT_FAILURE_S if index else refusal_s) for index in range(count)]
