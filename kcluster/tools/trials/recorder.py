@@ -109,9 +109,10 @@ class Recorder:
         event = kind(at_s=self.now_s, text=text, **fields)
         events = self.history.events
         if isinstance(event, Written | Worked):
-            row = itertools.takewhile(lambda old: isinstance(old, Written | Worked), events[:-3:-1])
-            for old in [old for old in row if isinstance(old, kind)]:
-                events.remove(old)
+            start = len(events)
+            while start and isinstance(events[start - 1], Written | Worked):
+                start -= 1
+            events[start:] = [old for old in events[start:] if not isinstance(old, kind)]
         events.append(event)
         self.progress.apply(event)
 

@@ -101,7 +101,7 @@ def _trial_table(trials: Sequence[TrialReport], *, is_wide: bool) -> Iterator[st
     # A trial that applies need not say to which other targets it does not.
     applicable = {trial.name for trial in trials if trial not in needless}
     if names := dict.fromkeys(trial.name for trial in needless if trial.name not in applicable):
-        parts.append(f"not for this program: {join_with_and(names)}")
+        parts.append(f"trials that do not apply: {join_with_and(names)}")
     if parts and not is_wide:
         yield f"- {'; '.join(parts)} (-o wide has each trial)"
 

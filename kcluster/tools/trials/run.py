@@ -287,6 +287,7 @@ class ProgramRun:
         self.recorder.observe_clients()
         instance = self.instance
         tail = instance.output_tail()
+        has_worked_lately = self.progress.worked_s > max(self.recorder.now_s - self.plan.timeout, 0)
         observed = Observations(
             plan=self.plan,
             history=self.history,
@@ -297,9 +298,7 @@ class ProgramRun:
             is_secured=self.cluster.client_settings().protocol != "PLAINTEXT",
             unused_dependencies=self.dependencies.unused_names,
             skips_partitions=self.feeder.skips_partitions,
-            is_working=self.recorder.now_s - self.progress.worked_s < self.plan.timeout
-            and self.progress.worked_s > self.progress.advanced_s
-            and not self.is_all_committed,
+            is_working=has_worked_lately and not self.is_all_committed,
         )
         explanation = explain_failed_start(observed)
         why = "\n".join([explanation.observation, *(["it printed:", *tail] if tail else [])])

@@ -84,7 +84,7 @@ def test_trials_that_have_not_run_take_one_line(app: Scripted, monkeypatch) -> N
     lines = lines_of(app, "--jobs", "1")
     assert app.started == ["reference", "reference", "hold-one", "refuse"]
     assert [line for line in lines if line.startswith("-")] == [
-        "- 10 trials not finished, because a record was lost; not for this program: zombie and"
+        "- 10 trials not finished, because a record was lost; trials that do not apply: zombie and"
         " evict (-o wide has each trial)"
     ]
     app.leaves("refuse", results(range(2, COUNT)))

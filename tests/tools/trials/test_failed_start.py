@@ -143,3 +143,10 @@ def test_a_variable_without_an_address_is_refused_and_its_value_is_not_shown(opt
 def test_a_program_knows_one_broker_if_it_has_one_address(options, knows_one_broker):
     plan = TrialPlan(program=["app"], inputs={}, **options)
     assert plan.knows_one_broker is knows_one_broker
+
+
+def test_a_program_that_still_works_is_only_given_more_time():
+    reading = {"apis": CONSUMER, "reads": ["orders"], "written": ["out"]}
+    assert explain(**reading, is_working=True).hint == "--timeout 5m"
+    assert explain(**reading).hint.startswith("--timeout 5m if it is slow, or else check")
+    assert "--timeout" not in explain(**reading, is_working=True, exit_code=1).hint

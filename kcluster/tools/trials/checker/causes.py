@@ -54,6 +54,9 @@ class FindingCause(msgspec.Struct, frozen=True):
         changes += [change] if change else []
         parts = [self.fix]
         for name, words in _words_by_name(readers if self.is_of_reader else writers).items():
+            # For a library that the program calls itself, only the setting would be news.
+            if changes == [Change.COMMIT_AFTER_WORK] and Change.MANUAL_COMMITS in words:
+                continue
             if steps := [words[change] for change in changes if change in words]:
                 parts.append(f"with {name}: {'; '.join(steps)}")
         return "; ".join(parts)
@@ -125,7 +128,7 @@ COMMIT_AT_SHUTDOWN: Final = FindingCause(
     "offsets of records whose results are not stored yet are committed, as at SIGTERM or at a"
     " rebalance",
     "at SIGTERM, and when partitions are revoked, wait until the results are stored before you"
-    " commit (automatic commits then cover all that the consumer has delivered)",
+    " commit (an automatic commit would cover all that the consumer has delivered)",
     Change.COMMIT_AFTER_WORK,
     is_of_reader=True,
 )

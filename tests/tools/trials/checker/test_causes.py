@@ -123,6 +123,12 @@ def test_a_fix_turns_off_automatic_commits_unless_they_are_off(name, cause) -> N
     assert not re.search(setting, cause.fix_for([usage(name)], has_manual_commits=True))
 
 
+def test_only_a_framework_has_more_to_do_if_commits_are_manual() -> None:
+    cause = causes.IGNORED_FAILURE
+    assert cause.fix_for([usage("librdkafka")], has_manual_commits=True) == cause.fix
+    assert "DefaultErrorHandler" in cause.fix_for([usage(SPRING)], has_manual_commits=True)
+
+
 def test_a_transactional_producer_is_not_told_to_become_one() -> None:
     client = usage(libraries.JAVA)
     assert "transactional.id" in causes.OUTSIDE.fix_for([client])
