@@ -187,6 +187,9 @@ def list_gaps(report: Report) -> list[str]:
     else:
         other = "other database or" if failed else "database or other"
         gaps.append(f"no {other} service was compared or made to fail")
+    if varying := sorted({field for output in report.outputs for field in output.varying}):
+        names_text = join_truncated(varying, FIELDS_NAMED)
+        gaps.append(f"fields that vary or are ignored were not compared: {names_text}")
     undecided = ("not-provoked", "inconclusive")
     if titles := [trial.title for trial in report.trials if trial.outcome in undecided]:
         gaps.append(f"{join_with_and(titles)} could not be tried")

@@ -15,6 +15,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.wording import join_with_and
 from kcluster.cluster.faults import InjectedFault
 from kcluster.tools.trials.checker.fault_points import (
     COORDINATORS,
@@ -62,7 +63,7 @@ _ONLY_READING: Final = {
 }
 """The verbs of health checks and of the queries of pollers. A request with another verb stays a
 point although it also comes without a record, because it may commit or take a record's result. So
-does GET of Redis, which has one shape for all keys."""
+does GET of Redis, which has one shape for many keys."""
 
 _NO_TLS: Final = (
     "sslmode=disable turns it off for PostgreSQL, and sslMode=DISABLED or --ssl-mode=DISABLED for"
@@ -90,6 +91,8 @@ class Trace(msgspec.Struct, frozen=True):
     """The dependencies whose requests cannot be told apart."""
     commit_s: float = 0
     """How long a single record waits for its commit. A portion of the input may take longer."""
+    ambiguous: list[str] = []
+    """The fault points whose requests also come without a record."""
 
     @property
     def affordable_count(self) -> int:
@@ -103,6 +106,11 @@ def describe_gaps(trace: Trace) -> list[str]:
         f" ({_NO_TLS})"
         for name in trace.opaque
     ]
+    if trace.ambiguous:
+        gaps.append(
+            f"the faults at {join_with_and(trace.ambiguous)} may have missed the record's own"
+            " request, because such requests also come without a record"
+        )
     points = [point for record in trace.records for point in record.path]
     databases = {point.target.name for point in points if point.target.kind is TargetKind.TCP}
     gaps += [
@@ -152,7 +160,13 @@ def trace_requests(setup: SharedSetup, profile: Profile) -> Trace:
         records += tracer.batch(len(first_fifth))
         relays = run.dependencies.relays
         opaque = [name for name in relays if relays[name].is_opaque and name != REGISTRY]
-    return Trace(lines=lines, records=records, opaque=opaque, commit_s=min(tracer.commit_times_s))
+    return Trace(
+        lines=lines,
+        records=records,
+        opaque=opaque,
+        commit_s=min(tracer.commit_times_s),
+        ambiguous=tracer.ambiguous,
+    )
 
 
 class _Tracer:
@@ -168,6 +182,8 @@ class _Tracer:
         """The requests that have followed each traced record, by the record's index."""
         self._background: set[tuple[Target, RequestShape]] = set()
         """The requests that only read, and also come without a record."""
+        self.ambiguous: list[str] = []
+        """The other requests of traced records that also come without a record."""
         self.commit_times_s: list[float] = []
         """How long each traced record has waited for its commit."""
 
@@ -242,10 +258,12 @@ class _Tracer:
         def idle_requests() -> set[tuple[Target, RequestShape]]:
             return {(target, shape) for target in targets for shape in list(watched[target])}
 
-        if reading:
-            run.sleep_until(never, run.plan.settle, "health checks")
-            run.sleep_until(lambda: irregular <= idle_requests(), IDLE_S, "health checks")
+        run.sleep_until(never, run.plan.settle, "health checks")
+        run.sleep_until(lambda: irregular <= idle_requests(), IDLE_S, "health checks")
         self._background = reading & idle_requests()
+        others = idle_requests().intersection(itertools.chain(*counts)) - reading
+        names = {f"{shape.name or 'a request'} to {target.name}" for target, shape in others}
+        self.ambiguous = sorted(names)
 
     def batch(self, index: int) -> list[TracedRecord]:
         """Return an entry with the fault points that occur only when the program gets many records

@@ -122,6 +122,7 @@ def test_the_text_says_what_was_not_compared(app: Scripted) -> None:
     app.references = [results(list(range(COUNT)) * 2, at=run) for run in range(3)]
     printed = app.command()[1]
     assert "without the fields that vary: value.at" in printed
+    assert "  - fields that vary or are ignored were not compared: value.at\n" in printed
     assert "a duplicate can hide a loss" in printed
 
 

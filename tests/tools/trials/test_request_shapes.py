@@ -391,3 +391,12 @@ def test_only_the_oldest_of_too_many_prepared_statements_is_forgotten():
 def test_a_statement_has_the_same_digest_with_and_without_a_begin_ahead_of_it():
     select = RequestShape("SELECT", 7)
     assert combine_shapes([RequestShape("BEGIN", 1), select]) == RequestShape("BEGIN+SELECT", 7)
+
+
+def test_the_prefix_of_a_key_tells_commands_of_redis_apart():
+    def shape_of(key):
+        command = b"*3\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$1\r\n1\r\n" % (len(key), key)
+        return ShapeReader().read_request(command)
+
+    assert shape_of(b"order:17") == shape_of(b"order:ada") != shape_of(b"heartbeat")
+    assert shape_of(b"ada") == shape_of(b"17:total")

@@ -329,3 +329,8 @@ def test_later_records_that_may_take_another_path_are_traced_too():
     inputs[20] = order(20, id=20, kind="sale", coupon="x")
     inputs[25] = InputText(("other", 1), None, inputs[25].value)
     assert first_of_other_kinds(inputs, range(6, 9)) == [12, 20, 25]
+
+
+def test_a_point_whose_request_also_comes_without_a_record_is_a_gap():
+    [gap] = tracing.describe_gaps(tracing.Trace(ambiguous=["SET to $DB"]))
+    assert gap.startswith("the faults at SET to $DB may have missed")

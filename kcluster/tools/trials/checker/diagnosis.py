@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from typing import Final
 
 from kcluster.tools.trials.checker import causes
@@ -40,24 +41,27 @@ def has_manual_commits(histories: Histories, profile: Profile) -> bool:
         return False
     libraries = {client.library for client in first.clients if client.isolation_level}
     would_commit = bool(libraries) and libraries <= _COMMIT_IN_BACKGROUND
-    has_waited = would_commit and any(map(_has_waited_for_write, histories.trials))
-    return has_waited or profile.pace.commit_s < MANUAL_COMMIT_S
+    delays_by_run = [_commit_delays_s(run) for run in histories.trials if _holds_a_write(run)]
+    if would_commit and [] in delays_by_run:
+        return True
+    # A program that commits by itself may have automatic commits too, which come later.
+    return max(profile.pace.commit_s, *itertools.chain([0], *delays_by_run)) < MANUAL_COMMIT_S
 
 
-def _has_waited_for_write(history: History) -> bool:
-    """Whether this is a run of `hold-one` in which nothing was committed while the write waited."""
+def _holds_a_write(history: History) -> bool:
+    """Whether a write has waited in this run for longer than automatic commits usually take."""
     trial = history.trial
-    if (
-        not trial
-        or trial.scenario_id != "hold-one"
-        or trial.fault_target.kind is TargetKind.COMMITS
-    ):
-        return False
-    return any(
-        not any(begin.at_s < commit.at_s <= kill.at_s for commit in history.events_of(Committed))
-        for begin in history.events_of(FaultBegan)
-        for kill in history.events_of(Killed)[:1]
-    )
+    assert trial is not None
+    is_held = trial.scenario_id == "hold-one" and trial.target.kind is not TargetKind.COMMITS
+    return is_held and not trial.point_fault and all(map(history.events_of, (FaultBegan, Killed)))
+
+
+def _commit_delays_s(history: History) -> list[float]:
+    """Return how long after the beginning of the fault each commit has come, up to the kill."""
+    begun_s = history.events_of(FaultBegan)[0].at_s
+    killed_s = history.events_of(Killed)[0].at_s
+    times_s = (commit.at_s for commit in history.events_of(Committed))
+    return [at_s - begun_s for at_s in times_s if begun_s < at_s <= killed_s]
 
 
 def diagnose(

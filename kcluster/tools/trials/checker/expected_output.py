@@ -29,6 +29,7 @@ from kcluster.tools.trials.checker.results import (
     ResultRecord,
     change_direction,
     fingerprint_of,
+    first_difference,
     group_by_key,
     is_partitioned_by_key,
     last_values,
@@ -170,15 +171,15 @@ class ExpectedOutput(msgspec.Struct, frozen=True, kw_only=True):
         differing = self.differing_fields(result, other)
         shown_fields = differing[:FIELDS_CONTRASTED]
 
-        def format_result(result: ResultRecord) -> str:
-            values = (f"{field}={result.fields.get(field)}" for field in shown_fields)
+        def format_result(result: ResultRecord, other: ResultRecord) -> str:
+            values = (first_difference(result, other, field) for field in shown_fields)
             return shorten(", ".join(values) or result.value or "null")
 
         common = (
             text for field, text in self.compared_fields(result) if other.fields.get(field) == text
         )
         name = result.key if result.key is not None else next(common, None)
-        contrast = f"{format_result(result)} {word} {format_result(other)}"
+        contrast = f"{format_result(result, other)} {word} {format_result(other, result)}"
         return contrast if name is None else f"{shorten(name)}: {contrast}"
 
     @property
@@ -204,13 +205,15 @@ def infer_expected_output(
     Raises Unhealthy when the references differ so much that nothing is left to compare. The
     `ignored` fields count as varying.
     """
-    ignored = ignored & {field for result in references[0] for field in result.fields}
+    ignored = {field for result in references[0] for field in result.fields if field in ignored}
 
     def expected_output_from_runs(
         runs: Sequence[list[ResultRecord]], *, with_keys: bool
     ) -> ExpectedOutput:
         varying = varying_fields(runs, with_keys=with_keys) | ignored
-        stable = frozenset(field for result in runs[0] for field in result.fields) - varying
+        stable = frozenset(
+            name for result in runs[0] for name in result.fields if name not in varying
+        )
         return ExpectedOutput(
             name=name, results=runs[0], stable=stable, varying=sorted(varying), by_last_value=False
         )

@@ -6,7 +6,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections import Counter
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Sequence
 from itertools import chain
 from typing import Final
 
@@ -260,8 +260,7 @@ def _expected_outputs(options: CheckOptions, references: Sequence[History]) -> l
     first = references[0]
     names = sorted({name for run in references for name in run.results if run.results[name]})
     _check_outputs_have_results(options, first, names)
-    fields = {field for result in chain(*first.results.values()) for field in result.fields}
-    ignored = {field for name in options.ignore for field in _ignored_fields(name, fields)}
+    ignored = {field for name in options.ignore for field in _ignored_fields(name, first)}
     outputs = []
     for name in names:
         output = _expected_output(name, options, references, ignored)
@@ -342,7 +341,7 @@ def _with_learned_row_trends(
     return with_row_trends(output, [early_results(run).get(STATE, []) for run in by_portion])
 
 
-def _ignored_fields(name: str, fields: Iterable[str]) -> set[str]:
+def _ignored_fields(name: str, first: History) -> set[str]:
     """Return the field that `--ignore` names, or the fields inside that field.
 
     Raises Unhealthy if there is no such field. If a value is an array, `value.time` also names the
@@ -353,6 +352,7 @@ def _ignored_fields(name: str, fields: Iterable[str]) -> set[str]:
         spellings = (field, re.sub(r"^value\[\d+\]", "value", field))
         return any(f"{spelling}.".startswith((f"{name}.", f"{name}[")) for spelling in spellings)
 
+    fields = {field for result in chain(*first.results.values()) for field in result.fields}
     if named_fields := set(filter(is_named, fields)):
         return named_fields
     why = f"they have {join_truncated(sorted(fields), 3 * FIELDS_NAMED)}"

@@ -2,8 +2,8 @@
 
 A result is a record of an output topic, a request to an HTTP sink, or a line that the command of
 `--state` prints. It is divided into fields: `key`, `header NAME`, and `value.a.b[0]` for each part
-of a JSON value. Some parts stay together as one field, because they would give very many: the end
-of a long list of numbers, the last of very many columns, and what is nested very deeply.
+of a JSON value. The end of a long list of numbers is only one field, and so are the last of very
+many columns.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ LIST_END: Final = f"[{NUMBERS_MAX}:]"
 """Ends the name of the field that has the further numbers, as JSON."""
 COLUMNS_MAX: Final = 256
 NAME_CHARACTERS_MAX: Final = 256
-"""A part of a JSON value whose name is longer is not divided any further."""
+"""In a longer name, a digest stands for the second half, because each nested part repeats it."""
 
 Fingerprint = bytes
 """Stands for some fields of a result with their values, and is equal only if these are."""
@@ -175,10 +175,11 @@ def _add_leaves(fields: dict[str, str], path: str, value: object) -> None:
     """The texts are interned, because each run has the same ones again."""
     if isinstance(value, str):
         value = _parse_json_object(value) or value
+    if len(path) > NAME_CHARACTERS_MAX:
+        half = NAME_CHARACTERS_MAX // 2
+        path = f"{path[:half]}...{fingerprint_of([(path[half:], '')]).hex()[:16]}"
     if not (value and isinstance(value, dict | list)):
         fields[sys.intern(path)] = sys.intern(repr(value))
-    elif len(path) > NAME_CHARACTERS_MAX:
-        fields[sys.intern(path)] = sys.intern(json.dumps(value, sort_keys=True))
     elif isinstance(value, dict):
         for name, inner in value.items():
             _add_leaves(fields, f"{path}.{name}".encode(errors="backslashreplace").decode(), inner)
@@ -203,6 +204,20 @@ def divide_list_end(field: str, text: str) -> dict[str, str]:
     for index, inner in enumerate(json.loads(text), NUMBERS_MAX):
         _add_leaves(fields, f"{field.removesuffix(LIST_END)}[{index}]", inner)
     return fields
+
+
+def first_difference(result: ResultRecord, other: ResultRecord, field: str) -> str:
+    """Show the value that `result` has in a field in which it differs from `other`. Of the end of a
+    list, that is the first number that differs."""
+    text = result.fields.get(field)
+    if text and field.endswith(LIST_END) and field in other.fields:
+        numbers = divide_list_end(field, text)
+        others = divide_list_end(field, other.fields[field])
+        field = next(
+            (name for name in numbers | others if numbers.get(name) != others.get(name)), field
+        )
+        text = numbers.get(field)
+    return f"{field}={text}"
 
 
 def change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:

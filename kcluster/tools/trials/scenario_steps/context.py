@@ -41,6 +41,10 @@ ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
 UNTIL_HEALED_S: Final = 3600
 """A delay that ends with its fault."""
 
+AUTO_COMMIT_S: Final = 6
+"""`auto.commit.interval.ms` is 5 s by default. A program that commits sooner by itself may still
+have automatic commits."""
+
 REFUSE_FOR_S: Final = 40
 """The default of `--refuse-for`."""
 ATTEMPTS: Final = 20
@@ -199,7 +203,8 @@ class TrialContext(msgspec.Struct, kw_only=True):
     def await_early_commit(self) -> None:
         """Give a program that does not wait for its writes the time to commit its input."""
         run = self.run
-        run.wait(lambda: run.is_all_committed, self.commit_limit_s, "a commit that is too early")
+        limit_s = max(self.commit_limit_s, 0 if self.trial.point_fault else AUTO_COMMIT_S)
+        run.wait(lambda: run.is_all_committed, limit_s, "a commit that is too early")
         run.note(f"{run.commit_verb} meanwhile: {run.feeder.progress_text}")
 
     def read_results_under_fault(self, state_timeout_s: float = 0) -> None:

@@ -166,23 +166,24 @@ def test_a_share_group_is_told_nothing_of_offsets_and_commits(scenario, results)
 
 
 @pytest.mark.parametrize(
-    ("library", "commit_s", "commits_under_fault", "is_manual"),
+    ("library", "commit_s", "delay_s", "is_manual"),
     [
-        ("librdkafka", 5, True, False),
-        ("librdkafka", 0.5, True, False),
-        ("librdkafka", 0.3, True, True),
-        ("librdkafka", 5, False, True),
-        ("Java", 5, False, False),
+        ("librdkafka", 5, 0.3, False),
+        ("librdkafka", 0.5, 0.3, False),
+        ("librdkafka", 0.3, 0.3, True),
+        ("librdkafka", 0.3, 3, False),
+        ("librdkafka", 5, None, True),
+        ("Java", 5, None, False),
     ],
 )
 def test_commits_are_manual_if_they_come_at_once_or_wait_for_a_write(
-    library, commit_s, commits_under_fault, is_manual
+    library, commit_s, delay_s, is_manual
 ):
     program = program_with(library=library)
     profile = program.profile
     profile = replace(profile, pace=replace(profile.pace, commit_s=commit_s))
     hold_one = History(trial=Trial("hold-one", profile.main_target))
-    commits = [Committed(at_s=2, extent=CommitExtent.PART)] if commits_under_fault else []
+    commits = [Committed(at_s=1 + delay_s, extent=CommitExtent.PART)] if delay_s else []
     hold_one.events = [FaultBegan(at_s=1), *commits, Killed(at_s=9)]
     histories = Histories(options=profile.options, trials=[hold_one])
     assert has_manual_commits(histories, profile) is is_manual

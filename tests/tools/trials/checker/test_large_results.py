@@ -12,7 +12,11 @@ from kcluster.tools.trials import result_pool
 from kcluster.tools.trials.checker import repetition
 from kcluster.tools.trials.checker.batches import Batching, possible_batchings
 from kcluster.tools.trials.checker.expected_output import ExpectedOutput
-from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.checker.results import (
+    NAME_CHARACTERS_MAX,
+    ResultRecord,
+    first_difference,
+)
 from kcluster.tools.trials.result_pool import ResultPool
 from tests.support.histories import COUNT, Program, finishes, order
 
@@ -27,7 +31,6 @@ def nested(last):
 SHAPES = {
     "embedding": lambda last: [0.5] * 5000 + [last],
     "matrix": lambda last: [[1]] * 5000 + [[last]],
-    "nesting": nested,
 }
 
 
@@ -44,6 +47,18 @@ def test_a_large_value_has_few_fields_and_its_last_part_is_compared(shape):
     assert program.outcome(finishes({"out": [*others, last]})) == set()
     changed = result(id=COUNT - 1, data=shape(2))
     assert "lost" in program.outcome(finishes({"out": [*others, changed]}))
+
+
+def test_a_deep_value_has_short_names_and_a_field_for_each_leaf():
+    fields = result(left=nested(1), right=nested(1), **{"k" * 999: 1, "k" * 998: 2}).fields
+    assert (len(fields), max(map(len, fields)) <= NAME_CHARACTERS_MAX) == (2 * 301 + 2, True)
+
+
+def test_an_example_shows_the_first_number_that_differs():
+    right = result(vector=[1] * 400)
+    damaged = result(vector=[1] * 300 + [0] * 100)
+    assert first_difference(damaged, right, "value.vector[128:]") == "value.vector[300]=0"
+    assert first_difference(right, damaged, "value.vector[128:]") == "value.vector[300]=1"
 
 
 def test_a_text_with_very_many_commas_keeps_its_end():
