@@ -217,7 +217,8 @@ def first_difference(result: ResultRecord, other: ResultRecord, field: str) -> s
             (name for name in numbers | others if numbers.get(name) != others.get(name)), field
         )
         text = numbers.get(field)
-    return f"{field}={text}"
+    half = EXAMPLE_CHARACTERS // 2
+    return f"{field}={text}" if len(field) <= half else f"...{field[-half:]}={text}"
 
 
 def change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:
