@@ -21,10 +21,11 @@ import itertools
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from random import Random
-from typing import Any, Protocol
+from typing import Protocol
 
 from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.core.metadata.offset_files import read_applied_offset
+from kcluster.core.traces import Trace
 from kcluster.core.turn import ConnectionClosed, Event, Files, StateMachine
 from kcluster.sim.compactors import SimCompactorPool
 from kcluster.sim.disk import SimDisk
@@ -104,7 +105,7 @@ class SimCluster:
         )
         self.make = {COORDINATOR: make_controller, **dict.fromkeys(self.broker_ids, make_broker)}
         self.watchers: list[Callable[[SimProcess, list[Event]], None]] = []
-        self.listeners: list[Callable[[SimProcess, Any], None]] = []
+        self.listeners: list[Callable[[SimProcess, Trace], None]] = []
         """Called with every trace."""
         self.starting_hooks: list[Callable[[SimProcess], None]] = []
         """Called with each new process before its first turn."""
@@ -418,7 +419,7 @@ class SimCluster:
             watcher(process, events)
         self.connections.run_response_sent_hooks()
 
-    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Trace) -> None:
         self.log_line(f"{process_label(process.id)} {trace}")
         for listener in self.listeners:
             listener(process, trace)

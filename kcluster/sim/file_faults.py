@@ -10,7 +10,6 @@ from typing import Final
 
 from kcluster.basics.partitions import NO_LEADER
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.log import checkpoints, damage, leader_epochs, manifest, partition_metadata
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import LOG
@@ -182,8 +181,8 @@ class FileFaultInjector:
             cluster.start(id)
 
     def _partition_states(self) -> list[PartitionChanged]:
-        controller = self._cluster.processes[COORDINATOR].core
-        assert isinstance(controller, ControllerCore), "the other faults have ended"
+        # The controller is alive, because the other faults have ended.
+        controller = self._cluster.processes[COORDINATOR].controller
         topics = controller.image.topics.values()
         return [state for topic in topics for state in topic.partitions.values()]
 

@@ -129,7 +129,7 @@ class LeaderFaultInjector(msgspec.Struct, eq=False):
         leaders: dict[TopicPartition, tuple[int, int]] = {}
         for process in self.cluster.live_processes():
             if process.id != COORDINATOR:
-                for tp, replica in (process.core_attribute("replicas") or {}).items():
+                for tp, replica in process.broker.replicas.items():
                     if replica.leader is not None:
                         claim = replica.leader.leader_epoch, process.id
                         leaders[tp] = max(claim, leaders.get(tp, claim))
@@ -165,9 +165,9 @@ class LeaderFaultInjector(msgspec.Struct, eq=False):
     def _log_end_offset(self, tp: TopicPartition, broker: int) -> int:
         """The end of a broker's log; 0 when the broker does not run."""
         replica = self.cluster.processes[broker].replica(tp)
-        if replica is None or replica.log is None:
+        if replica is None:
             return 0
-        return int(replica.log.written_end)
+        return replica.log.written_end
 
     def _await_log_growth(self, tp: TopicPartition, broker: int, end: int) -> FaultSteps:
         """Wait until a broker's log is longer than `end`, or until WRITES_WITHIN_MS have passed."""

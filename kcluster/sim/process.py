@@ -12,18 +12,20 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
 
 import msgspec
 
 from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.broker.broker import BrokerCore
+from kcluster.core.controller.controller import ControllerCore
+from kcluster.core.metadata.image import ClusterImage
+from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import (
-    DiskOperation,
+    AppendOwner,
     Event,
     ProcessStalled,
     StateMachine,
-    Timer,
     Turn,
     run_turn,
 )
@@ -63,24 +65,6 @@ RequestId = tuple[int, int]
 def identify_request(connection: int, request: bytes) -> RequestId:
     """Return the (connection, correlation id) of a request frame that has no length prefix."""
     return connection, int.from_bytes(request[4:8], "big")
-
-
-class _CallBeginOnStart:
-    """Wraps a state machine for its first turn, which calls `begin` if there is one."""
-
-    def __init__(self, core: StateMachine) -> None:
-        self.core = core
-
-    def handle(self, event: Event, turn: Turn) -> None:
-        begin = getattr(self.core, "begin", None)
-        if begin is not None:
-            begin(turn)
-
-    def after_writes(self, turn: Turn) -> None:
-        self.core.after_writes(turn)
-
-    def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
-        self.core.on_disk_failure(turn, operation, errno)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -200,10 +184,7 @@ class SimProcess:
         self.turns += 1
         self.world.changed.clear()
         try:
-            if events:
-                run_turn(self.core, events, self._turn, self.world)
-            else:
-                run_turn(_CallBeginOnStart(self.core), [Timer()], self._turn, self.world)
+            run_turn(self.core, events, self._turn, self.world)
         except KilledInTurn:
             self.died_in_turn = True
             self.watch(self, events)
@@ -214,7 +195,8 @@ class SimProcess:
             self.ended(self, FAILED, str(error))
             return
         self.watch(self, events)
-        if getattr(self.core, "has_stopped", False):
+        # The minimal state machines of tests never exit by themselves.
+        if isinstance(self.core, BrokerCore | ControllerCore) and self.core.has_stopped:
             self.ended(self, STOPPED, "")
 
     def pause(self) -> None:
@@ -251,17 +233,30 @@ class SimProcess:
         self.damaged_files += files
 
     @property
-    def logs_with_failed_append(self) -> list[Any]:
+    def logs_with_failed_append(self) -> list[AppendOwner]:
         """The logs to which an append has failed since the process was last started."""
         return self.world.failed_appends if self.world is not None else []
 
-    def core_attribute(self, name: str) -> Any:
-        """An attribute of the state machine, for checks. None when the process does not run, or
-        runs another state machine than a broker's and lacks the attribute."""
-        if isinstance(self.core, BrokerCore):
-            return getattr(self.core, name)
-        return getattr(self.core, name, None)
+    @property
+    def broker(self) -> BrokerCore:
+        """The state machine of this process, which must be a broker that is alive."""
+        assert isinstance(self.core, BrokerCore), f"process {self.id} runs no broker"
+        return self.core
 
-    def replica(self, tp: TopicPartition) -> Any:
-        """A broker's replica of a partition. None when it has none, or does not run."""
-        return (self.core_attribute("replicas") or {}).get(tp)
+    @property
+    def controller(self) -> ControllerCore:
+        """The state machine of this process, which must be the controller and alive."""
+        assert isinstance(self.core, ControllerCore), f"process {self.id} runs no controller"
+        return self.core
+
+    @property
+    def image(self) -> ClusterImage:
+        """The metadata image of this broker or controller, which must be alive."""
+        return self.controller.image if self.id == COORDINATOR else self.broker.image
+
+    def replica(self, tp: TopicPartition) -> Replica | None:
+        """Return this process's replica of a partition. Returns None when the process has no such
+        replica, is the controller, or is not alive."""
+        if self.id == COORDINATOR or not self.is_alive:
+            return None
+        return self.broker.replicas.get(tp)

@@ -18,7 +18,6 @@ from collections import Counter
 from collections.abc import Container, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
 
 from kcluster.basics.partitions import (
     OFFSETS_TOPIC,
@@ -28,6 +27,8 @@ from kcluster.basics.partitions import (
 )
 from kcluster.check.anomalies import Anomalies, find_anomalies
 from kcluster.check.history import ClientHistory
+from kcluster.core.broker.broker import BrokerCore
+from kcluster.core.controller.controller import ControllerCore
 from kcluster.sim import random_options as drawing
 from kcluster.sim.admin_changes import BRIEF, CHURN, REPLICAS, WIDE, AdminChanges
 from kcluster.sim.checks.cluster_observer import ClusterObserver
@@ -217,14 +218,14 @@ class Simulation:
         """How often each rare state has been reached so far."""
         return self.rare.summary()
 
-    def _make_broker(self, arguments: StateMachineArguments) -> Any:
-        core: Any = make_broker(arguments)
+    def _make_broker(self, arguments: StateMachineArguments) -> BrokerCore:
+        core = make_broker(arguments)
         if self.options.has_small_credit:
             core.outgoing.credit_bytes = drawing.SMALL_CREDIT_BYTES
         return core
 
-    def _make_controller(self, arguments: StateMachineArguments) -> Any:
-        core: Any = make_controller(arguments)
+    def _make_controller(self, arguments: StateMachineArguments) -> ControllerCore:
+        core = make_controller(arguments)
         if self.options.snapshot_records:
             core.log.snapshot_records = self.options.snapshot_records
             core.log.tail_records = self.options.snapshot_records

@@ -7,7 +7,6 @@ import itertools
 from kcluster.config import Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.controller.controller import ControllerCore
-from kcluster.core.turn import StateMachine
 from kcluster.sim.cluster import StateMachineArguments
 
 FIRST_PORT = 19092
@@ -26,7 +25,7 @@ def rack_of(broker_id: int) -> str:
     return RACKS[broker_id % len(RACKS)]
 
 
-def make_broker(arguments: StateMachineArguments) -> StateMachine:
+def make_broker(arguments: StateMachineArguments) -> BrokerCore:
     core = BrokerCore(
         broker_id=arguments.id,
         incarnation=arguments.incarnation,
@@ -45,7 +44,7 @@ def make_broker(arguments: StateMachineArguments) -> StateMachine:
     return core
 
 
-def make_controller(arguments: StateMachineArguments) -> StateMachine:
+def make_controller(arguments: StateMachineArguments) -> ControllerCore:
     return ControllerCore(
         incarnation=arguments.incarnation,
         files=arguments.files,

@@ -12,11 +12,13 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, Protocol
+from typing import Protocol
 
 from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.core.traces import Trace
 from kcluster.core.turn import (
     Append,
+    AppendOwner,
     Buffer,
     DiskOperation,
     Event,
@@ -70,7 +72,7 @@ class SimWorld:
     connections: ResponseSink
     random: Random
     post: Callable[[Event], None]
-    tell: Callable[[Any], None]
+    tell: Callable[[Trace], None]
     """Called with each trace."""
     is_alive: bool = True
     sync_us: tuple[int, int] = (200, 3000)
@@ -82,7 +84,7 @@ class SimWorld:
     """The number of disk operations, messages and replies so far."""
     changed: set[str] = field(default_factory=set)
     """The directories in which the current turn has created, renamed or deleted files."""
-    failed_appends: list[Any] = field(default_factory=list)
+    failed_appends: list[AppendOwner] = field(default_factory=list)
     """The logs whose appends have failed."""
     kill_at: int = -1
     """The value of `operations` at which the process is killed; -1 for never."""
@@ -178,7 +180,7 @@ class SimWorld:
         if self.is_alive:
             self.post(timer)
 
-    def trace(self, traces: Sequence[Any]) -> None:
+    def trace(self, traces: Sequence[Trace]) -> None:
         for trace in traces:
             self.tell(trace)
 

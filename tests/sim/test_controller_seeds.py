@@ -6,7 +6,6 @@ offset, no decision is forgotten after a reply, and outdated ISR changes are ref
 """
 
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
@@ -39,8 +38,6 @@ class Member:
         self.arguments = arguments
         self.random: Random = arguments.random
         self.image = ClusterImage()
-        self.replicas = {}
-        self.context = SimpleNamespace(fetch_sessions=SimpleNamespace(by_id={}))
         self.epoch = -1
         self.heard_epoch = -1
         self.promises: list[tuple[int, bytes, int]] = []
@@ -145,6 +142,13 @@ class Member:
     def on_disk_failure(self, turn, operation, errno): ...
 
 
+class MemberObserver(ClusterObserver):
+    """Checks the controller as usual. Of a `Member` it checks only the metadata image."""
+
+    def _check_broker(self, process, events):
+        self._check_metadata_image(process, process.core.image)
+
+
 def make_controller(arguments):
     return ControllerCore(
         arguments.incarnation,
@@ -162,7 +166,7 @@ def test_decisions_of_the_controller_stay_true_after_a_reply(seed):
     cluster = SimCluster(
         f"controller {seed}", make_broker=Member, make_controller=make_controller, settings=settings
     )
-    observer = ClusterObserver(cluster)
+    observer = MemberObserver(cluster)
     cluster.start_all()
     faults = SimFaultInjector(cluster, kinds=KINDS)
     faults.start_injecting()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.turn import Event
 from kcluster.sim.process import SimProcess
 from kcluster.sim.random_options import SMALL_CREDIT_BYTES, draw_options
@@ -17,8 +18,9 @@ def test_followers_use_up_a_small_credit_and_the_cluster_converges() -> None:
     waiting_followers: set[int] = set()
 
     def note_waiting_followers(process: SimProcess, events: list[Event]) -> None:
-        outgoing = process.core_attribute("outgoing")
-        for peer in outgoing.peers.values() if outgoing is not None else ():
+        if process.id == COORDINATOR:
+            return
+        for peer in process.broker.outgoing.peers.values():
             if peer.queue and peer.unacknowledged_bytes >= SMALL_CREDIT_BYTES:
                 waiting_followers.add(peer.broker_id)
 

@@ -13,6 +13,7 @@ from kcluster.basics.process_ids import COORDINATOR, SUPERVISOR
 from kcluster.check.elections import ControllerChecker
 from kcluster.check.history import OK, ClientHistory
 from kcluster.check.observations import InvariantViolated
+from kcluster.core.broker.connections import Call
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, MessageReceived, Timer
 from kcluster.sim.checks.cluster_observer import ClusterObserver
@@ -23,6 +24,7 @@ from kcluster.sim.cluster import SimCluster
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
 from kcluster.sim.state_machines import make_broker, make_controller
 from kcluster.wire.bus import servers as bus
+from kcluster.wire.codec.frame import RequestHeader
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import metadata as m
@@ -117,7 +119,7 @@ def test_a_restarted_controller_with_a_lower_committed_offset_changes_nothing() 
     cluster, _, _, _ = led()
     controller_checker = ControllerChecker()
     checks = TurnChecks(cluster, controller_checker)
-    core: Any = cluster.processes[COORDINATOR].core
+    core = cluster.processes[COORDINATOR].controller
     checks.check_controller(core, [], {}, {}, {})
     durable = dict(controller_checker.durable)
     assert durable
@@ -131,14 +133,15 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     cluster, _, _, leader = led()
     checks = TurnChecks(cluster, ControllerChecker())
     other = next(cluster.processes[id] for id in cluster.broker_ids if id != leader.id)
-    core: Any = other.core
+    core = other.broker
     partition = m.MetadataResponsePartition(partition_index=0, leader_id=leader.id)
     response = m.MetadataResponse(
         topics=[m.MetadataResponseTopic("orders", partitions=[partition])]
     )
-    waiting = SimpleNamespace(parts=None)
-    ready = SimpleNamespace(parts=[b"answer"], header=SimpleNamespace(correlation_id=ASKED[1]))
-    core.connections.get_or_create(ASKED[0]).calls.extend([waiting, ready])
+    connection = core.connections.get_or_create(ASKED[0])
+    for correlation_id, parts in ((ASKED[1] - 1, None), (ASKED[1], [b"answer"])):
+        header = RequestHeader(m.MetadataRequest.KEY, 12, correlation_id, "client")
+        connection.calls.append(Call(core.connections, connection, header, memoryview(b""), parts))
     checks.check_broker(other, core, [])
     core.peers._dead[leader.id] = leader.incarnation
     checks.check_broker(other, core, [died(leader.id, leader.incarnation)])
@@ -157,7 +160,7 @@ def test_create_topics_need_not_wait_for_a_broker_without_metadata() -> None:
     for id in cluster.broker_ids:
         with pytest.raises(InvariantViolated, match="responds when all have applied it"):
             checks.check_response(leader.id, ct.CreateTopicsRequest(), response, ASKED)
-        core: Any = cluster.processes[id].core
+        core = cluster.processes[id].broker
         core.state.has_image = False
     checks.check_response(leader.id, ct.CreateTopicsRequest(), response, ASKED)
 

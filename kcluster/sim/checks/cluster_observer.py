@@ -11,7 +11,6 @@ import functools
 import zlib
 from collections.abc import Callable, Container, Iterator
 from dataclasses import replace
-from typing import Any
 
 from kcluster.basics.partitions import READ_COMMITTED, ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
@@ -27,12 +26,16 @@ from kcluster.check.observations import (
 )
 from kcluster.check.producers import producer_states
 from kcluster.check.transaction_rules import aborted_filter_of
+from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.broker.periodic_tasks import RetentionDue
 from kcluster.core.cluster_clock import ClusterClock
+from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import Event, MessageReceived, ProcessStalled
+from kcluster.core.replication.leader import LeaderState
+from kcluster.core.replication.replica import Replica
+from kcluster.core.turn import Buffer, Event, MessageReceived, ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.fetch_sessions import check_fetch_sessions
 from kcluster.sim.checks.log_peek import intact_batch_headers, peek_batches
@@ -42,8 +45,8 @@ from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import RequestId, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
-from kcluster.wire.messages.fetch import FetchRequest
-from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest
+from kcluster.wire.messages.fetch import FetchRequest, FetchResponse
+from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest, ProduceResponse
 from kcluster.wire.records.batches import Record, iter_batches, read_header, read_records
 from kcluster.wire.records.markers import read_marker
 
@@ -69,10 +72,10 @@ class ClusterObserver:
         self.keyed_topics: set[str] = set()
         """Topics that may be compacted later, so their records are compared one by one from the
         start."""
-        self.response_hooks: list[Callable[[int, Message, Any], None]] = []
+        self.response_hooks: list[Callable[[int, Message, Message], None]] = []
         """Called with (broker, request, response) for every reply that a broker sends."""
         self._replicas: dict[tuple[int, TopicPartition], ObservedReplica] = {}
-        self._stamps: dict[int, dict[Any, object]] = {}
+        self._stamps: dict[int, dict[Replica, object]] = {}
         """The last `replica_fingerprint` of each replica, by process."""
         self._states: dict[TopicPartition, r.PartitionChanged] = {}
         self._topic_ids: Container[bytes] = ()
@@ -110,12 +113,8 @@ class ClusterObserver:
         if process.id == COORDINATOR:
             self._check_controller(process, events)
         else:
-            self._turn_checks.check_broker(process, process.core, events)
-            self._check_broker(process)
-            if not process.died_in_turn:
-                check_fetch_sessions(process.core)
-            if any(isinstance(event, RetentionDue) and not event.rest for event in events):
-                self._check_segment_deletion(process, process.core)
+            self.invariant_checker.running[process.id] = process.incarnation
+            self._check_broker(process, events)
 
     def _on_process_exit(self, process: SimProcess, reason: str) -> None:
         self.invariant_checker.running.pop(process.id, None)
@@ -126,9 +125,17 @@ class ClusterObserver:
         for replica in self._stamps.pop(process.id, ()):
             self._replicas.pop((process.id, replica.tp), None)
 
-    def _check_broker(self, process: SimProcess) -> None:
-        core: Any = process.core
-        self.invariant_checker.running[process.id] = process.incarnation
+    def _check_broker(self, process: SimProcess, events: list[Event]) -> None:
+        core = process.broker
+        self._turn_checks.check_broker(process, core, events)
+        self._check_replicas(process, core)
+        self._check_metadata_image(process, core.image)
+        if not process.died_in_turn:
+            check_fetch_sessions(core)
+        if any(isinstance(event, RetentionDue) and not event.rest for event in events):
+            self._check_segment_deletion(process, core)
+
+    def _check_replicas(self, process: SimProcess, core: BrokerCore) -> None:
         if process.was_damaged:
             self.invariant_checker.damaged.add(process.id)
         id = process.id
@@ -174,9 +181,8 @@ class ClusterObserver:
             self._check_log_start(process, observed)
         if len(stamps) > len(core.replicas):
             self._forget_deleted_replicas(id, core, stamps)
-        self._check_metadata_image(process, core.image)
 
-    def _check_segment_deletion(self, process: SimProcess, core: Any) -> None:
+    def _check_segment_deletion(self, process: SimProcess, core: BrokerCore) -> None:
         """Check the segments on disk after a broker has started a retention check."""
         if not core.has_image or core.state.is_closing or process.died_in_turn:
             return
@@ -188,7 +194,9 @@ class ClusterObserver:
         }
         self.deletions.check_old_segments_deleted(process.id, kept_segments)
 
-    def _forget_deleted_replicas(self, id: int, core: Any, stamps: dict[Any, object]) -> None:
+    def _forget_deleted_replicas(
+        self, id: int, core: BrokerCore, stamps: dict[Replica, object]
+    ) -> None:
         """Forget replicas that were deleted, so that new replicas of the same name are not compared
         with them."""
         for replica in [stamp for stamp in stamps if core.replicas.get(stamp.tp) is not stamp]:
@@ -201,8 +209,7 @@ class ClusterObserver:
     def _most_advanced_clock(self) -> ClusterClock:
         """Return the cluster clock of the process that has applied the most clock jumps. A leader
         may know of a jump before its followers, which delete what it has deleted."""
-        images = (process.core_attribute("image") for process in self.cluster.processes.values())
-        clocks: Iterator[ClusterClock] = (image.clock for image in images if image is not None)
+        clocks = (process.image.clock for process in self.cluster.live_processes())
         return max(clocks, key=lambda clock: clock.ahead_ms)
 
     def _check_log_start(self, process: SimProcess, observed: ObservedReplica) -> None:
@@ -229,8 +236,8 @@ class ClusterObserver:
         )
 
     def _check_controller(self, process: SimProcess, events: list[Event]) -> None:
-        core: Any = process.core
-        image: ClusterImage = core.image
+        core = process.controller
+        image = core.image
         self._topic_ids = image.topic_names
         if self._controller != process.incarnation:
             self._controller = process.incarnation
@@ -305,36 +312,49 @@ class ClusterObserver:
         replica = self.cluster.processes[self._at].replica(tp)
         return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
 
-    def _check_response(self, request: Message, response: Any, request_id: RequestId) -> None:
+    def _check_response(self, request: Message, response: Message, request_id: RequestId) -> None:
         """Check a response that a simulated broker has just sent to a client, and pass it to the
         response hooks."""
         self._turn_checks.check_response(self._at, request, response, request_id)
         for hook in self.response_hooks:
             hook(self._at, request, response)
         if isinstance(request, ProduceRequest):
-            for tp, id, records, result in produce_partition_results(request, response):
-                if result.error_code != ErrorCode.NONE or records is None:
-                    continue
-                self._check_serving_after_stall(request_id)
-                if request.acks == -1 and result.base_offset >= 0:
-                    count = sum(header.record_count for _, header in iter_batches(records))
-                    topic_id = self._resolve_topic_id(tp, id)
-                    self.invariant_checker.check_produce_response(
-                        tp, result.base_offset, count, topic_id
-                    )
-        elif isinstance(request, FetchRequest) and response.responses:
-            request_topic = request.topics[0]
-            tp = TopicPartition(request_topic.topic, request_topic.partitions[0].partition)
-            result = response.responses[0].partitions[0]
-            if result.error_code == ErrorCode.NONE and result.records:
-                self._check_serving_after_stall(request_id)
-                is_committed = request.isolation_level == READ_COMMITTED
-                topic_id = self._resolve_topic_id(tp, request_topic.topic_id)
-                tracked_partition = self.invariant_checker.find_partition(tp, topic_id)
-                has_keys = tracked_partition is not None and tracked_partition.compacted is not None
-                batches = summarize_batches(result.records, has_keys)
-                aborted = aborted_filter_of(result) if is_committed else None
-                self.invariant_checker.check_fetch_response(tp, list(batches), topic_id, aborted)
+            assert isinstance(response, ProduceResponse)
+            self._check_produce_response(request, response, request_id)
+        elif isinstance(request, FetchRequest):
+            assert isinstance(response, FetchResponse)
+            if response.responses:
+                self._check_fetch_response(request, response, request_id)
+
+    def _check_produce_response(
+        self, request: ProduceRequest, response: ProduceResponse, request_id: RequestId
+    ) -> None:
+        for tp, id, records, result in produce_partition_results(request, response):
+            if result.error_code != ErrorCode.NONE or records is None:
+                continue
+            self._check_serving_after_stall(request_id)
+            if request.acks == -1 and result.base_offset >= 0:
+                count = sum(header.record_count for _, header in iter_batches(records))
+                topic_id = self._resolve_topic_id(tp, id)
+                self.invariant_checker.check_produce_response(
+                    tp, result.base_offset, count, topic_id
+                )
+
+    def _check_fetch_response(
+        self, request: FetchRequest, response: FetchResponse, request_id: RequestId
+    ) -> None:
+        request_topic = request.topics[0]
+        tp = TopicPartition(request_topic.topic, request_topic.partitions[0].partition)
+        result = response.responses[0].partitions[0]
+        if result.error_code == ErrorCode.NONE and result.records:
+            self._check_serving_after_stall(request_id)
+            is_committed = request.isolation_level == READ_COMMITTED
+            topic_id = self._resolve_topic_id(tp, request_topic.topic_id)
+            tracked_partition = self.invariant_checker.find_partition(tp, topic_id)
+            has_keys = tracked_partition is not None and tracked_partition.compacted is not None
+            batches = summarize_batches(result.records, has_keys)
+            aborted = aborted_filter_of(result) if is_committed else None
+            self.invariant_checker.check_fetch_response(tp, list(batches), topic_id, aborted)
 
     def _check_serving_after_stall(self, request_id: RequestId) -> None:
         """Check that a broker which was stalled does not serve a new request before the controller
@@ -350,8 +370,8 @@ class ClusterObserver:
 
 
 def produce_partition_results(
-    request: ProduceRequest, response: Any
-) -> Iterator[tuple[TopicPartition, TopicId, Any, PartitionProduceResponse]]:
+    request: ProduceRequest, response: ProduceResponse
+) -> Iterator[tuple[TopicPartition, TopicId, Buffer | None, PartitionProduceResponse]]:
     """Yield each partition of a Produce request, with its topic id, records and response."""
     for topic, topic_response in zip(request.topic_data, response.responses, strict=True):
         parts = zip(topic.partition_data, topic_response.partition_responses, strict=True)
@@ -360,12 +380,10 @@ def produce_partition_results(
             yield tp, topic.topic_id, data.records, result
 
 
-def replica_fingerprint(replica: Any) -> object:
+def replica_fingerprint(replica: Replica) -> object:
     """A value that changes whenever `observe_replica` may change. It is cheaper to compute."""
     log = replica.log
     leader = replica.leader
-    if log is None:
-        return None
     return (
         replica.topic_id,
         replica.offline,
@@ -387,7 +405,7 @@ def replica_fingerprint(replica: Any) -> object:
 def observe_replica(
     process: SimProcess,
     tp: TopicPartition,
-    replica: Any,
+    replica: Replica,
     *,
     is_keyed: bool = False,
     is_first: bool = False,
@@ -396,7 +414,7 @@ def observe_replica(
 
     With `is_keyed`, the replica is checked like a compacted replica. `is_first` is set for the
     first report since its log was opened."""
-    if replica.offline or replica.log is None or replica.state is None:
+    if replica.offline or replica.state is None:
         return None
     log = replica.log
     leader = replica.leader
@@ -429,14 +447,14 @@ def observe_replica(
     )
 
 
-def deletable_segments(log: Any) -> list[int]:
+def deletable_segments(log: PartitionLog) -> list[int]:
     """The base offsets of the segments on disk that lie wholly below the log start offset."""
     names = log.files.list(log.directory)
     bases = [int(name.removesuffix(LOG)) for name in names if name.endswith(LOG)]
     return segments_below_start(log.log_start_offset, log.log_end_offset, bases)
 
 
-def _replica_positions(leader_id: int, leader: Any) -> tuple[ObservedReplicaPosition, ...]:
+def _replica_positions(leader_id: int, leader: LeaderState) -> tuple[ObservedReplicaPosition, ...]:
     followers = [
         ObservedReplicaPosition(
             id, follower.incarnation, follower.log_end, follower.stream is not None
@@ -446,30 +464,30 @@ def _replica_positions(leader_id: int, leader: Any) -> tuple[ObservedReplicaPosi
     return ObservedReplicaPosition(leader_id, 0, leader.position, True), *followers
 
 
-def _producer_state_end_offset(log: Any) -> int:
+def _producer_state_end_offset(log: PartitionLog) -> int:
     """The exclusive end of the newest batch in the producer state.
 
     The producer state also has batches that are staged and not written yet, which matters when the
     process is killed during a turn."""
-    end: int = log.producers.end_offset
+    end = log.producers.end_offset
     return end if end > log.log_end_offset else min(end, log.written_end)
 
 
-def _producer_states(log: Any) -> dict[int, ObservedProducer]:
+def _producer_states(log: PartitionLog) -> dict[int, ObservedProducer]:
     return {
         id: ObservedProducer(epoch, tuple(batch[3] for batch in batches))
         for id, (epoch, batches) in log.producers.last_batches().items()
     }
 
 
-def batch_reader(log: Any, observed: ObservedReplica) -> BatchReader:
+def batch_reader(log: PartitionLog, observed: ObservedReplica) -> BatchReader:
     """Return a function that reads the batches of a replica, with their records if it is
     compacted."""
     return lambda start, end: read_log_batches(log, start, end, has_keys=observed.is_compacted)
 
 
 def read_log_batches(
-    log: Any, start: int, end: int, *, has_keys: bool | None = None
+    log: PartitionLog, start: int, end: int, *, has_keys: bool | None = None
 ) -> Iterator[ObservedBatch]:
     """Read the batches of a log between two offsets from its files. With `has_keys`, they contain
     their records."""

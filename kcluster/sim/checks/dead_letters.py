@@ -4,13 +4,13 @@ comparing the group's committed states with that topic."""
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any, Final
+from typing import Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.check.observations import require
 from kcluster.check.share_states import RULES, SharePartitionChecker, ShareStateLifetime
 from kcluster.core.event_rate_limit import SHOWN
-from kcluster.core.traces import DeadLettersWritten
+from kcluster.core.traces import DeadLettersWritten, Trace
 from kcluster.sim.checks.cluster_observer import ClusterObserver
 from kcluster.sim.process import SimProcess
 from kcluster.wire.records.share_state_records import DeliveryState, ShareSnapshotValue
@@ -33,7 +33,7 @@ class DeadLetterChecker:
         self._batches_read = 0
         observer.cluster.listeners.append(self._on_trace)
 
-    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Trace) -> None:
         if isinstance(trace, DeadLettersWritten) and trace.failure:
             self._failures += 1
             self._reached["dead letter given up"] += 1

@@ -5,11 +5,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from kcluster.basics.partitions import NO_LEADER, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.check.history import ClientHistory
+from kcluster.core.broker.broker import BrokerCore
+from kcluster.core.log.partition_log import PartitionLog
 from kcluster.errors import CorruptLogError
 from kcluster.sim.checks.cluster_observer import ClusterObserver, summarize_record
 from kcluster.sim.clients.consumer import SimConsumer
@@ -25,9 +26,6 @@ class FinalChecks:
     observer: ClusterObserver
     history: ClientHistory
 
-    def _state_machine_of(self, process_id: int) -> Any:
-        return self.cluster.processes[process_id].core
-
     def why_not_recovered(
         self,
         tp: TopicPartition,
@@ -38,10 +36,10 @@ class FinalChecks:
 
         A partition has recovered when all replicas are in sync and equal, and `consumers` have read
         all records. `why_not_committed` says whether groups have committed its end."""
-        controller = self._state_machine_of(COORDINATOR)
-        if controller is None:
+        process = self.cluster.processes[COORDINATOR]
+        if not process.is_alive:
             return "no coordinator"
-        state = controller.image.partition(tp)
+        state = process.controller.image.partition(tp)
         if state is None:
             return f"no {tp}"
         is_whole = sorted(state.isr) == sorted(state.replicas)
@@ -51,8 +49,12 @@ class FinalChecks:
         starts = {}
         for id in state.replicas:
             replica = self.cluster.processes[id].replica(tp)
-            is_online = replica is not None and not replica.offline and not replica.log.failure
-            if not is_online or replica.topic_id != state.topic_id:
+            if (
+                replica is None
+                or replica.offline
+                or replica.log.failure
+                or replica.topic_id != state.topic_id
+            ):
                 return f"{tp}: no replica on broker {id}"
             ends.add((replica.log.log_end_offset, replica.log.high_watermark))
             starts[id] = replica.log.log_start_offset
@@ -68,16 +70,16 @@ class FinalChecks:
 
     def describe_open_reassignment(self) -> str:
         """A description of a reassignment that is not complete; empty when there is none."""
-        for topic in self._state_machine_of(COORDINATOR).image.topics.values():
+        for topic in self.cluster.processes[COORDINATOR].controller.image.topics.values():
             for state in topic.partitions.values():
                 if state.is_reassigning:
                     return f"{topic.name} is being reassigned: {state}"
         return ""
 
-    def _damaged_brokers(self) -> dict[int, Any]:
+    def _damaged_brokers(self) -> dict[int, BrokerCore]:
         """The running brokers whose files were damaged, by id."""
         running = self.cluster.live_processes()
-        return {broker.id: broker.core for broker in running if broker.was_damaged}
+        return {process.id: process.broker for process in running if process.was_damaged}
 
     def expose_log_corruption(self) -> bool:
         """Read all records on brokers whose files were corrupted, as clients might do, so that the
@@ -104,16 +106,17 @@ class FinalChecks:
     def record_final_logs(self, labels: Mapping[TopicPartition, TopicPartition]) -> None:
         """Add the records of each replica to the history, except for the records of aborted
         transactions. `labels` has the name of each partition in the history."""
-        controller = self._state_machine_of(COORDINATOR)
+        controller = self.cluster.processes[COORDINATOR].controller
         for tp, label in labels.items():
             state = controller.image.partition(tp)
+            assert state is not None, f"{tp} has recovered"
             self.record_removed_offsets(label, state.topic_id)
             tracked_partition = self.observer.invariant_checker.get_or_add_partition(
                 state.topic_id, tp
             )
             hidden = tracked_partition.transactions.hidden
             for id in state.replicas:
-                records = read_all_records(self._state_machine_of(id).replicas[tp].log)
+                records = read_all_records(self.cluster.processes[id].broker.replicas[tp].log)
                 visible = [record for record in records if record.offset not in hidden]
                 values = [(r.offset, r.value) for r in visible if r.value is not None]
                 self.history.logs.setdefault(label, {})[id] = values
@@ -138,7 +141,7 @@ class FinalChecks:
             self.history.deleted[label] = start
 
 
-def read_all_records(log: Any) -> list[Record]:
+def read_all_records(log: PartitionLog) -> list[Record]:
     """All records of a log, from its log start offset on."""
     out: list[Record] = []
     offset = log.log_start_offset

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from typing import Any
 
 from kcluster.core.log import reading
+from kcluster.core.log.partition_log import PartitionLog
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.records.batches import BatchHeader, has_valid_crc, iter_batches
 
 
-def peek_batches(log: Any, start: int, max_bytes: int, end: int) -> bytes:
+def peek_batches(log: PartitionLog, start: int, max_bytes: int, end: int) -> bytes:
     """Read whole batches from offset `start` up to `end` (exclusive), and at least one if there is
     one. Raises CorruptLogError. The log does not learn of damage from this read: the log has to
     find the damage by itself."""
@@ -26,7 +26,7 @@ def peek_batches(log: Any, start: int, max_bytes: int, end: int) -> bytes:
     return b"".join(log.files.read(span.path, span.position, span.size) for span in result.spans)
 
 
-def intact_batch_headers(log: Any) -> Iterator[BatchHeader]:
+def intact_batch_headers(log: PartitionLog) -> Iterator[BatchHeader]:
     """Yield the headers of the batches in a log, up to the first damaged one."""
     with contextlib.suppress(RemoteProtocolError):
         for segment in log.chain:

@@ -5,21 +5,21 @@ tested.
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any, Final
+from typing import Final
 
 from kcluster.basics.partitions import TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.core.turn import Event, ProcessStalled
+from kcluster.core.turn import Buffer, Event, ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.cluster_observer import ClusterObserver, produce_partition_results
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import FAILED, STOPPED, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
-from kcluster.wire.messages.fetch import FetchRequest, FetchTopic, PartitionData
-from kcluster.wire.messages.list_offsets import ListOffsetsRequest
-from kcluster.wire.messages.produce import ProduceRequest
+from kcluster.wire.messages.fetch import FetchRequest, FetchResponse, FetchTopic, PartitionData
+from kcluster.wire.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest, ProduceResponse
 from kcluster.wire.records.batches import read_header
 
 RARE_STATES: Final = {
@@ -95,7 +95,7 @@ RARE_STATES: Final = {
 }
 """The name and meaning of each rare state. A summary also shows those that were never reached."""
 
-_TRACES: Final[dict[type, str]] = {
+_TRACES: Final[dict[type[t.Trace], str]] = {
     t.Truncated: "truncation",
     t.LogReset: "truncation",
     t.LogBehind: "log behind",
@@ -185,9 +185,8 @@ class RareStateCounter:
             self.reached["silent return"] += process.id in self._cluster.silent
 
     def _on_process_exit(self, process: SimProcess, state: str) -> None:
-        core: Any = process.core
-        if process.id == COORDINATOR and core is not None:
-            log = core.log
+        if process.id == COORDINATOR:
+            log = process.controller.log
             self.reached["unsynced coordinator died"] += log.committed_offset < log.end_offset
         if state == FAILED:
             self.reached["process gave up"] += 1
@@ -199,7 +198,7 @@ class RareStateCounter:
             if isinstance(event, ProcessStalled):
                 self.reached["standing still noticed"] += 1
 
-    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: t.Trace) -> None:
         if name := _TRACES.get(type(trace)):
             self.reached[name] += 1
         match trace:
@@ -235,25 +234,29 @@ class RareStateCounter:
 
     # --- clients --------------------------------------------------------------------------
 
-    def count_response(self, broker: int, request: Message, response: Any) -> None:
+    def count_response(self, broker: int, request: Message, response: Message) -> None:
         """Count the rare states that a broker's response reveals."""
+        # The response classes that have a throttle time share no base class.
         if getattr(response, "throttle_time_ms", 0):
             self.reached["client throttled"] += 1
-            is_empty = isinstance(request, FetchRequest) and not response.responses
+            is_empty = isinstance(response, FetchResponse) and not response.responses
             self.reached["fetch withheld"] += is_empty
         if isinstance(request, ProduceRequest):
+            assert isinstance(response, ProduceResponse)
             for tp, _, records, result in produce_partition_results(request, response):
                 self._count_produce(broker, tp, records, result)
         elif isinstance(request, FetchRequest):
-            for request_topic, result in zip(request.topics, response.responses, strict=False):
-                self._count_error(result.partitions[0].error_code)
-                self._count_fetch(broker, request_topic, result.partitions[0])
+            assert isinstance(response, FetchResponse)
+            for request_topic, topic in zip(request.topics, response.responses, strict=False):
+                self._count_error(topic.partitions[0].error_code)
+                self._count_fetch(broker, request_topic, topic.partitions[0])
         elif isinstance(request, ListOffsetsRequest):
+            assert isinstance(response, ListOffsetsResponse)
             self._count_error(response.topics[0].partitions[0].error_code)
 
     def _count_fetch(self, broker: int, request_topic: FetchTopic, response: PartitionData) -> None:
         self.reached["sent to a follower"] += response.preferred_read_replica >= 0
-        core: Any = self._cluster.processes[broker].core
+        core = self._cluster.processes[broker].broker
         name = request_topic.topic or core.image.topic_names.get(request_topic.topic_id, "")
         replica = core.replicas.get(TopicPartition(name, request_topic.partitions[0].partition))
         if replica is not None and replica.follower is not None:
@@ -264,7 +267,13 @@ class RareStateCounter:
         if name := _ERRORS.get(error):
             self.reached[name] += 1
 
-    def _count_produce(self, broker: int, tp: TopicPartition, records: Any, response: Any) -> None:
+    def _count_produce(
+        self,
+        broker: int,
+        tp: TopicPartition,
+        records: Buffer | None,
+        response: PartitionProduceResponse,
+    ) -> None:
         self._count_error(response.error_code)
         if records is None:
             return

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import itertools
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from kcluster.basics.partitions import NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
@@ -36,8 +36,13 @@ from kcluster.sim.clients.sim_client import (
 from kcluster.sim.process import RequestId, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.share_commands import ShareKey, decode_results
-from kcluster.wire.messages.share_acknowledge import AcknowledgeType, ShareAcknowledgeRequest
-from kcluster.wire.messages.share_fetch import ShareFetchRequest
+from kcluster.wire.codec.message import Message
+from kcluster.wire.messages.share_acknowledge import (
+    AcknowledgeType,
+    ShareAcknowledgeRequest,
+    ShareAcknowledgeResponse,
+)
+from kcluster.wire.messages.share_fetch import PartitionData, ShareFetchRequest, ShareFetchResponse
 from kcluster.wire.records import share_state_records as stored
 
 FAILURE_MS: Final = LONGEST_PAUSE_MS + TIMER_MS
@@ -94,7 +99,9 @@ class ObservedShareClient(SimClient):
 
     observer: ShareGroupObserver
 
-    def send_request(self, sim_request: SimRequest, on_response: Any) -> None:
+    def send_request(
+        self, sim_request: SimRequest, on_response: Callable[[Message | None], None]
+    ) -> None:
         super().send_request(sim_request, on_response)
         if sim_request.broker in self._connections:
             self.observer.on_request_sent(
@@ -211,7 +218,7 @@ class ShareGroupObserver:
     def _lacks_coordinator(self, process: SimProcess) -> bool:
         """Return whether some share coordinator is unknown to the broker, because it knows no
         leader for a partition of the share state topic."""
-        core: Any = process.core
+        core = process.broker
         return any(
             core.peers.current_leader(SHARE_STATE_TOPIC, index)[0] == NO_LEADER
             for index in range(STATE_PARTITIONS)
@@ -227,7 +234,7 @@ class ShareGroupObserver:
 
     def _broker_fingerprint(self, process: SimProcess) -> object:
         """A value that changes when the broker's partitions or its view of the cluster change."""
-        core: Any = process.core
+        core = process.broker
         logs = [
             (tp, replica.leader, replica.log.high_watermark, replica.log.log_start_offset)
             for tp, replica in core.replicas.items()
@@ -318,13 +325,18 @@ class ShareGroupObserver:
             return
         if sent is not None:
             response = decode_response(sent.request, sent.version, frame)
+            assert isinstance(response, ShareFetchResponse | ShareAcknowledgeResponse)
             self._check_share_response(broker, request_id[0], sent, response)
         # The next response on this connection may have waited for this response.
         if any(connection == request_id[0] for connection, _ in self._sent):
             broker.causes.add(now_ms)
 
     def _check_share_response(
-        self, broker: _BrokerObservations, connection: int, sent: _SentShareRequest, response: Any
+        self,
+        broker: _BrokerObservations,
+        connection: int,
+        sent: _SentShareRequest,
+        response: ShareFetchResponse | ShareAcknowledgeResponse,
     ) -> None:
         request = sent.request
         session = sent.session
@@ -339,14 +351,11 @@ class ShareGroupObserver:
             session.record_ended(
                 next(self.moments), now_ms, is_certain=len(session.connections) == 1
             )
-        responses = {
-            ShareKey(request.group_id or "", topic.topic_id, partition.partition_index): partition
-            for topic in response.responses
-            for partition in topic.partitions
-        }
-        lock_ms = self._group_settings[request.group_id or ""].lock_ms
+        group = request.group_id or ""
+        errors = _acknowledge_errors(group, response)
+        lock_ms = self._group_settings[group].lock_ms
         for key, offsets, kind in _acknowledgements(request):
-            error = getattr(responses[key], "acknowledge_error_code", responses[key].error_code)
+            error = errors[key]
             self.reached["acknowledged too late"] += error == ErrorCode.INVALID_RECORD_STATE
             if not error:
                 deliveries = self.delivery_checker(key)
@@ -357,7 +366,8 @@ class ShareGroupObserver:
                     broker.causes.add(now_ms + lock_ms)
         if not isinstance(request, ShareFetchRequest):
             return
-        for key, result in responses.items():
+        assert isinstance(response, ShareFetchResponse)
+        for key, result in _fetch_results(group, response).items():
             if result.acquired_records:
                 self._check_delivery(sent, key, result)
                 broker.causes.add(now_ms + lock_ms)
@@ -369,11 +379,13 @@ class ShareGroupObserver:
                     f"{session.member} has waited since {sent.at_ms} ms",
                 )
 
-    def _check_delivery(self, sent: _SentShareRequest, key: ShareKey, response: Any) -> None:
+    def _check_delivery(
+        self, sent: _SentShareRequest, key: ShareKey, response: PartitionData
+    ) -> None:
         deliveries = self.delivery_checker(key)
         process = sent.process
         log = deliveries.state.log
-        epoch = process.replica(log.tp).leader_epoch
+        epoch = process.broker.replicas[log.tp].leader_epoch
         counts = {
             offset: acquired.delivery_count
             for acquired in response.acquired_records
@@ -397,6 +409,28 @@ class ShareGroupObserver:
         self.reached["delivery by a replaced leader"] += epoch < log.epoch
         limit = deliveries.state.group_settings.delivery_limit
         self.reached["last permitted delivery"] += max(counts.values()) == limit
+
+
+def _fetch_results(group: str, response: ShareFetchResponse) -> dict[ShareKey, PartitionData]:
+    return {
+        ShareKey(group, topic.topic_id, partition.partition_index): partition
+        for topic in response.responses
+        for partition in topic.partitions
+    }
+
+
+def _acknowledge_errors(
+    group: str, response: ShareFetchResponse | ShareAcknowledgeResponse
+) -> dict[ShareKey, int]:
+    """Return the error code of the acknowledgements for each partition in a response."""
+    if isinstance(response, ShareFetchResponse):
+        results = _fetch_results(group, response)
+        return {key: result.acknowledge_error_code for key, result in results.items()}
+    return {
+        ShareKey(group, topic.topic_id, partition.partition_index): partition.error_code
+        for topic in response.responses
+        for partition in topic.partitions
+    }
 
 
 def _acknowledgements(

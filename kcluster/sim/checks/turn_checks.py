@@ -16,14 +16,19 @@ simulated processes.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from kcluster.basics.partitions import READ_COMMITTED, TopicPartition
+from kcluster.basics.process_ids import COORDINATOR
 from kcluster.check.elections import ControllerChecker, ProposedIsr
 from kcluster.check.observations import InvariantViolated, require
+from kcluster.core.broker.broker import BrokerCore
+from kcluster.core.broker.connections import Call, ClientConnections
 from kcluster.core.broker.fast_path.repeated_produce import DelayedFastProduce
+from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
+from kcluster.core.replication.leader import IsrProposal
+from kcluster.core.replication.replica import Replica
 from kcluster.core.turn import Event, MessageReceived, SyncCompleted
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.log_peek import peek_batches
@@ -31,9 +36,9 @@ from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import RequestId, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
-from kcluster.wire.messages.create_topics import CreateTopicsRequest
-from kcluster.wire.messages.fetch import FetchRequest
-from kcluster.wire.messages.metadata import MetadataRequest
+from kcluster.wire.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
+from kcluster.wire.messages.fetch import FetchRequest, FetchResponse
+from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 from kcluster.wire.records.batches import read_header
 
 DIRECTORY_MS = 2
@@ -63,7 +68,7 @@ class TurnChecks:
         yet because earlier requests were still open."""
         self._made_before: set[RequestId] = set()
         """The replies that the current broker had ready before its turn, from older metadata."""
-        self._proposals: dict[tuple[int, TopicPartition], Any] = {}
+        self._proposals: dict[tuple[int, TopicPartition], IsrProposal] = {}
         """The last checked ISR proposal of each leader."""
         self._placed: dict[int, dict[TopicPartition, bytes]] = {}
         """The replicas of each broker at the end of its last turn, with their topic ids."""
@@ -96,14 +101,12 @@ class TurnChecks:
 
     # --- brokers --------------------------------------------------------------------------
 
-    def check_broker(self, process: SimProcess, core: Any, events: list[Event]) -> None:
+    def check_broker(self, process: SimProcess, core: BrokerCore, events: list[Event]) -> None:
         self._check_turn_duration(process, core, events)
         self._dead_before = known_dead_incarnations(self._dead.get(process.id, {}), events)
-        peers = process.core_attribute("peers")
-        if peers is not None:
-            self._dead[process.id] = dict(peers._dead)
+        self._dead[process.id] = dict(core.peers._dead)
         self._made_before = self._made.get(process.id, set())
-        self._made[process.id] = _queued_responses(process.core_attribute("connections"))
+        self._made[process.id] = _queued_responses(core.connections)
         has_image = has_delta = False
         for event in events:
             if isinstance(event, MessageReceived):
@@ -119,7 +122,9 @@ class TurnChecks:
             self._check_stray_replicas(process, core)
         self._placed[process.id] = {tp: replica.topic_id for tp, replica in core.replicas.items()}
 
-    def _check_turn_duration(self, process: SimProcess, core: Any, events: list[Event]) -> None:
+    def _check_turn_duration(
+        self, process: SimProcess, core: BrokerCore, events: list[Event]
+    ) -> None:
         """Check that a broker does not do so much disk work for one batch of events (a turn) that
         its heartbeat is late (INV-21). A heartbeat that is due during a turn is sent at its end.
         The broker's first turn, and those in which it closes its logs, are exempt."""
@@ -132,7 +137,7 @@ class TurnChecks:
             f"a turn of broker {process.id} takes {turn_ms} ms",
         )
 
-    def _check_synced_bytes(self, process: SimProcess, core: Any, path: str) -> None:
+    def _check_synced_bytes(self, process: SimProcess, core: BrokerCore, path: str) -> None:
         """Check that the bytes which a log counts as durable are durable on the disk."""
         replica = core.replica_set.replica_of_path(path)
         file = process.disk.files.get(path)
@@ -153,10 +158,14 @@ class TurnChecks:
             ),
         )
 
-    def _check_follower_epochs(self, core: Any, event: MessageReceived, message: bus.Open) -> None:
+    def _check_follower_epochs(
+        self, core: BrokerCore, event: MessageReceived, message: bus.Open
+    ) -> None:
         for entry in message.entries:
             name = core.image.topic_names.get(entry.topic_id)
-            replica = core.replicas.get((name, entry.partition))
+            if name is None:
+                continue
+            replica = core.replicas.get(TopicPartition(name, entry.partition))
             if replica is None or replica.leader is None:
                 continue
             leader = replica.leader
@@ -171,7 +180,7 @@ class TurnChecks:
                     f"broker {core.state.broker_id} leads in {leader.leader_epoch}",
                 )
 
-    def _check_stray_replicas(self, process: SimProcess, core: Any) -> None:
+    def _check_stray_replicas(self, process: SimProcess, core: BrokerCore) -> None:
         """Check that a replica which is missing in a metadata image was set aside and not deleted.
         Replicas that moved to other brokers, or whose topics are known to be deleted, may be
         deleted. A broker that was killed during the turn may have done neither."""
@@ -190,7 +199,7 @@ class TurnChecks:
                 f"{tp} on broker {process.id}: {names}",
             )
 
-    def check_replica(self, process: SimProcess, replica: Any) -> None:
+    def check_replica(self, process: SimProcess, replica: Replica) -> None:
         """Check a replica that has changed and is not offline."""
         if replica.log.failure:
             # The log will go offline.
@@ -215,7 +224,9 @@ class TurnChecks:
             "a leader counts only what flush.messages allows",
             lambda: f"{replica.tp} on broker {process.id}: {log.flushed_end} is durable",
         )
-        proposal = leader.proposal if leader is not None else None
+        if leader is None:
+            return
+        proposal = leader.proposal
         key = process.id, replica.tp
         if proposal is None or self._proposals.get(key) is proposal:
             return
@@ -231,7 +242,7 @@ class TurnChecks:
 
     def check_controller(
         self,
-        core: Any,
+        core: ControllerCore,
         events: list[Event],
         before: States,
         after: States,
@@ -239,7 +250,7 @@ class TurnChecks:
     ) -> None:
         """Check the controller after a turn. `before` and `after` are the states of the partitions,
         and `registered` has the registered incarnations before the turn."""
-        image: ClusterImage = core.image
+        image = core.image
         elections = self._controller_checker
         if self._durable < core.log.committed_offset:
             self._durable = core.log.committed_offset
@@ -262,7 +273,7 @@ class TurnChecks:
         elections.track_topics_and_brokers(image.topics, alive, self._cluster.now_ms)
 
     def _check_controller_decision(
-        self, core: Any, event: MessageReceived, before: States, after: States
+        self, core: ControllerCore, event: MessageReceived, before: States, after: States
     ) -> None:
         message = event.message
         if isinstance(message, bus.AlterPartition):
@@ -301,60 +312,69 @@ class TurnChecks:
     # --- clients --------------------------------------------------------------------------
 
     def check_response(
-        self, broker: int, request: Message, response: Any, request_id: RequestId
+        self, broker: int, request: Message, response: Message, request_id: RequestId
     ) -> None:
         """Check a Fetch, Metadata or CreateTopics response that `broker` has just sent. The
         broker's own checks (`check_broker`) must have run before."""
-        if isinstance(request, FetchRequest) and response.responses:
-            request_partition = request.topics[0].partitions[0]
-            result = response.responses[0].partitions[0]
-            is_success = result.error_code == ErrorCode.NONE
-            is_committed = request.isolation_level == READ_COMMITTED
-            end = result.last_stable_offset if is_committed else result.high_watermark
-            tp = TopicPartition(request.topics[0].topic, request_partition.partition)
-            require(
-                not is_success
-                or bool(result.records)
-                or result.preferred_read_replica >= 0
-                or end <= request_partition.fetch_offset
-                or self._is_in_same_batch(broker, tp, request_partition.fetch_offset, end),
-                "REP-11",
-                "a fetch returns at least one whole batch",
-                lambda: (
-                    f"{tp}: no records from {request_partition.fetch_offset}, although "
-                    f"committed records end at {end}"
-                ),
-            )
+        if isinstance(request, FetchRequest):
+            assert isinstance(response, FetchResponse)
+            if response.responses:
+                self._check_whole_batch(broker, request, response)
         elif isinstance(request, MetadataRequest):
+            assert isinstance(response, MetadataResponse)
             if request_id not in self._made_before:
                 self._check_no_dead_leaders(broker, response)
         elif isinstance(request, CreateTopicsRequest):
+            assert isinstance(response, CreateTopicsResponse)
             for topic in response.topics:
                 if topic.error_code == ErrorCode.NONE:
-                    appliers = {
-                        process.id
-                        for process in self._cluster.processes.values()
-                        if process.core is None
-                        or topic.name in process.core_attribute("image").topics
-                        # The broker has just started. It serves no client before it has an image.
-                        or process.core_attribute("has_image") is False
-                    }
-                    now_ms = self._cluster.now_ms
-                    self._controller_checker.check_topic_propagated(topic.name, appliers, now_ms)
+                    self._check_topic_propagated(topic.name)
+
+    def _check_topic_propagated(self, name: str) -> None:
+        appliers = {
+            process.id
+            for process in self._cluster.processes.values()
+            if not process.is_alive
+            or name in process.image.topics
+            # The broker has just started. It serves no client before it has an image.
+            or (process.id != COORDINATOR and not process.broker.has_image)
+        }
+        self._controller_checker.check_topic_propagated(name, appliers, self._cluster.now_ms)
+
+    def _check_whole_batch(
+        self, broker: int, request: FetchRequest, response: FetchResponse
+    ) -> None:
+        request_partition = request.topics[0].partitions[0]
+        result = response.responses[0].partitions[0]
+        is_success = result.error_code == ErrorCode.NONE
+        is_committed = request.isolation_level == READ_COMMITTED
+        end = result.last_stable_offset if is_committed else result.high_watermark
+        tp = TopicPartition(request.topics[0].topic, request_partition.partition)
+        require(
+            not is_success
+            or bool(result.records)
+            or result.preferred_read_replica >= 0
+            or end <= request_partition.fetch_offset
+            or self._is_in_same_batch(broker, tp, request_partition.fetch_offset, end),
+            "REP-11",
+            "a fetch returns at least one whole batch",
+            lambda: (
+                f"{tp}: no records from {request_partition.fetch_offset}, although "
+                f"committed records end at {end}"
+            ),
+        )
 
     def _is_in_same_batch(self, broker: int, tp: TopicPartition, start: int, end: int) -> bool:
         """Whether `start` and `end` lie in the same batch. `end` may be an old high watermark, and
         compaction may have merged the batches around it."""
         replica = self._cluster.processes[broker].replica(tp)
-        if replica is None or replica.log is None:
+        if replica is None:
             return False
         data = peek_batches(replica.log, start, 1, replica.log.written_end)
         return bool(data) and read_header(data).last_offset >= end
 
-    def _check_no_dead_leaders(self, broker: int, response: Any) -> None:
-        image = self._cluster.processes[broker].core_attribute("image")
-        if image is None:
-            return
+    def _check_no_dead_leaders(self, broker: int, response: MetadataResponse) -> None:
+        image = self._cluster.processes[broker].broker.image
         for topic in response.topics:
             for partition in topic.partitions:
                 leader = image.brokers.get(partition.leader_id)
@@ -407,17 +427,16 @@ def known_dead_incarnations(
     return dead
 
 
-def _queued_responses(connections: Any) -> set[RequestId]:
+def _queued_responses(connections: ClientConnections) -> set[RequestId]:
     """Return the responses that are ready but not sent, because responses are sent in the order of
     requests. Responses to repeated Produce requests are left out."""
-    if connections is None:
-        return set()
-    return {
-        (number, call.header.correlation_id)
-        for number, connection in connections.by_number.items()
-        for call in connection.calls
-        if call.parts is not None and not isinstance(call, DelayedFastProduce)
-    }
+    queued: set[RequestId] = set()
+    for number, connection in connections.by_number.items():
+        for call in connection.calls:
+            if call.parts is not None and not isinstance(call, DelayedFastProduce):
+                assert isinstance(call, Call), "simulated clients send no SASL tokens"
+                queued.add((number, call.header.correlation_id))
+    return queued
 
 
 def _intact_logs(registration: bus.Register) -> set[tuple[bytes, int]]:

@@ -11,7 +11,7 @@ a while and then continue as if no time had passed.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar
 
 from kcluster.client_core.exchange import BrokerExchange, OutgoingRequest, Timeouts
 from kcluster.sim.clients.sim_client import SimClient, SimRequest
@@ -21,7 +21,7 @@ from kcluster.wire.codec.message import Message
 NO_END_MS = 1_000_000
 """The timeout of requests. It never expires, because the state machine has its own timeouts."""
 
-OnResponse = Callable[[Any, bool], Any]
+OnResponse = Callable[[Message | None, bool], Message | None]
 """A callback that gets (response or None, is_old) when the program handles a response. It returns
 the response that the state machine gets."""
 
@@ -135,7 +135,7 @@ class SimApplication(Generic[C]):
     def _send(self, core: C, outgoing: OutgoingRequest) -> None:
         on_response = self._on_request_sent(outgoing)
 
-        def handle_response(response: Any, is_stale: bool) -> None:
+        def handle_response(response: Message | None, is_stale: bool) -> None:
             if self._missed is not None:
                 self._missed.append(lambda: handle_response(response, is_stale))
             elif self.core is core:

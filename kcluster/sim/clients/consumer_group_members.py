@@ -7,7 +7,6 @@ recorded in the history of partition owners.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.classic_membership import CONSUMER, MembershipSettings
@@ -19,6 +18,7 @@ from kcluster.sim.clients.application import OnResponse
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.clients.group_members import ClassicGroupPlan, CoordinatorTracker, SimGroupMember
 from kcluster.sim.clients.sim_client import SimClient
+from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import consumer_group_heartbeat as h
 
 
@@ -60,9 +60,12 @@ class ConsumerGroupMember(SimGroupMember):
             super()._record_unexpected_errors(core)
 
     def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
-        request: Any = outgoing.request
-        is_heartbeat = isinstance(request, h.ConsumerGroupHeartbeatRequest)
-        if self._pattern and is_heartbeat and request.subscribed_topic_names is not None:
+        request = outgoing.request
+        if (
+            self._pattern
+            and isinstance(request, h.ConsumerGroupHeartbeatRequest)
+            and request.subscribed_topic_names is not None
+        ):
             # Other clients can subscribe with a regular expression.
             request.subscribed_topic_names = None
             request.subscribed_topic_regex = self._pattern
@@ -96,11 +99,12 @@ class ConsumerGroupMember(SimGroupMember):
             self._history.ownership.record_revocation(self._group_partition(tp), self._member_id)
 
     def _record_response(
-        self, request: Any, response: Any, requested_at: int, is_old: bool
+        self, request: Message, response: Message | None, requested_at: int, is_old: bool
     ) -> None:
         if not isinstance(response, h.ConsumerGroupHeartbeatResponse):
             super()._record_response(request, response, requested_at, is_old)
         elif not response.error_code and self.core is not None:
+            assert isinstance(request, h.ConsumerGroupHeartbeatRequest)
             responded = self._history.next_logical_time()
             if request.member_epoch > JOINS and not is_old:
                 # A heartbeat without partitions means that the member still owns the same

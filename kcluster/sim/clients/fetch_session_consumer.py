@@ -7,7 +7,6 @@ It keeps its sessions as Java's `FetchSessionHandler` does (KIP-227). For each p
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any
 
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.clients.sim_client import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Task
@@ -43,7 +42,7 @@ class FetchSessionHandler:
         ]
         return request
 
-    def handle_response(self, response: Any) -> None:
+    def handle_response(self, response: f.FetchResponse | None) -> None:
         if response is None or response.error_code:
             self.epoch = f.INITIAL_EPOCH  # The next request closes this session.
         else:

@@ -30,6 +30,7 @@ from kcluster.core.traces import (
     GroupRebalancing,
     MemberChanged,
     MemberChangeKind,
+    Trace,
     Warned,
     WarningKind,
 )
@@ -47,6 +48,7 @@ from kcluster.sim.clients.sim_client import (
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import SimProcess
 from kcluster.sim.scheduler import MS
+from kcluster.wire.codec.message import Message
 from kcluster.wire.consumer_protocol import decode_assignment
 from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages import offset_commit as oc
@@ -99,7 +101,7 @@ class CoordinatorTracker:
         self._processes = cluster.processes
         cluster.listeners.append(self._on_trace)
 
-    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Trace) -> None:
         if isinstance(trace, BecameLeader) and trace.topic == self._topic:
             latest = self._leaders.get(trace.partition, (NO_EPOCH, NO_LEADER))
             self._leaders[trace.partition] = max(latest, (trace.leader_epoch, process.id))
@@ -120,8 +122,10 @@ class CoordinatorTracker:
 
         Otherwise it may ask the previous coordinator."""
         partition = partition_of(group, self._partitions, GroupHashScheme.ABSOLUTE_HASH)
-        core: Any = self._processes[broker_id].core
-        state = core and core.image.partition(TopicPartition(self._topic, partition))
+        process = self._processes[broker_id]
+        if not process.is_alive:
+            return False
+        state = process.image.partition(TopicPartition(self._topic, partition))
         epoch, _ = self._leaders.get(partition, (NO_EPOCH, NO_LEADER))
         return state is not None and state.leader_epoch >= epoch
 
@@ -140,7 +144,7 @@ class SessionExpiryChecker:
         """Whether the last trace was of an expired session. Its rebalance is traced next."""
         cluster.listeners.append(self._on_trace)
 
-    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Trace) -> None:
         now_ms = self._cluster.now_ms
         if isinstance(trace, Warned) and trace.kind == WarningKind.PROCESS_STOOD_STILL:
             self._resumed_ms[process.id] = now_ms
@@ -291,7 +295,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
         requested_at = self._history.next_logical_time()
         commits = self._record_commit_attempts(request)
 
-        def on_response(response: Any, is_old: bool) -> Any:
+        def on_response(response: Message | None, is_old: bool) -> Message | None:
             if isinstance(response, oc.OffsetCommitResponse):
                 record_commit_results(self._history, response, commits)
             self._record_response(request, response, requested_at, is_old)
@@ -314,7 +318,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
     def _group_partition(self, tp: TopicPartition) -> GroupPartition:
         return self.plan.group, tp
 
-    def _record_commit_attempts(self, request: Any) -> dict[TopicPartition, CommitAttempt]:
+    def _record_commit_attempts(self, request: Message) -> dict[TopicPartition, CommitAttempt]:
         if not isinstance(request, oc.OffsetCommitRequest):
             return {}
         member = request.member_id
@@ -329,10 +333,11 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
         return attempts
 
     def _record_response(
-        self, request: Any, response: Any, requested_at: int, is_old: bool
+        self, request: Message, response: Message | None, requested_at: int, is_old: bool
     ) -> None:
         history = self._history
         if isinstance(response, sg.SyncGroupResponse) and not response.error_code:
+            assert isinstance(request, sg.SyncGroupRequest)
             partitions = decode_assignment(response.assignment)
             generation = request.generation_id
             member = request.member_id
@@ -419,7 +424,7 @@ class GroupWorkload:
         self._cluster = cluster
         cluster.listeners.append(self._on_trace)
 
-    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Trace) -> None:
         if (
             isinstance(trace, GroupDeleted)
             and trace.group in self.groups

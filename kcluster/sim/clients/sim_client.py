@@ -67,12 +67,12 @@ Task = Generator[Step, Any, Any]
 @dataclass(slots=True)
 class _InFlightRequest:
     call: SimRequest
-    done: Callable[[Any], None]
-    decoded: tuple[bytes, Any] = b"", None
+    done: Callable[[Message | None], None]
+    decoded: tuple[bytes, Message] | None = None
     """The last reply frame that was decoded, and its message."""
 
-    def decode_response(self, frame: bytes) -> Any:
-        if self.decoded[0] is not frame:
+    def decode_response(self, frame: bytes) -> Message:
+        if self.decoded is None or self.decoded[0] is not frame:
             self.decoded = frame, decode_response(self.call.request, self.call.version, frame)
         return self.decoded[1]
 
@@ -82,7 +82,7 @@ def request_id_of_response(connection: int, response: bytes) -> RequestId:
     return connection, int.from_bytes(response[:4], "big")
 
 
-def decode_response(request: Message, version: int, frame: bytes) -> Any:
+def decode_response(request: Message, version: int, frame: bytes) -> Message:
     _, position = framing.parse_response_header(frame, request.KEY, version)
     return decode(APIS[request.KEY].response_class, frame, version, position)
 
@@ -136,9 +136,9 @@ class SimClient:
             self._send_all_requests(step, task)
 
     def _send_all_requests(self, calls: list[SimRequest], task: Task) -> None:
-        outcomes: dict[int, Any] = {}
+        outcomes: dict[int, Message | None] = {}
 
-        def on_response(index: int, outcome: Any) -> None:
+        def on_response(index: int, outcome: Message | None) -> None:
             outcomes[index] = outcome
             if len(outcomes) == len(calls):
                 self._resume_task(task, [outcomes[number] for number in sorted(outcomes)])
@@ -146,7 +146,9 @@ class SimClient:
         for index, call in enumerate(calls):
             self.send_request(call, partial(on_response, index))
 
-    def send_request(self, sim_request: SimRequest, on_response: Callable[[Any], None]) -> None:
+    def send_request(
+        self, sim_request: SimRequest, on_response: Callable[[Message | None], None]
+    ) -> None:
         if sim_request.late_ms:
             self._send_delayed_request(sim_request)
             self.cluster.scheduler.call_later(GIVES_UP_MS * MS, lambda: on_response(None))
@@ -411,7 +413,9 @@ class SimProducer:
         )
         return p.ProduceRequest(acks=self.acks, timeout_ms=1500, topic_data=[topic])
 
-    def _record_outcome(self, batch: _ProducerBatch, response: Any, *, is_first: bool) -> bool:
+    def _record_outcome(
+        self, batch: _ProducerBatch, response: p.ProduceResponse | None, *, is_first: bool
+    ) -> bool:
         """Record the outcome of a batch. Returns False when it has to be sent again."""
         if response is None:
             return False

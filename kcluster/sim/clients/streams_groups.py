@@ -17,6 +17,7 @@ from kcluster.client_core.assignors import RANGE
 from kcluster.core.coordinators.id_partitioning import partition_of
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.core.metadata.records import GroupHashScheme
+from kcluster.core.traces import Trace
 from kcluster.core.turn import Event
 from kcluster.errors import ErrorCode
 from kcluster.sim.admin_changes import REPLICAS
@@ -73,7 +74,7 @@ class StreamsWorkload(GroupWorkload):
             self._batches_read += 1
             self._checker.check_records(() if batch.is_transactional else batch.records)
 
-    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Trace) -> None:
         if self.members:
             super()._on_trace(process, trace)
 

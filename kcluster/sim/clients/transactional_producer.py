@@ -251,7 +251,7 @@ class SimTransactionalProducer(ProducerApplication):
         return coordinators.is_deposed(outgoing.broker_id, self.plan.id)
 
     def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
-        request: Any = outgoing.request
+        request = outgoing.request
         asked_us = self.client.cluster.scheduler.now_us
         if isinstance(request, EndTxnRequest) and request.committed:
             for sent in self._sends:
@@ -261,7 +261,7 @@ class SimTransactionalProducer(ProducerApplication):
         is_produce = isinstance(request, ProduceRequest)
         is_unsure = is_produce and not knows_coordinator(outgoing.broker_id, self.plan.id)
 
-        def on_response(response: Any, is_old: bool) -> Any:
+        def on_response(response: Message | None, is_old: bool) -> Message | None:
             match response:
                 case OffsetFetchResponse() if is_old:
                     # As in Kafka, a previous coordinator does not know the latest offsets.
@@ -271,6 +271,7 @@ class SimTransactionalProducer(ProducerApplication):
                 case InitProducerIdResponse(error_code=0):
                     self._record_producer_epoch(response)
                 case EndTxnResponse(error_code=0):
+                    assert isinstance(request, EndTxnRequest)
                     producer = request.producer_id, request.producer_epoch
                     self._epoch_checker.check_not_fenced(producer, asked_us)
                     if response.producer_id >= 0:
@@ -307,7 +308,7 @@ class SimTransactionalProducer(ProducerApplication):
         )
 
 
-def response_error_codes(response: Any) -> set[ErrorCode]:
+def response_error_codes(response: Message | None) -> set[ErrorCode]:
     """The errors in a response of a transaction coordinator, a group coordinator or a leader."""
     match response:
         case ProduceResponse():

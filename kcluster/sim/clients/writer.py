@@ -5,8 +5,6 @@ A record that the state machine gives up after `delivery_ms` has an unknown outc
 
 from __future__ import annotations
 
-from typing import Any
-
 from kcluster.basics.partitions import TopicPartition
 from kcluster.check.history import OK, SentRecord
 from kcluster.client_core.exchange import ASK_AGAIN, OutgoingRequest
@@ -130,7 +128,7 @@ class SimTopicWriter(ProducerApplication):
             sent.error = error.code.name
 
     def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
-        def on_response(response: Any, is_old: bool) -> Any:
+        def on_response(response: Message | None, is_old: bool) -> Message | None:
             if isinstance(response, ProduceResponse):
                 # The client recovers from OUT_OF_ORDER_SEQUENCE_NUMBER, which must not happen here.
                 expected = ASK_AGAIN | {ErrorCode.DUPLICATE_SEQUENCE_NUMBER}

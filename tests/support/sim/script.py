@@ -393,10 +393,9 @@ class Script:
         self.cluster.freeze_elections()
 
     def do_forget_deletions(self, words: list[str]) -> None:
-        controller: Any = self.cluster.processes[COORDINATOR].core
-        cores: list[Any] = [process.core for process in self.cluster.live_processes()]
-        for core in (*cores, controller.log):
-            core.image.deleted_topic_ids.clear()
+        for process in self.cluster.live_processes():
+            process.image.deleted_topic_ids.clear()
+        self.cluster.processes[COORDINATOR].controller.log.image.deleted_topic_ids.clear()
 
     # --- claims ---------------------------------------------------------------------------
 
@@ -415,8 +414,8 @@ class Script:
         tp = parse_partition(words[1])
 
         def state() -> str:
-            core: Any = self.cluster.processes[COORDINATOR].core
-            state = core.image.partition(tp) if core is not None else None
+            process = self.cluster.processes[COORDINATOR]
+            state = process.image.partition(tp) if process.is_alive else None
             if state is None:
                 return "unknown"
             value = {
