@@ -20,7 +20,7 @@ from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.checker.results import ResultRecord, Results
 from kcluster.tools.trials.checker.run_comparison import find_reference
 from kcluster.tools.trials.plan import TrialPlan
-from kcluster.tools.trials.progress_log import ProgressLog
+from kcluster.tools.trials.printing.progress_log import ProgressLog
 from kcluster.tools.trials.scenario_steps.context import Patience
 from kcluster.tools.trials.shared_setup import SharedSetup
 from kcluster.tools.trials.tracing import Trace, TracedRecord

@@ -243,7 +243,7 @@ def _parse_topic_files(name: str, texts: list[str] | None, *, has_topics: bool) 
 
 
 def _print_report(report: Report, output_format: VerdictFormat) -> None:
-    from kcluster.tools.trials import report_formats, report_text
+    from kcluster.tools.trials.printing import report_formats, report_text
 
     match output_format:
         case VerdictFormat.JSON:

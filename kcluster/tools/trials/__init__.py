@@ -26,7 +26,6 @@ Its files are:
 engine            runs the references, then the trials, and reports the verdict: begin here
 trial_runner      runs the trials and the sweeps in parallel
 schedule          estimates how long they take, and chooses their order
-progress_log      shows what is done, and what is left
 checker/          the histories, and the pure functions from them to a verdict
 plan              what the user has asked for, and the records of the input files
 shared_setup      what all runs share
@@ -57,6 +56,5 @@ request_selector  picks the request of a fault point, and its repetitions
 http_sink         the HTTP service of --http-sink, whose requests are results
 history_file      keeps the histories as a file for a bug report
 report            the outcome as one value, which is also the JSON output
-report_formats    the sentences about the outcome, and the outcome as JUnit XML and HTML
-report_text       the outcome for a terminal
+printing/         the progress, and the outcome as text, JUnit XML and HTML
 """

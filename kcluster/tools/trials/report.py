@@ -147,5 +147,5 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The file with the histories of all runs, if they were kept."""
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Finding = TrialFinding

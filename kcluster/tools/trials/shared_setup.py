@@ -15,7 +15,7 @@ from kcluster.tools.trials.checker.history import Histories
 from kcluster.tools.trials.checker.options import Line
 from kcluster.tools.trials.dependencies import Dependency
 from kcluster.tools.trials.plan import InputFile, TrialPlan
-from kcluster.tools.trials.progress_log import ProgressLog
+from kcluster.tools.trials.printing.progress_log import ProgressLog
 from kcluster.tools.trials.result_pool import ResultPool
 from kcluster.tools.trials.secret_mask import SecretMask
 

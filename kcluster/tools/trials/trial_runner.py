@@ -16,7 +16,6 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials import report_formats
 from kcluster.tools.trials.checker.check import CheckedRun, check
 from kcluster.tools.trials.checker.decision import Obstacle
 from kcluster.tools.trials.checker.fault_points import PointFailure, TargetKind
@@ -32,7 +31,8 @@ from kcluster.tools.trials.checker.run_comparison import (
     needed_references,
 )
 from kcluster.tools.trials.checker.scenarios import Trial
-from kcluster.tools.trials.progress_log import total_s
+from kcluster.tools.trials.printing import report_formats
+from kcluster.tools.trials.printing.progress_log import total_s
 from kcluster.tools.trials.reference_runs import ask_program, run_reference
 from kcluster.tools.trials.report import TrialReport
 from kcluster.tools.trials.run import POLL_S, ProgramExited, RunsCancelled, never, run_title

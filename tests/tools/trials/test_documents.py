@@ -10,9 +10,10 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
-from kcluster.tools.trials import report_text, trial_runner
+from kcluster.tools.trials import trial_runner
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.results import ResultRecord
+from kcluster.tools.trials.printing import report_text
 from kcluster.tools.trials.run import RunsCancelled
 from kcluster.tools.trials.scenario_steps.context import FaultNotTriggered
 from tests.support.histories import At

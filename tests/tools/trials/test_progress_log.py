@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcluster.tools.trials import progress_log
-from kcluster.tools.trials.progress_log import ProgressLog
+from kcluster.tools.trials.printing import progress_log
+from kcluster.tools.trials.printing.progress_log import ProgressLog
 
 
 @pytest.fixture
