@@ -21,7 +21,6 @@ from kcluster.supervisor_client.find import connect
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import create_topics
-from tests.support.live import killing
 from tests.support.live.bus_requests import any_broker
 from tests.support.live.killing import Brokers, KclusterBrokers, PeerBrokers
 
@@ -218,6 +217,4 @@ def group_brokers(request: pytest.FixtureRequest) -> Brokers:
     else:
         cluster = request.getfixturevalue("cluster")
         brokers = KclusterBrokers(cluster.bootstrap, cluster.control)
-    if not killing.has_groups(brokers.bootstrap):
-        pytest.skip("the brokers serve no consumer groups yet: ApiVersions lacks their APIs")
     return brokers

@@ -25,7 +25,6 @@ from kcluster.errors import KclusterError
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.tools.bench.connection import Address
 from kcluster.wire.bus import control as c
-from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_topics import (
     CreatableTopic,
     CreatableTopicConfig,
@@ -215,17 +214,6 @@ def leader_of(bootstrap: str, topic: str, partition: int = 0) -> int:
         if described.partition_index == partition:
             return described.leader_id
     return -1
-
-
-GROUP_APIS = {8, 9, 10, 11, 12, 13, 14}
-"""OffsetCommit, OffsetFetch, FindCoordinator, JoinGroup, Heartbeat, LeaveGroup, SyncGroup"""
-
-
-def has_groups(bootstrap: str) -> bool:
-    with Connection(parse_bootstrap(bootstrap)[0]) as connection:
-        request = ApiVersionsRequest(client_software_name="kcluster", client_software_version="1")
-        served = connection.ask(request, ApiVersionsResponse, 3).api_keys
-    return {api.api_key for api in served} >= GROUP_APIS
 
 
 TRANSACTION = 1
