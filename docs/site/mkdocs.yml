@@ -64,8 +64,10 @@ nav:
           - guides/fault-injection.md
           - guides/chaos-testing.md
           - guides/clock.md
+          - guides/snapshots.md
       - Use a cluster:
           - guides/tui.md
+          - guides/metrics.md
           - guides/records.md
           - guides/consumer-groups.md
           - guides/transactions.md
@@ -99,6 +101,8 @@ nav:
       - reference/scenarios.md
       - reference/schema-registry.md
       - reference/copy.md
+      - reference/readers.md
+      - reference/attached.md
       - reference/alternatives.md
       - reference/not-tested.md
       - reference/upgrading.md

@@ -64,7 +64,7 @@ def test_kill_broker_shows_the_wait_and_compares_it_with_that_of_kafka(cluster: 
     assert "died silently" in out and "without a heartbeat" in out
     assert "broker.session.timeout.ms" in notes
     note = kill("2")[1].splitlines()[-1]
-    assert "about 10 s" in note and "--silent" in note
+    assert "8 to 9 s" in note and "--silent" in note
     out, notes = kill("3", "-o", "json")
     assert json.loads(out)["timeline"] and not notes
 

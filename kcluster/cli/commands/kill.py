@@ -215,7 +215,7 @@ def kill_broker(
 def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:
     """Print a note if the failover is faster than it would be in Apache Kafka."""
     if not session_ms and plan.until != "none":
-        output.note("Apache Kafka needs about 10 s to notice a kill; see --silent, --like-kafka")
+        output.note("Apache Kafka needs 8 to 9 s to notice a kill; see --silent, --like-kafka")
     elif plan.is_silent and session_ms < KAFKA_SESSION_MS:
         output.note(
             f"the session is {format_duration(session_ms)} (broker.session.timeout.ms"

@@ -125,7 +125,7 @@ def up(
         "--attached",
         "For tests: choose a free name and free ports, print one line of JSON, run the commands on"
         " standard input, and exit at its end. Implies --ephemeral; see"
-        " docs/guides/other-languages.md.",
+        " docs/reference/attached.md.",
     ),
     transport: str | None = option(
         "--transport ipc|tcp",
