@@ -9,6 +9,8 @@ from __future__ import annotations
 import importlib
 import sys
 
+from kcluster.old_names import MovedModuleFinder
+
 TYPE_CHECKING = False  # not imported from `typing`, which would delay the start of each process
 if TYPE_CHECKING:
     from typing import Any
@@ -16,7 +18,7 @@ if TYPE_CHECKING:
     from kcluster.cluster import AsyncCluster, Cluster
     from kcluster.tools.trials.engine import run_trials
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 
 __all__ = ["AsyncCluster", "Cluster", "run_trials"]
 
@@ -30,15 +32,4 @@ def __getattr__(name: str) -> Any:
     return getattr(importlib.import_module(module), name)
 
 
-class _MovedModuleFinder:
-    """Python asks this finder last, for modules that do not exist. So only a program that uses the
-    old path of a module loads the table of those paths."""
-
-    @staticmethod
-    def find_spec(name: str, *_: object, **__: object) -> Any:
-        if not name.startswith("kcluster."):
-            return None
-        return importlib.import_module("kcluster.client_core.old_paths").find_moved_module(name)
-
-
-sys.meta_path.append(_MovedModuleFinder)
+sys.meta_path.append(MovedModuleFinder)

@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from kcluster import Cluster, client
-from kcluster.client_core.old_names import NEW_CLASS_NAMES, NEW_NAMES
 from kcluster.cluster.faults import InjectedFault
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import NotFound
+from kcluster.old_names.renamed import NEW_CLASS_NAMES, NEW_NAMES
 from kcluster.pytest_plugin.existing_kafka import ExistingKafka
 from tests.support.reference import source
 
@@ -56,7 +56,7 @@ def lost_names(listing: str) -> Iterator[str]:
 
 def test_no_released_name_is_lost() -> None:
     lost = list(lost_names(RELEASED.read_text()))
-    assert not lost, f"keep these working, see client_core/old_names.py: {lost}"
+    assert not lost, f"keep these working, see kcluster/old_names: {lost}"
 
 
 def test_a_lost_member_or_parameter_is_noticed() -> None:
@@ -124,4 +124,4 @@ def test_only_a_program_that_uses_old_names_loads_their_modules() -> None:
     )
     loaded = set(done.stdout.split())
     assert "kcluster.cluster.cluster" in loaded
-    assert not loaded & {"kcluster.client_core.old_paths", "kcluster.cluster.wording"}
+    assert not loaded & {"kcluster.old_names.moved_modules", "kcluster.cluster.wording"}

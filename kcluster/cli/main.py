@@ -155,7 +155,9 @@ def _run_command(
         sys.stdout.write(f"{about.help_text()}\n")
         return 0
     if arguments == ["version"]:
-        sys.stdout.write(f"{about.VERSION_TEXT}\n")
+        from kcluster.basics.release import describe_release
+
+        sys.stdout.write(f"{describe_release()}\n")
         return 0
 
     import typer

@@ -37,7 +37,7 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any, Final
 
-from kcluster.client_core.old_names import NEW_CLASS_NAMES
+from kcluster.old_names.renamed import NEW_CLASS_NAMES
 
 # Type checkers take `import Name as Name` as an export. At run time, `_NAMES` has the exports.
 if TYPE_CHECKING:

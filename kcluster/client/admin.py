@@ -18,7 +18,7 @@ from kcluster.client.transport.connect import ConnectionTarget
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, OPERATION_MS, Operation
 from kcluster.client_core.exchange import Timeouts
-from kcluster.client_core.old_names import OldAdminAliases
+from kcluster.old_names.renamed import OldAdminAliases
 from kcluster.wire.codec.message import Message
 
 GROUPS_MS: Final = 10_000

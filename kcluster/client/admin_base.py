@@ -12,8 +12,8 @@ from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import BrokerExchange
-from kcluster.client_core.old_names import OldArgumentNames
 from kcluster.client_core.pending_requests import Timeouts
+from kcluster.old_names.renamed import OldArgumentNames
 
 T = TypeVar("T")
 

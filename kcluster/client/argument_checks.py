@@ -27,9 +27,9 @@ from msgspec.structs import asdict
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
-from kcluster.client_core.old_names import rename_old_arguments
 from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
+from kcluster.old_names.renamed import rename_old_arguments
 from kcluster.wire import acl
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -39,8 +39,8 @@ from kcluster.client.transactions import AsyncTransaction, init_transactions, se
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.client_core.old_names import OldAdminAliases, OldConsumerAliases
 from kcluster.client_core.producer import Delivery
+from kcluster.old_names.renamed import OldAdminAliases, OldConsumerAliases
 from kcluster.wire.codec.message import Message
 from kcluster.wire.records.batches import Header
 

@@ -23,7 +23,7 @@ from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import defers_interrupts
 from kcluster.client_core.consumer_types import ConsumerRecord
-from kcluster.client_core.old_names import OldConsumerAliases
+from kcluster.old_names.renamed import OldConsumerAliases
 
 
 class Consumer(ConsumerMethods, OldConsumerAliases):

@@ -40,9 +40,9 @@ from kcluster.client_core.group_consumer import (
     PartitionsAssigned,
     PartitionsRevoked,
 )
-from kcluster.client_core.old_names import OldArgumentNames
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
+from kcluster.old_names.renamed import OldArgumentNames
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.search import RecordSearch
 

@@ -18,7 +18,6 @@ from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner,
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
 from kcluster.client_core.exchange import BrokerExchange
-from kcluster.client_core.old_names import OldProducerArgumentNames
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.producer import (
     DeliveredBatch,
@@ -28,6 +27,7 @@ from kcluster.client_core.producer import (
     ProducerSettings,
 )
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput
+from kcluster.old_names.renamed import OldProducerArgumentNames
 from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 

@@ -27,11 +27,11 @@ from kcluster.client.runners.runner import CALLBACKS, CallTimeout, ClientRunner,
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import BootstrapServers, ConnectionTarget
 from kcluster.client_core.exchange import BrokerExchange
-from kcluster.client_core.old_names import OldArgumentNames
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import AcknowledgeResult, AcquiredRecord
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
+from kcluster.old_names.renamed import OldArgumentNames
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
 IMPLICIT: Final = "implicit"

@@ -11,8 +11,6 @@ All clients
     coordinator_connection
                         finds the coordinator of a group or a transaction
     retry_waits         what a client waits for; `wait_explainer` says it to the user
-    old_names           keeps released names working after they were renamed
-    old_paths           does the same for modules that were moved
 
 The producer
     producer            batches, sequence numbers and retries; `producer_settings` has its settings

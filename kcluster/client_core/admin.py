@@ -336,5 +336,5 @@ class AdminCore:
         running.end(result, error)
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Ask = SendRequest

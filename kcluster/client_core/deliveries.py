@@ -13,9 +13,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kcluster.basics.partitions import TopicPartition
-from kcluster.client_core.old_names import OldBatchAliases, OldDeliveryAliases
 from kcluster.client_core.producer_id import NO_PRODUCER
 from kcluster.errors import ApiError, ErrorCode
+from kcluster.old_names.renamed import OldBatchAliases, OldDeliveryAliases
 from kcluster.wire.records.batches import BatchBuilder, read_records
 
 
@@ -164,5 +164,5 @@ class Delivery(OldDeliveryAliases):
         return (None if batch is None else batch.outcome), index
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Batch = ProducerBatch

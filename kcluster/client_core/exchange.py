@@ -450,5 +450,5 @@ class BrokerExchange(PendingRequests):
                 pending.done(None, now_ms)
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Patience = Timeouts

@@ -451,6 +451,6 @@ class GroupConsumerCore:
         self.consumer.problems += [(None, error) for error in missing]
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Assigned = PartitionsAssigned
 Revoked = PartitionsRevoked

@@ -280,5 +280,5 @@ class PendingRequests:
         return correlation
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Patience = Timeouts

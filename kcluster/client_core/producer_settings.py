@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from kcluster.client_core.old_names import accepts_old_names
 from kcluster.errors import InvalidInput
+from kcluster.old_names.renamed import accepts_old_names
 from kcluster.wire.records.compression import Compression
 
 

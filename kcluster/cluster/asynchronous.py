@@ -21,13 +21,13 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, S
 
 from kcluster.basics.forks import watch_for_fork
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
-from kcluster.client_core.old_names import OldFaultAliases
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.copying import IS_CANCELLED
 from kcluster.cluster.faults import Faults, InjectedFault
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.user_warnings import DEFERRED_WARNINGS, warn_caller
 from kcluster.errors import UsageError
+from kcluster.old_names.renamed import OldFaultAliases
 from kcluster.supervisor_client.client_settings import ClientSettings
 from kcluster.wire.security import Security
 
@@ -330,7 +330,7 @@ class AsyncCluster:
     wait_for_no_lag = _wrap_cluster_method(Cluster.wait_for_no_lag)
     wait_for_records = _wrap_cluster_method(Cluster.wait_for_records)
 
-    # An old name; see client_core/old_names.py.
+    # An old name; see kcluster/old_names.
     broker_sessions_left_s = _wrap_cluster_method(Cluster._sessions_left_s)
 
 

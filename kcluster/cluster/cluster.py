@@ -25,7 +25,6 @@ from kcluster.client.argument_checks import checks_arguments, checks_selection
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client_core.group_operations import DEAD
-from kcluster.client_core.old_names import OldClusterAliases
 from kcluster.client_core.results import Group
 from kcluster.cluster import copying, process_control, reset, security, waiting
 from kcluster.cluster.chaos import Chaos
@@ -54,6 +53,7 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import ArgumentError
 from kcluster.observe.clients import client_requests, connected_clients, producer_connections
 from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.old_names.renamed import OldClusterAliases
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.journal import read_events
 from kcluster.processes.datadir.snapshot_files import Snapshot, delete_snapshot, list_snapshots
@@ -917,5 +917,5 @@ def _choose_name(name: str | None, directory: str | Path | None) -> str:
     return name or f"python-{os.getpid()}-{next(_numbers)}"
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Role = RoleSelector

@@ -20,11 +20,11 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import checks_arguments, checks_selection
-from kcluster.client_core.old_names import OldFaultAliases
 from kcluster.cluster.number_checks import require_count, seconds_to_ms
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import InvalidInput, NotFound
+from kcluster.old_names.renamed import OldFaultAliases
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import ActiveFault, ClientFault, DiskFault, Fault, parse_link

@@ -13,12 +13,12 @@ from kcluster.basics.wording import pluralize
 from kcluster.client.argument_checks import ArgumentChecker, checks_arguments
 from kcluster.client.replication_factors import replication_factors
 from kcluster.client_core.consumer_types import ConsumerRecord, OffsetSpec, OffsetSpecType
-from kcluster.client_core.old_names import OldForkAliases
 from kcluster.cluster.number_checks import require_count, seconds_to_ms
 from kcluster.cluster.process_lookup import find_partition
 from kcluster.cluster.reset import topic_exists_error
 from kcluster.cluster.user_warnings import warn_caller
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput
+from kcluster.old_names.renamed import OldForkAliases
 from kcluster.wire.records.batches import Header
 
 if TYPE_CHECKING:

@@ -80,5 +80,5 @@ REAL_TIME: Final = ClusterClock()
 """The clock of a cluster that nobody has moved."""
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Jump = ClockJump

@@ -19,6 +19,7 @@ import msgspec
 
 import kcluster
 from kcluster.basics.extras import EXTRAS, install_command, package_name
+from kcluster.basics.release import describe_release
 from kcluster.processes.network.socket_directory import SOCKET_PATH_MAX, socket_parent_dirs
 from kcluster.world.process_table import POLL_S
 
@@ -53,6 +54,7 @@ class DoctorFinding(msgspec.Struct, frozen=True):
 
 def check_machine(data_dir: Path) -> Iterator[DoctorFinding]:
     """Run all checks of this machine. `data_dir` is the directory with the data of clusters."""
+    yield DoctorFinding("version", OK, describe_release())
     yield check_python(sys.version_info[:3])
     yield check_kernel()
     yield check_dependencies(read_requirements())

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import typer
 
-from kcluster.cli.framework import about, output
+from kcluster.basics.release import describe_release
+from kcluster.cli.framework import output
 
 app = typer.Typer()
 
@@ -13,7 +14,9 @@ app = typer.Typer()
 def version() -> None:
     """Print the version of kcluster.
 
+    It also has the commit if kcluster runs from a clone, or was installed from a git address.
+
     \b
     kcluster version
     """
-    output.print_line(about.VERSION_TEXT)
+    output.print_line(describe_release())

@@ -1,6 +1,6 @@
-"""The texts of `kcluster --help` and `kcluster version`.
+"""The text of `kcluster --help`.
 
-They are made without Typer and without the modules of the commands, whose imports would take many
+It is made without Typer and without the modules of the commands, whose imports would take many
 times as long as all the rest.
 """
 
@@ -9,10 +9,7 @@ from __future__ import annotations
 import textwrap
 from typing import Final
 
-from kcluster import __version__
 from kcluster.basics.command_hints import SECTIONS
-
-VERSION_TEXT: Final = f"kcluster {__version__}"
 
 EVERYDAY_COMMANDS: Final = {
     "up": "Start a cluster and open its TUI.",

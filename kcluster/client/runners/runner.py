@@ -20,7 +20,7 @@ from kcluster.basics.forks import ProcessBound, watch_for_fork
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import ClientStateMachine, Driver, Transport
 from kcluster.client.transport.connect import ConnectionTarget
-from kcluster.client_core.old_names import OldForkAliases
+from kcluster.old_names.renamed import OldForkAliases
 
 if TYPE_CHECKING:
     from kcluster.client_core.admin import AdminCore, Operation

@@ -188,5 +188,5 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
     return addresses
 
 
-# An old name; see client_core/old_names.py.
+# An old name; see kcluster/old_names.
 Where = BootstrapServers

@@ -259,5 +259,5 @@ def _decode_checked(decoder: msgspec.msgpack.Decoder[T], data: bytes | bytearray
         raise msgspec.DecodeError(str(error)) from None
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 GroupPlacement = GroupHashScheme

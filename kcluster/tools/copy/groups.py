@@ -196,5 +196,5 @@ def _commit_with_metadata(
     return []
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 GroupResult = GroupCopyResult

@@ -101,7 +101,7 @@ class CopyWatcher:
         return self._ends is not None and self._ends()
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Plan = CopyPlan
 Problem = CopyProblem
 Report = CopyReport

@@ -435,7 +435,7 @@ CLIENT_REQUESTS: Final = frozenset(
 """The messages that clients may send."""
 
 
-# Old names; see client_core/old_names.py.
+# Old names; see kcluster/old_names.
 Counters = BrokerCounters
 Shortage = ResourceShortage
 Throttled = ThrottleCounters

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
 
 from kcluster.basics.command_hints import COMMANDS
+from kcluster.basics.release import describe_release
 from kcluster.cli import main
 from kcluster.cli.framework import output, supervisor_prestart
 from kcluster.cli.framework.options import parse_broker_ids, parse_duration_ms, parse_settings
@@ -230,10 +230,9 @@ def test_servers_do_not_import_libraries_of_the_command_line_or_the_tui() -> Non
 
 
 def test_version_is_a_command_and_an_option(capsys: pytest.CaptureFixture[str]) -> None:
-    project = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]
     for line in ("version", "--version", "version --debug", "version -q"):
         assert main.run(line.split()) == 0
-        assert capsys.readouterr().out == f"kcluster {project['version']}\n"
+        assert capsys.readouterr().out == f"{describe_release()}\n"
 
 
 @pytest.mark.extended

@@ -1,4 +1,4 @@
-"""Keeps released names working after they were renamed. tests/released_names.txt lists them all.
+"""Keeps released names working after they were renamed.
 
 A function with a new name among its parameters also accepts the old one.
 `client/argument_checks.py` does this for the constructors of the clients, and `accepts_old_names`
@@ -6,8 +6,7 @@ for a dataclass.
 
 A few old names are declared beside the new ones. Type checkers need that for the fields of
 `ProducerSettings`, and for classes that are imported from their own module, such as `BegunFault`.
-`ClusterImage` and its parts are in a layer that cannot import this module. `old_paths.py` has the
-modules that were moved.
+The parts of `ClusterImage` have theirs there too, so that servers need not load this module.
 """
 
 import functools

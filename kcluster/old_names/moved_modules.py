@@ -2,7 +2,7 @@
 
 A program had to import a type from its own module if a released signature used it and no package
 exported it. Such a module is created from the table below when a program imports it, and has only
-these types. The finder in `kcluster/__init__.py` calls this file.
+these types. `MovedModuleFinder` calls this file.
 """
 
 import importlib
