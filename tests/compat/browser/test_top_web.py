@@ -189,7 +189,7 @@ def test_the_bars_of_two_rows_have_background_between_them(
         assert kcluster("produce", topic, "x", "-p", partition, "-c", "live").returncode == 0
     screen = Screen(browser, server.address)
     screen.press("/", *topic, "Enter")
-    screen.until_seen("partitions 3", "▆▆▆")
+    screen.until_seen("partitions 3")  # The bars may have been drawn before the filter.
 
     def three_bars_stand_apart() -> bool:
         return any(len(heights) == 3 and max(heights) < 20 for heights in screen.bars(DARK.active))
