@@ -52,9 +52,8 @@ def _first_of_each_cause(findings: Findings) -> Findings:
     chosen: dict[object, tuple[TrialReport, TrialFinding]] = {}
     for trial, finding in findings:
         subject = finding.kind, finding.cause
-        if subject not in chosen or (
-            finding.fails and finding.point and not chosen[subject][1].point
-        ):
+        _, first = chosen.setdefault(subject, (trial, finding))
+        if finding.fails and finding.point and not first.point:
             chosen[subject] = trial, finding
     return list(chosen.values())
 
@@ -72,10 +71,11 @@ def _advice_for(trial: TrialReport, finding: TrialFinding) -> list[str]:
     when = trial.about
     if finding.point:  # Without steps of its own, the count is that of the whole trial.
         when = finding.point if finding.steps else f"{when}; also when {finding.point}"
+    example = "such as", finding.examples[:1]
+    if not finding.count:
+        example = "it printed", finding.examples[-1:]
     details = [
-        ("such as", finding.examples[:1])
-        if finding.count
-        else ("it printed", finding.examples[-1:]),
+        example,
         ("when", [when]),
         ("cause", [finding.cause]),
         ("fix", [finding.cure]),
