@@ -36,6 +36,7 @@ def test_each_check_runs_on_this_machine(home: Path) -> None:
     findings = list(check_machine.check_machine(home))
     assert {finding.check for finding in findings} == {
         "python", "kernel", "dependencies", "extra", "descriptors", "disk", "memory", "sockets",
+        "version",
     }  # fmt: skip
     assert all(finding.hint for finding in findings if finding.verdict != OK)
     assert verdicts(findings)["python"] == verdicts(findings)["dependencies"] == OK

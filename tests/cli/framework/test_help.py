@@ -124,11 +124,13 @@ def test_help_and_version_import_neither_typer_nor_a_command(word: str) -> None:
         "kcluster",
         "kcluster.basics",
         "kcluster.basics.command_hints",
+        *(["kcluster.basics.release"] if "version" in word else []),
         "kcluster.cli",
         "kcluster.cli.framework",
         "kcluster.cli.framework.about",
         "kcluster.cli.main",
         "kcluster.errors",
+        "kcluster.old_names",
     ]
 
 

@@ -32,7 +32,7 @@ def test_a_kill_names_leaders_isrs_refusals_and_the_way_back(cluster: LiveCluste
     assert f"start-broker -c live {first}" in notes
 
     assert f"writes with acks=all are refused: {topic}-0" in notes_of("stop-broker", second)
-    assert "refused" not in notes_of("start-broker", first, second)
+    assert "are refused" not in notes_of("start-broker", first, second)
     ok("topic", "delete", topic, "-c", "live")
 
 
