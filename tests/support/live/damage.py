@@ -68,6 +68,12 @@ def zeros_inside(path: Path) -> None:
     path.write_bytes(data)
 
 
+def another_topic_id(path: Path) -> None:
+    """A `partition.metadata` that is well formed. A flipped bit in the id would leave it so only
+    for some ids, which are random."""
+    path.write_bytes(partition_metadata.format_metadata(b"no topic's id..."))
+
+
 def unknown_directory(partition: Path) -> None:
     """A copy under a name that metadata does not know."""
     shutil.copytree(partition, partition.with_name("nobody-0"))
@@ -149,8 +155,9 @@ ATLAS: list[Case] = [
     # The manifest has the topic id too.
     Case(partition_metadata.FILE_NAME, emptied, REPAIRED),
     Case(partition_metadata.FILE_NAME, missing, REPAIRED),
+    Case(partition_metadata.FILE_NAME, flip(0.1), REPAIRED),
     # Whose is it? Set aside, never deleted, and begun afresh from a peer.
-    Case(partition_metadata.FILE_NAME, flip(0.8), STRAY),
+    Case(partition_metadata.FILE_NAME, another_topic_id, STRAY),
     Case("partition directory", unknown_directory, STRAY),
     Case("partition directory", gone, ""),
 ]
