@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.tools.trials.checker.profile import Profile
-from kcluster.tools.trials.checker.results import ResultRecord, fingerprint_of
+from kcluster.tools.trials.checker.results import ResultRecord
 
 LARGE_BYTES: Final = 2 << 20
 FIELD_BYTES: Final = 100
@@ -41,6 +41,6 @@ class ResultPool:
 
     def _identity(self, output: str, result: ResultRecord) -> object:
         varying = self._varying[output]
-        fields = fingerprint_of(item for item in result.fields.items() if item[0] not in varying)
+        fields = result.fingerprint_without(varying)
         has_place = result.key is not None and "key" not in varying
         return output, result.partition if has_place else None, result.resource, fields

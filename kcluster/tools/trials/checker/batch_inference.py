@@ -91,10 +91,7 @@ def _is_part_of_a_record(path: str, runs: Runs, ignored: Set[str], input_count: 
             if len(fields) < len(result.fields):
                 of_run.append(replace(result, fields=fields))
     left_out = varying_fields(envelopes, with_keys=False) | ignored
-    distinct = {
-        fingerprint_of(item for item in envelope.fields.items() if item[0] not in left_out)
-        for envelope in envelopes[0]
-    }
+    distinct = {envelope.fingerprint_without(left_out) for envelope in envelopes[0]}
     return len(distinct) > len(envelopes[0]) / 2
 
 

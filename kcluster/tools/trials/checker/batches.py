@@ -33,6 +33,9 @@ _EMPTY_LISTS: Final = ("[]", "None")
 _Position = tuple[str, ...]
 """The paths of an element and of the elements around it, the outermost first."""
 
+_Nesting = tuple[str, ...]
+"""The paths of a list and of the lists around it, the outermost first."""
+
 
 class Batching(msgspec.Struct, frozen=True):
     """Where the results of an output have their batches. The default divides nothing."""
@@ -114,23 +117,15 @@ class Batching(msgspec.Struct, frozen=True):
 
 def possible_batchings(results: Sequence[ResultRecord]) -> Iterator[Batching]:
     """Yield a batching for each list in the JSON values of the results, the outer ones first."""
-    names: Counter[str] = Counter()
-    for result in results:
-        # The columns of a text also have the names value[0], value[1], and so on.
-        is_array = (result.value or "").rstrip().endswith("]")
-        starts = ("value.", "value[") if is_array else ("value.",)
-        for name, text in result.fields.items():
-            if "[" in name and name.startswith(starts):
-                number_count = text.count(",") + 1 if name.endswith(LIST_END) else 1
-                names[name] += number_count
-    field_counts: Counter[tuple[str, ...]] = Counter()
-    element_counts: dict[tuple[str, ...], Counter[str]] = {}
-    for name, count in names.items():
-        nesting: tuple[str, ...] = ()
+    field_counts: Counter[_Nesting] = Counter()
+    element_counts: dict[_Nesting, Counter[str]] = {}
+    for name, count in _count_fields_in_lists(results).items():
+        nesting: _Nesting = ()
         for index in _INDEX_OR_END.finditer(name):
             nesting += (_INDEX.sub("[0]", name[: index.start()]),)
             field_counts[nesting] += count
             counts = element_counts.setdefault(nesting, Counter())
+            # The numbers at the end of an inner list are no elements of the lists around it.
             is_own = index.end() == len(name) or not name.endswith(LIST_END)
             position = name[: index.end()]
             counts[position] = max(counts[position], count if is_own else 0)
@@ -139,6 +134,20 @@ def possible_batchings(results: Sequence[ResultRecord]) -> Iterator[Batching]:
         envelope_size = max(all_count - count, 0) / len(results)
         if element_counts[nesting].total() * (ELEMENT_FIELDS + envelope_size) <= FIELDS_MAX:
             yield Batching(frozenset(nesting))
+
+
+def _count_fields_in_lists(results: Sequence[ResultRecord]) -> Counter[str]:
+    """Count how often each field in a list of a JSON value occurs. The field with the end of a long
+    list counts once for each number in it."""
+    counts: Counter[str] = Counter()
+    for result in results:
+        # The columns of a text also have the names value[0], value[1], and so on.
+        is_array = (result.value or "").rstrip().endswith("]")
+        starts = ("value.", "value[") if is_array else ("value.",)
+        for name, text in result.fields.items():
+            if "[" in name and name.startswith(starts):
+                counts[name] += text.count(",") + 1 if name.endswith(LIST_END) else 1
+    return counts
 
 
 def _describe_element(fields: dict[str, str]) -> str:

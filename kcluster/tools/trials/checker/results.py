@@ -17,7 +17,7 @@ import math
 import re
 import sys
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Any, Final
 
 import msgspec
@@ -98,6 +98,9 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
             fingerprint = fingerprint_of(item for item in self.fields.items() if item[0] in names)
             self._last_fingerprint[0] = names, fingerprint
         return fingerprint
+
+    def fingerprint_without(self, names: Container[str]) -> Fingerprint:
+        return fingerprint_of(item for item in self.fields.items() if item[0] not in names)
 
     @functools.cached_property
     def _last_fingerprint(self) -> list[tuple[frozenset[str] | None, Fingerprint]]:
