@@ -1,7 +1,7 @@
 """One real cluster for all live tests, and a topic for each.
 
-A test may kill and pause brokers: after each, what does not run is started again, and the next
-test begins with a healthy cluster.
+A test may kill and pause brokers. The cluster is reset after each test, so the next one begins with
+a cluster that is healthy and empty.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 RECORDS = 30
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def from_0(live_home: Any) -> Iterator[LiveCluster]:
     cluster = LiveCluster("from-0", first_id=0)
     yield cluster
@@ -71,7 +71,6 @@ def test_clients_are_served_by_broker_0_and_outlive_it(
     ]
     text = f"leader 0 \u2192 {from_0.leader(topic, moved)}"
     assert text in ran(capsys, "events", f"{topic}-{moved}")
-    from_0.heal()
 
 
 def test_commands_tell_broker_0_from_the_coordinator(

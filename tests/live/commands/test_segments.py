@@ -59,6 +59,7 @@ def test_every_replica_has_its_segments_and_a_dump_shows_what_is_in_them(
 
 
 def test_what_is_not_there_is_exit_code_4(cluster: LiveCluster) -> None:
+    cluster.topic()
     for words, message in (
         (["nobody"], "topics on disk"),
         (["--broker", "9"], "brokers are 1, 2, 3"),

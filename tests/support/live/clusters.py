@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from kcluster import Cluster
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.launch import MODULE, SupervisorProcess
@@ -192,10 +193,11 @@ def shared_cluster(live_home: Path) -> Iterator[LiveCluster]:
 
 @pytest.fixture
 def cluster(shared_cluster: LiveCluster) -> Iterator[LiveCluster]:
-    """Three brokers, healthy; shared, so use a topic of your own. Leave none with a single
-    replica, because it has no leader while another test kills its broker."""
-    yield shared_cluster
-    shared_cluster.heal()
+    """The shared cluster: three healthy brokers, without the topics, groups and changed configs of
+    earlier tests."""
+    with Cluster.attach(shared_cluster.name, allow_reset=True) as attached:
+        yield shared_cluster
+        attached.reset()
 
 
 @pytest.fixture
