@@ -1,4 +1,4 @@
-"""Seeds of random tests: every run tries the first ones, `make test-long` the others."""
+"""Seeds and cases that repeat each other: the quick suite tries the first ones."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ import pytest
 T = TypeVar("T")
 
 
-def quick_first(values: Iterable[T], quick: int) -> list[Any]:
-    """For `parametrize`: all values, those behind the first `quick` ones marked as long."""
+def quick_first(values: Iterable[T], quick: int, others: str = "long") -> list[Any]:
+    """Return values for `parametrize`. Those after the first `quick` go into the suite `others`."""
+    mark = getattr(pytest.mark, others)
     return [
-        value if number < quick else pytest.param(value, marks=pytest.mark.long)
+        value if number < quick else pytest.param(value, marks=mark)
         for number, value in enumerate(values)
     ]

@@ -36,6 +36,7 @@ from tests.support.live import stock_clients
 from tests.support.live.killing import await_in_sync
 from tests.support.live.stock_clients import CODECS, ConfluentKafka, StockClient, some_records
 from tests.support.raw_connection import Connection
+from tests.support.seeds import quick_first
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
@@ -69,7 +70,7 @@ each_client = pytest.mark.parametrize("client", stock_clients.ALL, ids=ids)
 
 
 @each_client
-@pytest.mark.parametrize("codec", CODECS)
+@pytest.mark.parametrize("codec", quick_first(CODECS, 2, others="extended"))
 @pytest.mark.parametrize("is_idempotent", [True, False], ids=["idempotent", "plain"])
 def test_a_client_creates_a_topic_writes_and_reads_back_what_it_wrote(
     bootstrap: str, topic: str, client: StockClient, codec: str, is_idempotent: bool

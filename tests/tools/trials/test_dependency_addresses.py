@@ -15,6 +15,7 @@ import pytest
 
 from kcluster.tools.trials.dependency_addresses import AddressError, parse_address
 from kcluster.tools.trials.secret_mask import SecretMask
+from tests.support.seeds import quick_first
 
 
 @pytest.fixture(autouse=True)
@@ -224,7 +225,7 @@ def shown(text: str) -> str:
     return SecretMask(addresses=[address]).hide(f"{address.via_relay(7)}\n{address.text}")
 
 
-@pytest.mark.parametrize("name", FAMILIES)
+@pytest.mark.parametrize("name", quick_first(FAMILIES, 2, others="extended"))
 def test_any_password_is_read_and_hidden_if_it_is_written_as_the_source_says(name: str) -> None:
     family = FAMILIES[name]
     expected = shown(family.with_password.replace("PW", "other"))
@@ -237,7 +238,7 @@ def test_any_password_is_read_and_hidden_if_it_is_written_as_the_source_says(nam
             assert mask.hide(password).strip() == "***", text
 
 
-@pytest.mark.parametrize("name", FAMILIES)
+@pytest.mark.parametrize("name", quick_first(FAMILIES, 2, others="extended"))
 def test_a_password_without_quotes_is_hidden_or_its_address_is_refused(name: str) -> None:
     family = FAMILIES[name]
     expected = shown(family.with_password.replace("PW", "other"))

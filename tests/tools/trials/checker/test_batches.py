@@ -14,6 +14,7 @@ from kcluster.tools.trials.checker.batches import LISTS_MAX, Batching, possible_
 from kcluster.tools.trials.checker.history import CommitExtent
 from kcluster.tools.trials.checker.results import ResultRecord, Results
 from tests.support.histories import COUNT, At, Program, finishes, summary
+from tests.support.seeds import quick_first
 
 ALL = list(range(COUNT))
 Wrap = Callable[[list[dict], int], object]
@@ -66,7 +67,9 @@ def outcome_beside_equal_batches(wrap: Wrap, results: Results) -> set[str]:
 
 
 @pytest.mark.parametrize("wrap", WRAPS.values(), ids=WRAPS)
-@pytest.mark.parametrize("sizes", [(3, 7), (7, 8), (5, 5)], ids=str)
+@pytest.mark.parametrize(
+    "sizes", quick_first([(3, 7), (7, 8), (5, 5)], 1, others="extended"), ids=str
+)
 @pytest.mark.parametrize(
     ("ids", "size", "expected"),
     [

@@ -15,8 +15,9 @@ from kcluster.tools.trials.checker.results import STATE, FindingKind, ResultReco
 from kcluster.tools.trials.checker.waiting import LATE_S
 from kcluster.tools.trials.plan import BREAKS
 from tests.support.histories import TIMEOUT_S, At, Program, copy_of, summary
+from tests.support.seeds import quick_first
 
-SEEDS = range(60)
+SEEDS = quick_first(range(60), 12, others="extended")
 
 
 @dataclass
