@@ -27,7 +27,7 @@ MODEL_EXAMPLES ?= 1000
 PLAIN_SUITES = test-long test-java test-kafkas test-node test-browser test-clients \
 	test-environments test-image test-platforms
 SETUPS = setup-test setup-fuzz setup-browser setup-docs
-PARTS = part-core part-front-ends part-live part-macos
+PARTS = part-core part-tools part-front-ends part-live part-macos
 
 .PHONY: up help setup check fix test test-extended test-catalogue test-portable platform-packages \
 	bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
@@ -52,11 +52,11 @@ $(SETUPS): setup-%:
 
 # The parts run at once, because live tests wait more than they work. Only the imitation of macOS
 # runs alone: it reserves ports in another way, and could take one from a cluster that starts.
-test: $(TEST_READY)  ## check the code, and run the quick tests
-	@SUITE=quick $(PY) -m tests.run part-macos check,part-core,part-front-ends,part-live
+test: $(TEST_READY)  ## run the quick tests
+	@SUITE=quick $(PY) -m tests.run part-macos part-core,part-tools,part-front-ends,part-live
 
 test-extended: $(TEST_READY)  ## run the slower tests, which CI runs after `make test`
-	@SUITE=extended $(PY) -m tests.run part-core,part-front-ends part-live
+	@SUITE=extended $(PY) -m tests.run part-core,part-tools,part-front-ends part-live
 
 # Never writes. Types are also checked as on macOS, where some functions are missing.
 check: $(TEST_READY)  ## check formatting, lint, types and the layers of imports
@@ -71,25 +71,30 @@ fix: $(TEST_READY)  ## format the code, and repair what the linter can
 	$(PY) -m ruff format .
 	$(PY) -m ruff check --fix .
 
-# The suite of which the parts below run their share.
+# Each part below runs its share of this suite. SHUFFLE, any number, chooses another order of the
+# files and of the tests in each file.
 SUITE ?= quick
+RUN_PART = $(PY) -m pytest --suite=$(SUITE) $(if $(SHUFFLE),--random-order-seed=$(SHUFFLE))
 
-# The tests without real clusters run in two parts of one process each. With pytest-xdist, each
+# The tests without real clusters run in three parts of one process each. With pytest-xdist, each
 # worker would import and collect all of them.
 CORE = $(addprefix tests/,check client_core core fuzz registry sim wire world)
 part-core: $(TEST_READY)
-	$(PY) -m pytest --suite=$(SUITE) -m "not live" $(CORE)
+	$(RUN_PART) -m "not live" $(CORE)
+
+TOOLS = tests/tools
+part-tools: $(TEST_READY)
+	$(RUN_PART) -m "not live" $(TOOLS)
 
 part-front-ends: $(TEST_READY)
-	$(PY) -m pytest --suite=$(SUITE) -m "not live" $(addprefix --ignore=,$(CORE))
+	$(RUN_PART) -m "not live" $(addprefix --ignore=,$(CORE) $(TOOLS))
 
 # The tests with real processes run several files at a time, and the tests of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.
 LIVE = tests/pytest_plugin tests/processes tests/cluster tests/live
 LIVE_WORKERS = $(if $(filter quick,$(SUITE)),3,4)
 part-live: $(TEST_READY)
-	$(PY) -m pytest --suite=$(SUITE) -m live -n $(LIVE_WORKERS) --dist loadfile \
-		--max-worker-restart 0 $(LIVE)
+	$(RUN_PART) -m live -n $(LIVE_WORKERS) --dist loadfile --max-worker-restart 0 $(LIVE)
 
 # The tests of clusters, files, sockets and processes, on Linux with macOS imitated:
 # tests/compat/portable/macos.py says what that covers. It prints what is left out, and why.

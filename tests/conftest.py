@@ -149,8 +149,9 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with the tests of the TUI, and end with the live tests.
+    """Begin with the tests of the TUI, and end with the live tests, also in a shuffled run.
 
     The tests of the TUI mostly wait, so at the end of a run they would leave the processors idle.
     The live tests use `live_home`, which changes the environment for the rest of the run.

@@ -1,6 +1,6 @@
 """Runs targets of the Makefile side by side, and shows their progress and results as one.
 
-    python -m tests.run part-macos check,part-core,part-live
+    python -m tests.run part-macos part-core,part-live
 
 The arguments run one after the other, and the targets of one argument at the same time. After a
 failure, no further argument runs. The output of a target goes to a file, and is printed in full at

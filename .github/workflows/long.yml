@@ -1,5 +1,6 @@
 # Runs each night what takes too long for a push: the long suite, the catalogue of services with
-# known bugs, and seeds of the simulator that no earlier run has tried.
+# known bugs, the tests of each push in another order, and seeds of the simulator that no earlier
+# run has tried.
 name: long
 
 on:
@@ -26,6 +27,16 @@ jobs:
       # Tests that need one of these programs would be skipped without it.
       - run: sudo apt-get update && sudo apt-get install -y curl postgresql redis-server tmux
       - run: make test-${{ matrix.suite }} PYTHON=python
+
+  shuffled:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.11"
+      - run: make test test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
 
   seeds:
     runs-on: ubuntu-latest

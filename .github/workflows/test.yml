@@ -38,4 +38,4 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       # The parts of `make test` that work on macOS too, and then the extended suite.
-      - run: make part-core part-front-ends part-live test-extended PYTHON=python
+      - run: make part-core part-tools part-front-ends part-live test-extended PYTHON=python
