@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from itertools import chain
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from kcluster.check.observations import ObservedRecord, require
-from kcluster.wire.messages.streams_group_describe import DescribedGroup
+from kcluster.wire.messages.streams_group_describe import Assignment, DescribedGroup
 from kcluster.wire.messages.streams_group_heartbeat import TaskIds
 from kcluster.wire.records import streams_group_records as r
 from kcluster.wire.records.group_records import decode_key, decode_value
@@ -29,6 +29,14 @@ RULES: Final = {
 Task = tuple[str, int]
 """The id of a subtopology, and a partition."""
 
+_Value = TypeVar("_Value")
+
+_AnyAssignment = (
+    Assignment
+    | r.StreamsGroupCurrentMemberAssignmentValue
+    | r.StreamsGroupTargetAssignmentMemberValue
+)
+
 
 def flatten_task_ids(*lists: Iterable[TaskIds]) -> frozenset[Task]:
     return frozenset((ids.subtopology_id, n) for ids in chain(*lists) for n in ids.partitions)
@@ -39,7 +47,7 @@ class TasksByRole(NamedTuple):
     standby: frozenset[Task] = frozenset()
 
     @staticmethod
-    def from_assignment(value: Any) -> TasksByRole:
+    def from_assignment(value: _AnyAssignment) -> TasksByRole:
         """Return the active and standby tasks of an assignment, from a stored record or a
         response."""
         return TasksByRole(
@@ -71,7 +79,7 @@ class StreamsGroupChecker:
         self.group = group
         self.states: list[StreamsGroupSnapshot | None] = [None]
         """Each state so far. It is None while no streams group has this id."""
-        self._values: dict[tuple[type[r.StreamsGroupKey], str], Any] = {}
+        self._values: dict[tuple[type[r.StreamsGroupKey], str], object] = {}
         """The last value of each record, by the class of its key and its member."""
 
     def require(self, claim: bool, rule: str, *details: object) -> None:
@@ -79,36 +87,38 @@ class StreamsGroupChecker:
 
     def check_records(self, records: Iterable[ObservedRecord]) -> None:
         """Apply a batch of `__consumer_offsets`, and check the state after it."""
-        values = self._values
         is_changed = False
         for record in records:
-            key: Any = decode_key(record.key or b"")
+            key = decode_key(record.key or b"")
             if isinstance(key, r.StreamsGroupKey) and key.group_id == self.group:
                 value = None if record.value is None else decode_value(key, record.value)
-                values[type(key), getattr(key, "member_id", "")] = value
+                member_id = key.member_id if isinstance(key, r.StreamsGroupMemberKey) else ""
+                self._values[type(key), member_id] = value
                 is_changed = True
         if not is_changed:
             return
-        metadata = values.get((r.StreamsGroupMetadataKey, ""))
+        metadata = self._last_values(r.StreamsGroupMetadataValue).get("")
         if metadata is None:
             self.states.append(None)
             return
+        current_assignments = self._last_values(r.StreamsGroupCurrentMemberAssignmentValue)
+        target_assignments = self._last_values(r.StreamsGroupTargetAssignmentMemberValue)
         members = {}
         held_tasks = {}
-        for (kind, id), member in values.items():
-            if kind is r.StreamsGroupMemberMetadataKey and member is not None:
-                current = values[r.StreamsGroupCurrentMemberAssignmentKey, id]
-                target = values.get((r.StreamsGroupTargetAssignmentMemberKey, id))
-                assigned = TasksByRole.from_assignment(current)
-                roles = assigned, TasksByRole.from_assignment(target) if target else TasksByRole()
-                members[id] = StreamsMemberState(member.process_id, current.member_epoch, *roles)
-                held_tasks[id] = TasksByRole(
-                    flatten_task_ids(current.active_tasks, current.active_tasks_pending_revocation),
-                    flatten_task_ids(
-                        current.standby_tasks, current.standby_tasks_pending_revocation
-                    ),
-                )
-        targets = values.get((r.StreamsGroupTargetAssignmentMetadataKey, ""))
+        for id, member in self._last_values(r.StreamsGroupMemberMetadataValue).items():
+            current = current_assignments[id]
+            target = target_assignments.get(id)
+            members[id] = StreamsMemberState(
+                process=member.process_id,
+                epoch=current.member_epoch,
+                assigned=TasksByRole.from_assignment(current),
+                target=TasksByRole.from_assignment(target) if target else TasksByRole(),
+            )
+            held_tasks[id] = TasksByRole(
+                flatten_task_ids(current.active_tasks, current.active_tasks_pending_revocation),
+                flatten_task_ids(current.standby_tasks, current.standby_tasks_pending_revocation),
+            )
+        targets = self._last_values(r.StreamsGroupTargetAssignmentMetadataValue).get("")
         assignment_epoch = targets.assignment_epoch if targets else 0
         state = StreamsGroupSnapshot(metadata.epoch, assignment_epoch, members)
         before = self.states[-1]
@@ -117,6 +127,10 @@ class StreamsGroupChecker:
         self._check_owners(state, held_tasks)
         if before is not None and before.assignment_epoch != state.assignment_epoch:
             self._check_standby_stickiness(before, state)
+
+    def _last_values(self, cls: type[_Value]) -> dict[str, _Value]:
+        """Return the values of one class by their member, which is empty for the whole group."""
+        return {id: value for (_, id), value in self._values.items() if isinstance(value, cls)}
 
     def _check_owners(
         self, state: StreamsGroupSnapshot, held_tasks: dict[str, TasksByRole]

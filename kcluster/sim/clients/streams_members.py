@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.check.ownership import GroupPartition
-from kcluster.check.streams_groups import StreamsGroupChecker, TasksByRole
+from kcluster.check.streams_groups import StreamsGroupChecker, TasksByRole, flatten_task_ids
 from kcluster.check.streams_groups import Task as StreamsTask
 from kcluster.client_core.consumer_membership import JOINS, LEAVES
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
@@ -157,7 +157,11 @@ class StreamsMember:
                 ownership.record_heartbeat_claim(partition, self._id, requested_at, responded)
             if response.active_tasks is None:
                 return
-            self._assigned = new = TasksByRole.from_assignment(response)
+            new = TasksByRole(
+                active=flatten_task_ids(response.active_tasks),
+                standby=flatten_task_ids(response.standby_tasks),
+            )
+            self._assigned = new
             self.client.cluster.log_line(
                 f"{self._id} epoch {self._epoch}: {list(map(sorted, new))}"
             )

@@ -25,7 +25,9 @@ class StreamsGroupKey(GroupKey):
     """The base class of all record keys of streams groups."""
 
 
-class _MemberKey(StreamsGroupKey):
+class StreamsGroupMemberKey(StreamsGroupKey):
+    """The base class of the keys of records about one member."""
+
     member_id: Annotated[String, versions("0")] = ""
 
 
@@ -45,7 +47,7 @@ class StreamsGroupMetadataValue(GroupValue):
     failed_description_topology_epoch: Annotated[Int32, versions("0+", tag=3, tagged="0+")] = -1
 
 
-class StreamsGroupMemberMetadataKey(_MemberKey):
+class StreamsGroupMemberMetadataKey(StreamsGroupMemberKey):
     KEY: ClassVar[int] = 19
 
 
@@ -71,7 +73,7 @@ class StreamsGroupTargetAssignmentMetadataValue(GroupValue):
     """When the target assignment was computed, in ms since 1970."""
 
 
-class StreamsGroupTargetAssignmentMemberKey(_MemberKey):
+class StreamsGroupTargetAssignmentMemberKey(StreamsGroupMemberKey):
     KEY: ClassVar[int] = 21
 
 
@@ -81,7 +83,7 @@ class StreamsGroupTargetAssignmentMemberValue(GroupValue):
     warmup_tasks: Annotated[list[TaskIds], versions("0+")] = []
 
 
-class StreamsGroupCurrentMemberAssignmentKey(_MemberKey):
+class StreamsGroupCurrentMemberAssignmentKey(StreamsGroupMemberKey):
     KEY: ClassVar[int] = 22
 
 
