@@ -405,7 +405,8 @@ class InvariantChecker:
             if committed is None and batch.base_offset < tracked_partition.bases[0]:
                 continue
             if committed != batch:
-                detail = f"{where}: {batch}, committed is {committed}"
+                expected = committed.summary if committed else "no batch there"
+                detail = f"{where} has {batch.summary}, but the committed log has {expected}"
                 raise InvariantViolated("INV-3", "LogMatching", detail)
             start = batch.last_offset + 1
         detail = f"{where} has no records from {start} to {upto}"

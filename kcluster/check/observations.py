@@ -60,6 +60,11 @@ class ObservedBatch(msgspec.Struct, frozen=True, kw_only=True):
     """What a control batch says about a transaction."""
 
     @property
+    def summary(self) -> str:
+        offsets = f"{self.base_offset} to {self.last_offset}"
+        return f"offsets {offsets} of leader epoch {self.leader_epoch} (digest {self.digest:08x})"
+
+    @property
     def is_transactional(self) -> bool:
         return bool(self.attributes & TRANSACTIONAL)
 

@@ -46,7 +46,7 @@ whole message."""
 @app.command()
 def sim(
     seed: int | None = option("--seed N", "Run the simulation of this seed.", min=0),
-    trace: bool = flag("--trace", "With --seed: print every change of state."),
+    trace: bool = flag("--trace", "With --seed: print the faults and the events of the servers."),
     shrink: bool = flag(
         "--shrink", "With --seed: find the fewest faults that make the simulation fail."
     ),
@@ -112,7 +112,7 @@ def sim(
 
     \b
     kcluster sim --seeds 1000                  # many simulations
-    kcluster sim --seed 7 --trace              # one simulation, with every change of state
+    kcluster sim --seed 7 --trace              # one simulation, with its faults and events
     kcluster sim --mutant list                 # the bugs that the simulation has to find
     kcluster sim --seed 7 --mutant acks-all-at-write --shrink    # fewer faults, same failure
     """

@@ -1,6 +1,6 @@
 """A mutant puts a historical bug back: while it is applied, it replaces functions of kcluster.
 
-with mutant.applied():
+with mutant.apply_temporarily():
     Simulation(seed).run()
 """
 
