@@ -287,6 +287,9 @@ class ConsumerMembership(Member):
                 self._finish_leaving(now_ms)
             else:
                 self._join(now_ms)
+        elif code is ErrorCode.FENCED_INSTANCE_ID and self.state is MemberState.LEAVING:
+            # Another member has the instance id, such as a killed one that this one was to replace.
+            self._finish_leaving(now_ms)
         elif code in NOT_YET:
             self.coordinator.on_error(code, now_ms)
             self._sends_all_fields = True

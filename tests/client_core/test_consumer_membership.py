@@ -244,6 +244,16 @@ def test_a_leaving_member_first_gives_up_its_partitions_and_then_sends_its_kind_
         assert harness.member.state is MemberState.OUT
 
 
+def test_a_member_that_leaves_before_it_has_got_its_instance_id_ends_without_an_error() -> None:
+    harness = MemberHarness(instance_id="one")
+    harness.member.join(0)
+    assert harness.heartbeat().member_epoch == 0
+    harness.member.leave(0)
+    assert harness.heartbeat().member_epoch == -2
+    harness.answer(error=ErrorCode.FENCED_INSTANCE_ID)
+    assert (harness.member.state, harness.member.problem) == (MemberState.OUT, None)
+
+
 def test_a_member_that_goes_away_sends_one_heartbeat_until_it_comes_back() -> None:
     for instance_id, epoch in ((None, -1), ("one", -2)):
         harness = MemberHarness(instance_id=instance_id)
