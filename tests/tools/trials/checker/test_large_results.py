@@ -19,7 +19,6 @@ from kcluster.tools.trials.checker.results import (
 )
 from kcluster.tools.trials.result_pool import ResultPool
 from tests.support.histories import COUNT, Program, finishes, order
-from tests.support.seeds import quick_first
 
 
 def nested(last):
@@ -39,7 +38,7 @@ def result(**value):
     return ResultRecord.from_value(json.dumps(value))
 
 
-@pytest.mark.parametrize("shape", quick_first(SHAPES.values(), 1, others="extended"), ids=SHAPES)
+@pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES)
 def test_a_large_value_has_few_fields_and_its_last_part_is_compared(shape):
     inputs = [order(number, id=number, data=shape(1)) for number in range(COUNT)]
     program = Program(inputs=inputs)

@@ -17,7 +17,8 @@ from kcluster.tools.trials.plan import BREAKS
 from tests.support.histories import TIMEOUT_S, At, Program, copy_of, summary
 from tests.support.seeds import quick_first
 
-SEEDS = quick_first(range(60), 12, others="extended")
+SEEDS = range(60)
+FEW_QUICK_SEEDS = quick_first(SEEDS, 12, others="extended")
 
 
 @dataclass
@@ -125,7 +126,7 @@ def test_without_all_copies_of_a_required_result_no_history_passes(seed):
     assert "lost" in case.outcome([result for result in case.results if not is_copy(result)])
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", FEW_QUICK_SEEDS)
 def test_a_repeated_result_breaks_exactly_once(seed):
     rng, case = random_case(seed, has_duplicates=False)
     assert not case.outcome(case.results) & BREAKS["exactly-once"]
@@ -138,7 +139,7 @@ def test_a_repeated_result_breaks_exactly_once(seed):
     assert FindingKind.DUPLICATES in case.outcome(results)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", FEW_QUICK_SEEDS)
 def test_delays_within_the_limits_do_not_change_the_outcome(seed):
     rng, case = random_case(seed, has_duplicates=True)
     results = case.results[rng.choice([0, 0, 1]) :]
