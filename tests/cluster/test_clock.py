@@ -26,6 +26,7 @@ def right_clock(used_cluster: Cluster) -> Iterator[None]:
     """A snapshot restores its own clock, so the tests after these have the real time again."""
     used_cluster.reset()
     snapshot = used_cluster.snapshot()
+    used_cluster.advance(seconds=1)
     yield
     assert used_cluster.image().clock.ahead_ms > 0
     used_cluster.restore(snapshot)

@@ -216,6 +216,7 @@ def test_aborted_records_are_left_out(source: Source) -> None:
     ("topic", "why"), [("_schemas", "cannot be copied"), ("missing", "has no topic missing")]
 )
 def test_internal_and_missing_topics_are_refused(source: Source, topic: str, why: str) -> None:
+    source.write_avro("mail")  # The first schema creates the topic `_schemas`.
     source.file.write_text('["*"]\nvalue = "keep"')
     result = kcluster("consume", topic, "--mask", str(source.file), "-c", source.cluster.name)
     assert (result.returncode != 0, why in result.stderr, result.stdout) == (True, True, "")
