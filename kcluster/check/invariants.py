@@ -405,8 +405,7 @@ class InvariantChecker:
             if committed is None and batch.base_offset < tracked_partition.bases[0]:
                 continue
             if committed != batch:
-                expected = committed.summary if committed else "no batch there"
-                detail = f"{where} has {batch.summary}, but the committed log has {expected}"
+                detail = _describe_mismatch(where, batch, committed)
                 raise InvariantViolated("INV-3", "LogMatching", detail)
             start = batch.last_offset + 1
         detail = f"{where} has no records from {start} to {upto}"
@@ -556,5 +555,10 @@ class InvariantChecker:
                 continue
             committed = tracked_partition.batch_at(batch.base_offset)
             if committed != batch:
-                detail = f"{tp}: {batch}, committed is {committed}"
+                detail = _describe_mismatch(f"a Fetch response for {tp}", batch, committed)
                 raise InvariantViolated("INV-16", "consumers read the same bytes each time", detail)
+
+
+def _describe_mismatch(where: str, batch: ObservedBatch, committed: ObservedBatch | None) -> str:
+    expected = committed.summary if committed else "no batch there"
+    return f"{where} has {batch.summary}, but the committed log has {expected}"

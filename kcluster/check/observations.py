@@ -61,6 +61,7 @@ class ObservedBatch(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def summary(self) -> str:
+        """A short text that tells this batch from another one at the same offsets."""
         offsets = f"{self.base_offset} to {self.last_offset}"
         return f"offsets {offsets} of leader epoch {self.leader_epoch} (digest {self.digest:08x})"
 

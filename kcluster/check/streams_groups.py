@@ -129,7 +129,8 @@ class StreamsGroupChecker:
             self._check_standby_stickiness(before, state)
 
     def _last_values(self, cls: type[_Value]) -> dict[str, _Value]:
-        """Return the values of one class by their member, which is empty for the whole group."""
+        """Return the last values of one class, by member id. A record about the whole group has an
+        empty member id."""
         return {id: value for (_, id), value in self._values.items() if isinstance(value, cls)}
 
     def _check_owners(

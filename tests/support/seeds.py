@@ -1,4 +1,4 @@
-"""Seeds and cases that repeat each other: the quick suite tries the first ones."""
+"""Divides similar seeds and cases between the quick suite and a slower one."""
 
 from __future__ import annotations
 

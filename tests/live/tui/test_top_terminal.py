@@ -104,7 +104,7 @@ def test_a_tui_that_is_opened_after_a_kill_shows_the_dead_broker_and_copies_the_
     screen = terminal("top", "-c", "live", size=(80, 24), TERM="xterm-256color")
     screen.run("set", "-g", "set-clipboard", "on")
     screen.until_seen("2   ✗ KILLED", "? help")
-    # The topics of other tests can take the room for the bars, with long names and a small ISR.
+    # The filter hides all other partitions, so that none takes the room for the bars.
     screen.press("/")
     screen.press("-l", f"{topic}-0")
     screen.press("Enter")

@@ -69,8 +69,8 @@ def zeros_inside(path: Path) -> None:
 
 
 def another_topic_id(path: Path) -> None:
-    """A `partition.metadata` that is well formed. A flipped bit in the id would leave it so only
-    for some ids, which are random."""
+    """Write a valid `partition.metadata` with the id of no topic. A flipped bit would not do: the
+    id is random, and only some ids would stay valid base64."""
     path.write_bytes(partition_metadata.format_metadata(b"no topic's id..."))
 
 

@@ -100,6 +100,7 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
         return fingerprint
 
     def fingerprint_without(self, names: Container[str]) -> Fingerprint:
+        """Return the fingerprint of all fields except those with these names."""
         return fingerprint_of(item for item in self.fields.items() if item[0] not in names)
 
     @functools.cached_property
