@@ -232,7 +232,7 @@ def test_a_repair_starts_the_coordinator_for_brokers_whose_logs_have_failed(
         cluster.fault.disk(*processes, full=True)
         with cluster.producer(acks=0) as producer:
             producer.send("orders", "refused")
-        wait_until(lambda: cluster.status().problems, "the log has failed")
+        wait_until(lambda: "failed log" in str(cluster.status().problems), "the log has failed")
         with contextlib.suppress(UsageError):  # On a full disk, it may have ended by itself.
             cluster.kill(COORDINATOR)
         cluster.repair()

@@ -470,12 +470,12 @@ class BrokerCore:
     def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         """Handle the failure of a disk operation other than an append.
 
-        The log that `operation` belongs to goes offline. If `operation` wrote a checkpoint, the
-        logs that depend on the checkpoint go offline."""
+        The log that `operation` belongs to goes offline, unless only its manifest lags now. If
+        `operation` wrote a checkpoint, the logs that depend on the checkpoint go offline."""
         path = operation.source if isinstance(operation, Rename) else operation.path
         cause = f"{errno_name(errno)} on {path}"
         replica = self.replica_set.replica_of_path(path)
-        if replica is not None:
+        if replica is not None and not replica.log.manifest.tolerate_failure(operation):
             self.roles.take_offline(replica, turn, cause)
         else:
             turn.trace(traces.Warned(cause))

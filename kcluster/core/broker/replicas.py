@@ -179,7 +179,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
         replicas = self._state.replicas.values()
         logs = (replica.log for replica in replicas if replica.state and not replica.offline)
         for log in islice((log for log in logs if log.manifest.is_due), MANIFESTS_PER_TURN):
-            log.manifest.write(turn)
+            log.manifest.write_periodically(turn)
 
     def distrust_old_logs(self, turn: Turn, *, has_old_files: bool) -> None:
         """Have those logs copied again that may have records which the cluster has since given up

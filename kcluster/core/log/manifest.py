@@ -10,7 +10,8 @@ them only where the manifest confirms them, and reads the batches otherwise
 
 The file is written at once when the log loses records, by deletion, truncation or compaction, and
 at a clean shutdown. After a new segment or leader epoch it follows with the broker's periodic
-tasks. A manifest that lags or is missing only makes the next start read more of the log.
+tasks. A manifest that lags or is missing only makes the next start read more of the log, so the log
+stays online when such a periodic write fails.
 """
 
 from __future__ import annotations
@@ -22,13 +23,15 @@ from fastcrc import crc32
 
 from kcluster.basics.partitions import LogHistory
 from kcluster.core.log.scan import read_file
-from kcluster.core.turn import Files, Replace, Turn
+from kcluster.core.turn import DiskOperation, Files, Replace, Turn
 from kcluster.errors import CorruptLogError
 
 if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
 
 FILE_NAME: Final = "partition.manifest"
+
+_UNKNOWN_CHECKSUM: Final = -1
 
 
 class ListedSegment(msgspec.Struct, frozen=True, array_like=True):
@@ -88,7 +91,7 @@ def read_manifest(files: Files, directory: str) -> Manifest:
 class ManifestWriter:
     """Writes the manifest of one log."""
 
-    __slots__ = ("_checksum", "_log", "_milestones")
+    __slots__ = ("_checksum", "_log", "_milestones", "_periodic_write")
 
     def __init__(self, log: LogState) -> None:
         self._log = log
@@ -96,6 +99,8 @@ class ManifestWriter:
         """The checksum of the file as this process has written or found it; None without a file."""
         self._milestones: tuple[object, ...] = ()
         """The result of `_current_milestones` when the file was last brought up to date."""
+        self._periodic_write: Replace | None = None
+        """The last write, if it was a periodic one and nothing relies on it."""
 
     @property
     def is_due(self) -> bool:
@@ -127,19 +132,39 @@ class ManifestWriter:
         self._checksum = crc32.iscsi(data)
 
     def write(self, turn: Turn) -> None:
-        """Write the manifest if it is needed and has changed."""
+        """Write the manifest if it is needed and has changed. If that fails, the log goes
+        offline."""
+        self._periodic_write = None
+        self._write_if_changed(turn)
+
+    def write_periodically(self, turn: Turn) -> None:
+        """Write a manifest that is due. If that fails, the file lags until its next write."""
+        self._periodic_write = self._write_if_changed(turn)
+
+    def tolerate_failure(self, operation: DiskOperation) -> bool:
+        """Accept the failure of a disk operation if it was the periodic write of this manifest, and
+        return whether it was."""
+        if operation is not self._periodic_write:
+            return False
+        self._checksum = _UNKNOWN_CHECKSUM
+        return True
+
+    def _write_if_changed(self, turn: Turn) -> Replace | None:
         log = self._log
         if not self._is_needed:
-            return
+            return None
         self._milestones = self._current_milestones()
         manifest = self._describe_log()
         data = encode_manifest(manifest)
         checksum = crc32.iscsi(data)
-        if checksum != self._checksum:
-            self._checksum = checksum
-            # The batches do not show what compaction has removed, so that must not be lost.
-            is_compacted = max(manifest.cleaned_end, manifest.removed_end) > log.log_start_offset
-            turn.disk.append(Replace(f"{log.directory}/{FILE_NAME}", data, durable=is_compacted))
+        if checksum == self._checksum:
+            return None
+        self._checksum = checksum
+        # The batches do not show what compaction has removed, so that must not be lost.
+        is_compacted = max(manifest.cleaned_end, manifest.removed_end) > log.log_start_offset
+        operation = Replace(f"{log.directory}/{FILE_NAME}", data, durable=is_compacted)
+        turn.disk.append(operation)
+        return operation
 
     def _describe_log(self) -> Manifest:
         log = self._log

@@ -1,4 +1,4 @@
-"""The effect of failed and damaged checkpoint files on logs."""
+"""The effect of failed and damaged checkpoints and manifests on logs."""
 
 from __future__ import annotations
 
@@ -8,11 +8,14 @@ import pytest
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.log import checkpoints as files
+from kcluster.core.log import manifest
 from kcluster.core.metadata import records as r
+from kcluster.core.traces import Warned
 from kcluster.core.turn import Replace
 from tests.support.core.broker.stage import TOPIC_ID, TP, Stage, produce
 
 NAMESAKE = bytes(reversed(TOPIC_ID))
+MANIFEST = f"{TP}/{manifest.FILE_NAME}"
 WRITTEN_MS = 6000
 """After this time, the checkpoint of high watermarks is written."""
 POINTS_MS = 61_000
@@ -73,6 +76,43 @@ def test_a_log_whose_checkpoint_was_lowered_stays_online_when_a_later_write_fail
     stage.wait(WRITTEN_MS)
     assert not stage[1].disk.fail_next, "the write has failed"
     assert not stage[1].replica.offline
+
+
+def test_a_log_stays_online_when_the_periodic_write_of_its_manifest_fails() -> None:
+    stage = Stage(1)
+    stage.create([1])
+    stage[1].asks(produce(b"a"), 9)
+    stage[1].disk.fail_next[MANIFEST] = errno.ENOSPC
+    stage.wait(WRITTEN_MS)
+    assert [warning.text for warning in stage[1].traced(Warned)] == [f"ENOSPC on {MANIFEST}"]
+    assert not stage[1].replica.offline
+    # A clean shutdown makes this call. It must not take the failed write for the file's content.
+    stage[1].log.manifest.write(stage[1].turn)
+    stage[1].run()
+    assert manifest.read_manifest(stage[1].disk, str(TP)).log_end_offset == 1
+
+
+def test_a_log_goes_offline_when_its_manifest_cannot_record_a_truncation() -> None:
+    stage = Stage(1)
+    stage.create([1])
+    for value in (b"a", b"b"):
+        stage[1].asks(produce(value), 9)
+    stage.wait(WRITTEN_MS)
+    stage[1].disk.fail_next[MANIFEST] = errno.ENOSPC
+    stage[1].log.truncate_to(stage[1].turn, 1)
+    stage[1].run()
+    assert stage[1].replica.offline
+
+
+def test_a_log_goes_offline_when_a_required_write_relies_on_a_failed_periodic_one() -> None:
+    stage = Stage(1)
+    stage.create([1])
+    stage[1].asks(produce(b"a"), 9)
+    stage[1].disk.fail_next[MANIFEST] = errno.ENOSPC
+    stage[1].core.replica_set.write_due_manifests(stage[1].turn)
+    stage[1].log.manifest.write(stage[1].turn)
+    stage[1].run()
+    assert stage[1].replica.offline
 
 
 def test_no_record_of_a_damaged_log_counts_as_committed() -> None:
