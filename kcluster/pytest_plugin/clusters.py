@@ -246,9 +246,11 @@ def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset:
     cluster = attach_to_inherited(run)
     try:
         _check_configs(cluster, defaults["config"])
+        _, cluster_file = recorded_cluster(cluster.name)
+        _warn_of_other_size(len(cluster_file.brokers), defaults["brokers"])
         with use_option_spelling("run"):
             wanted = parse_kafka_release(defaults.get("like_kafka"))
-            require_same_release(recorded_cluster(cluster.name)[1], wanted)
+            require_same_release(cluster_file, wanted)
         wants_registry = "schema_registry" in defaults or "schemas" in defaults
         if wants_registry and not cluster.client_settings().registry_url:
             raise UsageError(
@@ -261,10 +263,21 @@ def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset:
             is_reset = True
         if is_reset:
             cluster.reset()
-    except UsageError:
+    except BaseException:
         cluster.close()
         raise
     return cluster
+
+
+def _warn_of_other_size(brokers: int, wanted: int | None) -> None:
+    """Warn if the cluster of `kcluster run` has not as many brokers as `kcluster_brokers` says.
+    This is no error, because programs that pass with such a cluster have to keep working."""
+    if wanted not in (None, brokers):
+        warnings.warn(
+            f"kcluster_brokers is {wanted}, but the cluster of `kcluster run` has {brokers};"
+            f" try: kcluster run --brokers {wanted} -- COMMAND",
+            stacklevel=1,
+        )
 
 
 def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:

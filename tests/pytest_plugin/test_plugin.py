@@ -143,17 +143,12 @@ def test_a_cluster_does_not_depend_on_what_surrounds_the_tests(run: Run) -> None
 def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run: Run) -> None:
     shutil.copy(PROJECTS / "of_run.py", pytester.path / "test_project.py")
     tests = f"{shlex.join(python())} -m pytest -p kcluster.pytest_plugin -W error"
-    result = pytester.run(
-        *program(),
-        "run",
-        "-n1",
-        "--topic",
-        "orders:2",
-        "--",
-        "sh",
-        "-c",
-        f"{tests} && ! {tests} -x -o kcluster_config=num.partitions=6",
+    script = (
+        f"{tests} -o kcluster_brokers=1"
+        f" && ! {tests} -x -o kcluster_config=num.partitions=6"
+        f" && ! {tests} -x -o kcluster_brokers=2"
     )
+    result = pytester.run(*program(), "run", "-n1", "--topic", "orders:2", "--", "sh", "-c", script)
     assert result.ret == 0
     result.stdout.fnmatch_lines(
         [
@@ -161,6 +156,7 @@ def test_tests_below_kcluster_run_use_its_cluster(pytester: pytest.Pytester, run
             "*= 3 passed in *",
             "*: it was started without num.partitions=6",
             "try: *kcluster run -X num.partitions=6 -- COMMAND",
+            "*UserWarning: kcluster_brokers is 2, but the cluster of `kcluster run` has 1; *",
         ]
     )
 
