@@ -112,7 +112,7 @@ class WaitExplainer:
             down = partition_metadata.offline_replicas
             replicas = partition_metadata.replica_nodes
             if not down:
-                return f"{tp} has no leader: an election is due"
+                return f"{tp} has no leader: an election is due, or no replica can lead"
             verb = "is" if len(down) == 1 else "are"
             suffix = (
                 "" if len(down) == len(replicas) else ", and the other replicas may lack records"

@@ -26,13 +26,13 @@ class CommandWording(msgspec.Struct, frozen=True):
     doing: str
     """The word before the name of a process while the command runs, such as "killing"."""
     state: str
-    """The state of the processes afterwards."""
+    """The word after the name of a process when the command has ended, such as "killed"."""
 
 
 VERBS: Final[dict[type[ProcessCommand], CommandWording]] = {
     c.Kill: CommandWording("kill-broker", "killing", "killed"),
     c.Pause: CommandWording("pause-broker", "pausing", "paused"),
-    c.Resume: CommandWording("resume-broker", "resuming", "running"),
+    c.Resume: CommandWording("resume-broker", "resuming", "resumed"),
     c.Start: CommandWording("start-broker", "starting", "running"),
     c.Restart: CommandWording("restart-broker", "restarting", "running"),
     c.Stop: CommandWording("stop-broker", "stopping", "stopped"),

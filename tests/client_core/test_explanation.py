@@ -106,7 +106,7 @@ def test_too_few_replicas_are_named_with_the_setting() -> None:
     [
         ([1, 2], "brokers 1, 2 are down"),
         ([2], "broker 2 is down, and the other replicas may lack records"),
-        ([], "an election is due"),
+        ([], "an election is due, or no replica can lead"),
     ],
 )
 def test_the_reason_for_a_missing_leader_names_the_brokers_that_are_down(
