@@ -263,15 +263,15 @@ def _connect_to_env_cluster(run: InheritedRun, defaults: Arguments, *, is_reset:
             is_reset = True
         if is_reset:
             cluster.reset()
-    except BaseException:
+    except BaseException:  # With `-W error`, the warning is raised too.
         cluster.close()
         raise
     return cluster
 
 
 def _warn_of_other_size(brokers: int, wanted: int | None) -> None:
-    """Warn if the cluster of `kcluster run` has not as many brokers as `kcluster_brokers` says.
-    This is no error, because programs that pass with such a cluster have to keep working."""
+    """Warn if the number of brokers in the cluster of `kcluster run` differs from the option
+    `kcluster_brokers`. An error would break tests that passed with earlier releases."""
     if wanted not in (None, brokers):
         warnings.warn(
             f"kcluster_brokers is {wanted}, but the cluster of `kcluster run` has {brokers};"

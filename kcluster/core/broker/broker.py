@@ -470,8 +470,9 @@ class BrokerCore:
     def on_disk_failure(self, turn: Turn, operation: DiskOperation, errno: int) -> None:
         """Handle the failure of a disk operation other than an append.
 
-        The log that `operation` belongs to goes offline, unless only its manifest lags now. If
-        `operation` wrote a checkpoint, the logs that depend on the checkpoint go offline."""
+        The log that `operation` belongs to goes offline, unless `operation` was the periodic write
+        of its manifest. If `operation` wrote a checkpoint, the logs that depend on the checkpoint
+        go offline."""
         path = operation.source if isinstance(operation, Rename) else operation.path
         cause = f"{errno_name(errno)} on {path}"
         replica = self.replica_set.replica_of_path(path)

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 FILE_NAME: Final = "partition.manifest"
 
 _UNKNOWN_CHECKSUM: Final = -1
+"""No file has this checksum, so the write after a failed one is never skipped."""
 
 
 class ListedSegment(msgspec.Struct, frozen=True, array_like=True):
