@@ -72,9 +72,9 @@ class CodeCopy:
             f" module.CodeCopy({self.fd}, {self._index_position}).install()"
         )
 
-    def is_outdated(self) -> bool:
-        """Whether any of the copied files has been changed or deleted."""
-        return any(file_version(path) != version for path, _, version in self._index.values())
+    def files(self) -> list[tuple[str, FileVersion]]:
+        """Return the path of each copied file, and the version that was copied."""
+        return [(path, version) for path, _, version in self._index.values()]
 
     def find_spec(self, name: str, *_: object, **__: object) -> ModuleSpec | None:
         if name not in self._index:

@@ -86,7 +86,7 @@ class BrokerReport(msgspec.Struct, eq=False):
 
 def request_snapshot(control: ControlClient, bus: BusClient) -> ClusterSnapshot:
     """Query all processes. Raises UsageError when the supervisor does not respond."""
-    description = control.describe()
+    description = control.describe(waits_for_packages=True)
     states = [info.state for info in description.processes]
     image = request_metadata_image(bus, states)
     return build_snapshot(description, image, request_broker_reports(bus, states))

@@ -147,12 +147,12 @@ class ControlClient(ZmqClient):
         self._lock = threading.RLock()
         vars(self).pop("_socket", None)
 
-    def describe(self) -> c.Description:
+    def describe(self, *, waits_for_packages: bool = False) -> c.Description:
         """The state of the cluster.
 
         An older release may have started it. The coordinator of such a cluster has the id 0 and
         understands no request of this release, so it is left out."""
-        response = self._request(c.Describe(), RESPONSE_MS)
+        response = self._request(c.Describe(waits_for_packages), RESPONSE_MS)
         assert isinstance(response, c.Description)
         response.processes[:] = [
             info

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.basics.code_copy import CodeCopy, installed_copy
+from kcluster.basics.code_copy import CodeCopy, file_version, installed_copy
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ def test_an_unchanged_module_is_loaded_with_cached_bytecode(package: Path, copy:
     assert module.__file__ == str(package / "inner" / "late.py")
     assert Path(module.__cached__).exists()
     assert installed_copy() is copy
-    assert not copy.is_outdated()
+    assert all(file_version(path) == version for path, version in copy.files())
 
 
 @pytest.mark.parametrize("source", ["VALUE = 'new'", "VALUE = ("])
@@ -54,11 +54,9 @@ def test_a_changed_module_keeps_its_old_code(package: Path, copy: CodeCopy, sour
     path.write_text(source)
     os.utime(path, ns=(0, 0))  # the clock of a file system may not have moved yet
     assert importlib.import_module("copied.inner.late").VALUE == "old"
-    assert copy.is_outdated()
 
 
 def test_a_deleted_package_is_imported_and_not_created_again(package: Path, copy: CodeCopy) -> None:
     shutil.rmtree(package)
     assert importlib.import_module("copied.inner.late").VALUE == "old"
-    assert copy.is_outdated()
     assert not package.exists()

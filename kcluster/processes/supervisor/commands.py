@@ -51,7 +51,7 @@ class CommandHandler:
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
         self._snapshots = SnapshotCommands(supervisor)
         self._clock = ClockCommands(supervisor, self.events_after)
-        self._installation = InstallationWatch(has_registry=supervisor.registry is not None)
+        self.installation = InstallationWatch(has_registry=supervisor.registry is not None)
         self.ended = asyncio.Event()
         supervisor.on_events = self._add_events
         supervisor.faults.on_over = lambda number: supervisor.start_task(
@@ -86,6 +86,9 @@ class CommandHandler:
             self._check_ids_exist([*ids, *getattr(command, "paused", ())])
             command = msgspec.structs.replace(command, ids=ids)
         match command:
+            case c.Describe(waits_for_packages=True):
+                await self.installation.wait_for_check()
+                return self.describe()
             case c.Describe() | c.Watch():
                 return self.describe()
             case c.Kill():
@@ -175,7 +178,7 @@ class CommandHandler:
             faults=supervisor.faults.active_faults,
             security=cluster.security,
             registry=supervisor.registry.status() if supervisor.registry is not None else None,
-            packages=self._installation.changes(),
+            packages=self.installation.changes,
         )
 
     # --- commands -------------------------------------------------------------------------

@@ -153,6 +153,7 @@ class ControlServer:
     def _on_status_timer(self) -> None:
         """Send the state of the processes to all watchers, and schedule the next update."""
         self._watch_handle = None
+        self._commands.installation.start_check_if_due()
         self._broadcast_status()
         if self._watchers:
             interval_s = min(watcher.interval_s for watcher in self._watchers.values())

@@ -134,6 +134,10 @@ Line = Progress | Refused | Running
 class Describe(msgspec.Struct, frozen=True, tag=True):
     """Requests the state of the cluster, as `Description`."""
 
+    waits_for_packages: bool = False
+    """Whether the supervisor first looks for changes of the installed packages. Otherwise
+    `Description.packages` may be out of date."""
+
 
 class Kill(msgspec.Struct, frozen=True, tag=True):
     """Send `signal` to processes, and do not restart them, except after `restart_after_ms`.
