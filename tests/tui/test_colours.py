@@ -123,7 +123,7 @@ def test_the_terminal_is_asked_for_its_background(
     monkeypatch.delenv("COLORFGBG", raising=False)
     master_fd, terminal_fd = pty.openpty()
     try:
-        with BackgroundColourQuery(terminal_fd) as background:
+        with BackgroundColourQuery(terminal_fd, terminal_fd) as background:
             os.write(master_fd, response)
             assert palette_for(background.read_colour()) is palette
     finally:

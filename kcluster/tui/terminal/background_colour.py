@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import re
 import select
-import sys
 import termios
 import time
 
@@ -32,24 +31,26 @@ class BackgroundColourQuery:
     """A context manager that asks the terminal for its background colour. Inside it, the terminal
     echoes neither what is typed nor its response. From then on, it marks pasted text."""
 
-    def __init__(self, terminal: int | None = None) -> None:
-        self._terminal = sys.stdin.fileno() if terminal is None else terminal
+    def __init__(self, input_fd: int = 0, output_fd: int = 1) -> None:
+        """The terminal has two descriptors, because `</dev/tty` opens it only for reading."""
+        self._input_fd = input_fd
+        self._output_fd = output_fd
         self._has_responded = False
 
     def __enter__(self) -> BackgroundColourQuery:
-        self._before = termios.tcgetattr(self._terminal)
-        quiet = termios.tcgetattr(self._terminal)
+        self._before = termios.tcgetattr(self._input_fd)
+        quiet = termios.tcgetattr(self._input_fd)
         quiet[3] &= ~(termios.ECHO | termios.ICANON)
-        termios.tcsetattr(self._terminal, termios.TCSANOW, quiet)
-        os.write(self._terminal, MARK_PASTES + QUERY)
+        termios.tcsetattr(self._input_fd, termios.TCSANOW, quiet)
+        os.write(self._output_fd, MARK_PASTES + QUERY)
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None:
-            os.write(self._terminal, UNMARK_PASTES)
+            os.write(self._output_fd, UNMARK_PASTES)
         # What was typed meanwhile is for the application. A late response would look like keys.
         how = termios.TCSADRAIN if self._has_responded else termios.TCSAFLUSH
-        termios.tcsetattr(self._terminal, how, self._before)
+        termios.tcsetattr(self._input_fd, how, self._before)
 
     def read_colour(self) -> tuple[int, int, int] | None:
         """Wait for the response, and return red, green and blue between 0 and 255. Return None if
@@ -58,9 +59,9 @@ class BackgroundColourQuery:
         deadline = time.monotonic() + RESPONSE_S
         while not END.search(response[-END_BYTES_MAX:]):
             left_s = deadline - time.monotonic()
-            if left_s <= 0 or not select.select([self._terminal], [], [], left_s)[0]:
+            if left_s <= 0 or not select.select([self._input_fd], [], [], left_s)[0]:
                 break
-            more = os.read(self._terminal, 1)  # The mark of a paste may follow the response.
+            more = os.read(self._input_fd, 1)  # The mark of a paste may follow the response.
             if not more:
                 break
             response += more

@@ -8,13 +8,11 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import pty
 import select
 import shutil
 import signal
 import subprocess
 import sys
-import termios
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -29,96 +27,14 @@ from kcluster.tui.web import tab
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
+from tests.support.live.pseudo_terminal import END_S, SEEN_S, Pty
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(120)]
 
 COMMAND = [sys.executable, "-m", "kcluster.cli.main"]
-SEEN_S = 40
-END_S = 5
-"""The docs promise 2 s. The rest is for a busy machine."""
 LEAVE_ALTERNATE_SCREEN = b"\x1b[?1049l"
 SIGNALS = [signal.SIGTERM, signal.SIGHUP, signal.SIGINT]
 long = pytest.mark.long
-
-
-class Pty:
-    """A command on a pseudo-terminal that reads only when the test says so."""
-
-    def __init__(self, *words: str, **environment: str) -> None:
-        self._ours, self._its = pty.openpty()
-        termios.tcsetwinsize(self._its, (40, 120))
-        self._modes = termios.tcgetattr(self._its)
-        self.process = subprocess.Popen(
-            [*COMMAND, *words],
-            stdin=self._its,
-            stdout=self._its,
-            stderr=self._its,
-            env={**os.environ, "TERM": "xterm-256color", **environment},
-            start_new_session=True,
-        )
-
-    def until_seen(self, text: bytes) -> bytes:
-        printed = b""
-        deadline = time.monotonic() + SEEN_S
-        while text not in printed:
-            left_s = max(0, deadline - time.monotonic())
-            assert select.select([self._ours], [], [], left_s)[0], (
-                f"no {text!r} in {printed[-900:]!r}"
-            )
-            printed += os.read(self._ours, 65536)
-            if b"\x1b[c" in printed[-8:]:
-                self.press(b"\x1b[?1;2c")  # the response to DA1
-        return printed
-
-    def until_quiet(self) -> None:
-        while select.select([self._ours], [], [], 1)[0]:
-            os.read(self._ours, 65536)
-
-    def press(self, keys: bytes) -> None:
-        os.write(self._ours, keys)
-
-    def stall(self) -> None:
-        """Take no more output, as if the buffer were full."""
-        termios.tcflow(self._its, termios.TCOOFF)
-
-    def resume(self) -> None:
-        termios.tcflow(self._its, termios.TCOON)
-
-    def until_full(self, keys: bytes = b"") -> None:
-        """Read nothing until the buffer is full. The keys make the command print."""
-        deadline = time.monotonic() + SEEN_S
-        while select.select([], [self._its], [], 0.2)[1]:
-            assert time.monotonic() < deadline
-            self.press(keys)
-            select.select([], [], [], 0.02)
-
-    def hang_up(self) -> None:
-        os.close(self._ours)
-        self._ours = -1
-
-    def end(self, number: int) -> int:
-        self.process.send_signal(number)
-        return self.process.wait(END_S)
-
-    @property
-    def has_its_modes(self) -> bool:
-        return termios.tcgetattr(self._its) == self._modes
-
-    def until_child(self, word: str, keys: bytes = b"") -> psutil.Process:
-        while True:  # the time limit of the test is the deadline
-            for child in psutil.Process(self.process.pid).children():
-                with contextlib.suppress(psutil.Error):
-                    if word in child.cmdline():
-                        return child
-            self.press(keys)
-            while select.select([self._ours], [], [], 0.1)[0]:
-                os.read(self._ours, 65536)
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
-        for descriptor in {self._ours, self._its} - {-1}:
-            os.close(descriptor)
 
 
 Start = Callable[..., Pty]
@@ -127,7 +43,12 @@ Start = Callable[..., Pty]
 @pytest.fixture
 def start() -> Iterator[Start]:
     with contextlib.ExitStack() as stack:
-        yield lambda *words, **more: stack.enter_context(contextlib.closing(Pty(*words, **more)))
+
+        def start_command(*words: str, **environment: str) -> Pty:
+            terminal = Pty([*COMMAND, *words], env=os.environ | environment)
+            return stack.enter_context(contextlib.closing(terminal))
+
+        yield start_command
 
 
 @pytest.fixture

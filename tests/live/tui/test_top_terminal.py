@@ -22,6 +22,7 @@ from kcluster.tui.terminal.background_colour import MARK_PASTES, QUERY
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
+from tests.support.live.pseudo_terminal import Pty
 from tests.support.live.terminals import COMMAND, SEEN_S, Terminal, terminal
 from tests.support.waiting import wait_until
 
@@ -279,3 +280,14 @@ def test_text_that_is_pasted_while_the_tui_loads_presses_no_key(cluster: LiveClu
         top.wait()
         os.close(ours)
         os.close(theirs)
+
+
+def test_the_tui_takes_keys_from_a_terminal_that_is_open_only_for_reading(
+    cluster: LiveCluster,
+) -> None:
+    """A script opens its terminal like this with `</dev/tty`."""
+    line = f'exec {shlex.join(COMMAND)} top -c live <"$(tty)"'
+    with closing(Pty(["sh", "-c", line], env=os.environ)) as top:
+        top.until_seen(b"Overview")
+        top.press(b"?")
+        top.until_seen(b"on this page")
