@@ -25,12 +25,12 @@ MODEL_EXAMPLES ?= 1000
 
 # tests/suites.py sorts each test into one suite. These suites run in one process of pytest.
 PLAIN_SUITES = test-long test-java test-kafkas test-node test-browser test-clients \
-	test-environments test-image test-platforms
+	test-environments test-machines test-image test-platforms
 SETUPS = setup-test setup-fuzz setup-browser setup-docs
 PARTS = part-core part-tools part-front-ends part-live part-macos
 
-.PHONY: up help setup check fix test test-extended test-catalogue test-portable platform-packages \
-	bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
+.PHONY: up help setup check fix test test-all test-extended test-catalogue test-portable \
+	platform-packages bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
 	$(PLAIN_SUITES) $(SETUPS) $(PARTS)
 
 up: $(RUN_READY)  ## start a cluster: three brokers when it is new
@@ -50,12 +50,17 @@ setup:
 $(SETUPS): setup-%:
 	@.ci/setup $(VENV) $*
 
+# `testpaths` in pyproject.toml selects the tests. There are more workers than cores on a small
+# machine, because live tests wait more than they work.
+test: $(TEST_READY)  ## run a selection of the quick tests, in less than two minutes
+	$(PY) -m pytest -n 3 --dist worksteal --max-worker-restart 0
+
 # The parts run at once, because live tests wait more than they work. Only the imitation of macOS
 # runs alone: it reserves ports in another way, and could take one from a cluster that starts.
-test: $(TEST_READY)  ## run the quick tests
+test-all: $(TEST_READY)  ## run all quick tests
 	@SUITE=quick $(PY) -m tests.run part-macos part-core,part-tools,part-front-ends,part-live
 
-test-extended: $(TEST_READY)  ## run the slower tests, which CI runs after `make test`
+test-extended: $(TEST_READY)  ## run the slower tests, which CI runs after `make test-all`
 	@SUITE=extended $(PY) -m tests.run part-core,part-tools,part-front-ends part-live
 
 # Never writes. Types are also checked as on macOS, where some functions are missing.
@@ -87,7 +92,7 @@ part-tools: $(TEST_READY)
 	$(RUN_PART) -m "not live" $(TOOLS)
 
 part-front-ends: $(TEST_READY)
-	$(RUN_PART) -m "not live" $(addprefix --ignore=,$(CORE) $(TOOLS))
+	$(RUN_PART) -m "not live" $(addprefix --ignore=,$(CORE) $(TOOLS)) tests
 
 # The tests with real processes run several files at a time, and the tests of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.

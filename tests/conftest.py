@@ -151,10 +151,12 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with the tests of the TUI, and end with the live tests, also in a shuffled run.
+    """Begin with the tests of the README and the TUI, and end with the other live tests, also in a
+    shuffled run.
 
-    The tests of the TUI mostly wait, so at the end of a run they would leave the processors idle.
-    The live tests use `live_home`, which changes the environment for the rest of the run.
+    The first ones mostly wait, so at the end of a run they would leave the processors idle. The
+    other live tests use `live_home`, which changes the environment for the rest of the run.
     """
     items.sort(key=lambda item: not item.nodeid.startswith("tests/tui/"))
     items.sort(key=lambda item: item.get_closest_marker("live") is not None)
+    items.sort(key=lambda item: not item.nodeid.startswith("tests/live/test_readme.py"))

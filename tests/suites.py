@@ -1,7 +1,9 @@
-"""A plugin of pytest that sorts each test into one suite, and runs the suite that `--suite` names.
+"""A plugin of pytest that sorts each test into one suite, and chooses the tests of a run.
 
-Without that option, a run of the whole directory `tests` takes the quick suite. A path below that
-directory, or `-m`, runs all the tests that it selects.
+pytest                 the quick tests in the `testpaths` of pyproject.toml, as `make test`
+pytest tests           all quick tests
+pytest --suite=NAME    all tests of that suite
+pytest PATH, -m MARK   all tests below a path in `tests`, or with a mark, whatever their suite
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ MARKED_SUITES = (
     "browser",
     "clients",
     "environments",
+    "machines",
     "image",
     "platforms",
     "catalogue",
@@ -36,12 +39,16 @@ def suite_of(item: pytest.Item) -> str:
     return next((suite for suite in MARKED_SUITES if suite in marks), QUICK)
 
 
+def has_no_path(config: pytest.Config) -> bool:
+    return config.args_source is pytest.Config.ArgsSource.TESTPATHS
+
+
 def is_quick_by_default(config: pytest.Config) -> bool:
     """Return whether the command line names no suite, no mark and no path below `tests`."""
     if config.option.suite or config.option.markexpr:
         return False
     paths = [(config.invocation_params.dir / argument).resolve() for argument in config.args]
-    return all(TESTS.is_relative_to(path) for path in paths)
+    return has_no_path(config) or all(TESTS.is_relative_to(path) for path in paths)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -50,6 +57,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         choices=(QUICK, *MARKED_SUITES),
         help="Run only the tests of this suite. Default: quick, unless a path or -m selects tests.",
     )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Look in all of `tests` for the tests that a suite, a mark or a name selects."""
+    if has_no_path(config) and (
+        config.option.suite or config.option.markexpr or config.option.keyword
+    ):
+        config.args = [str(TESTS)]
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -61,8 +76,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    if is_quick_by_default(terminalreporter.config):
-        terminalreporter.write_line(
-            f"Left out: the suites {', '.join(sorted(MARKED_SUITES))}. "
-            "To run one: pytest --suite=NAME"
-        )
+    config = terminalreporter.config
+    if not is_quick_by_default(config):
+        return
+    if config.args == config.getini("testpaths"):
+        terminalreporter.write_line("Left out: most quick tests. To run them: make test-all")
+    terminalreporter.write_line(
+        f"Left out: the suites {', '.join(sorted(MARKED_SUITES))}. To run one: pytest --suite=NAME"
+    )

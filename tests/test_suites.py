@@ -25,13 +25,15 @@ def test_long(): pass
 
 
 def run_pytest(directory: Path, arguments: str) -> subprocess.CompletedProcess[str]:
-    """Run pytest in a new project that has the plugin and `SAMPLE_TESTS`."""
+    """Run pytest in a new project that has the plugin, and `SAMPLE_TESTS` both in its
+    `testpaths` and outside of them."""
     tests = directory / "tests"
     tests.mkdir()
     shutil.copy(suites.__file__, tests)
     (tests / "conftest.py").write_text('pytest_plugins = ["suites"]')
     (tests / "test_sample.py").write_text(SAMPLE_TESTS)
-    (directory / "pytest.ini").write_text("[pytest]\ntestpaths = tests")
+    (tests / "test_unlisted.py").write_text(SAMPLE_TESTS.replace("test_", "test_unlisted_"))
+    (directory / "pytest.ini").write_text("[pytest]\ntestpaths = tests/test_sample.py")
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "xdist.plugin", "-rp", *arguments.split()],
         cwd=directory,
@@ -46,19 +48,28 @@ def passed_tests(output: str) -> set[str]:
     return {line.partition("::test_")[2] for line in output.splitlines() if "PASSED" in line}
 
 
-@pytest.mark.parametrize("arguments", ["", "tests/", ".", "-n 1"])
-def test_the_default_is_the_quick_suite_and_a_line_says_so(tmp_path: Path, arguments: str) -> None:
+@pytest.mark.parametrize("arguments", ["", "-n 1"])
+def test_the_default_is_the_selection_and_a_line_says_so(tmp_path: Path, arguments: str) -> None:
     output = run_pytest(tmp_path, arguments).stdout
     assert passed_tests(output) == {"quick"}
+    assert output.count("To run them: make test-all") == 1
+
+
+@pytest.mark.parametrize("arguments", ["tests/", ".", "-n 1 tests", "-k quick"])
+def test_the_whole_directory_gives_the_quick_suite(tmp_path: Path, arguments: str) -> None:
+    output = run_pytest(tmp_path, arguments).stdout
+    assert passed_tests(output) == {"quick", "unlisted_quick"}
+    assert "make test-all" not in output
     assert output.count("To run one: pytest --suite=NAME") == 1
 
 
 @pytest.mark.parametrize(
     ("arguments", "expected"),
     [
-        ("--suite=extended", {"extended"}),
+        ("--suite=extended", {"extended", "unlisted_extended"}),
+        ("-n 1 --suite=long", {"long", "unlisted_long"}),
         ("--suite long tests/test_sample.py", {"long"}),
-        ("-m extended", {"extended", "long"}),
+        ("-m extended", {"extended", "long", "unlisted_extended", "unlisted_long"}),
         ("tests/test_sample.py", {"quick", "extended", "long"}),
         ("-n 1 tests/test_sample.py::test_long", {"long"}),
     ],

@@ -248,6 +248,12 @@ def test_live_tests_are_where_a_target_looks_for_them() -> None:
     assert not never_run, f"live tests run only in {directories}"
 
 
+def test_each_path_of_make_test_exists() -> None:
+    """pytest leaves out a missing one without a word."""
+    options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
+    assert [path for path in options["testpaths"] if not (ROOT / path).exists()] == []
+
+
 def test_no_test_sleeps_to_wait() -> None:
     """Polling with a deadline is waiting for an event; a bare sleep in a test is a guess."""
     sleeps = []

@@ -36,7 +36,7 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: "3.11"
-      - run: make test test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
+      - run: make test-all test-extended SHUFFLE=$GITHUB_RUN_NUMBER PYTHON=python
 
   seeds:
     runs-on: ubuntu-latest

@@ -25,7 +25,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest, macos-15-intel]
-        python: ["3.11", "3.14"]
+        python: ["3.11", "3.15"]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     env:
@@ -37,5 +37,6 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      # The parts of `make test` that work on macOS too, and then the extended suite.
+      - run: make test PYTHON=python
+      # The parts of `make test-all` that work on macOS too, and then the extended suite.
       - run: make part-core part-tools part-front-ends part-live test-extended PYTHON=python

@@ -1,5 +1,5 @@
 # Runs each week the suites that fetch other programs: releases of client libraries, Kafka's own
-# tools and brokers, and the oldest and the newest dependencies.
+# tools and brokers, the oldest and the newest dependencies, and the README on other machines.
 name: weekly
 
 on:
@@ -25,3 +25,17 @@ jobs:
           python-version: "3.11"
       - run: sudo apt-get update && sudo apt-get install -y default-jdk-headless maven postgresql tmux
       - run: make test-${{ matrix.suite }} PYTHON=python
+
+  machines:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v7
+      # The last of these versions is `python`.
+      - uses: actions/setup-python@v7
+        with:
+          python-version: |
+            3.15
+            3.11
+      - run: pipx install uv
+      - run: make test-machines PYTHON=python

@@ -9,7 +9,7 @@ from __future__ import annotations
 import pytest
 from confluent_kafka import KafkaError, Producer
 
-from tests.support.live import killing
+from tests.support.live import killing, stock_clients
 from tests.support.live.clean_runs import assert_clean
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.killing import KclusterBrokers, Writer
@@ -19,6 +19,18 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
 
 def brokers_of(cluster: LiveCluster) -> KclusterBrokers:
     return KclusterBrokers(cluster.bootstrap, cluster.control)
+
+
+@pytest.mark.parametrize("client", stock_clients.ALL, ids=lambda client: client.name)
+def test_a_client_reads_its_records_after_their_leader_has_died(
+    client: stock_clients.StockClient, cluster: LiveCluster, topic: str
+) -> None:
+    records = stock_clients.some_records()
+    client.write(cluster.bootstrap, topic, records, codec="none", is_idempotent=True)
+    leader = cluster.leader(topic)
+    cluster.kill(leader)
+    killing.await_leader(cluster.bootstrap, topic, lambda new: new not in (leader, -1))
+    assert client.read(cluster.bootstrap, topic, len(records)) == records
 
 
 @pytest.mark.extended

@@ -1,0 +1,1 @@
+"""The README on machines that differ from a developer's: `make test-machines`."""
