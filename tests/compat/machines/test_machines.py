@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import pwd
+import re
 import shlex
 import shutil
+import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -35,7 +37,6 @@ def use_python(reader: Reader, python: str) -> None:
     link = Path(reader.variables["PROGRAMS"], "python3")
     link.unlink(missing_ok=True)
     link.symlink_to(python)
-    reader.variables["UV_PYTHON"] = python
 
 
 def find_program(name: str, path: str | None = None) -> str:
@@ -94,7 +95,7 @@ MACHINES: list[Machine] = [
 
 
 @pytest.fixture
-def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
+def reader() -> Iterator[Reader]:
     """A reader with a clone in their home, on a new machine."""
     # The directories of pytest are closed to other users.
     with tempfile.TemporaryDirectory(prefix="kcluster-machine-") as directory:
@@ -107,8 +108,8 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
             copy = home / "clone" / file.relative_to(ROOT)
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(file, copy)
-        cache = tmp_path_factory.getbasetemp() / "uv-cache"
-        variables = {"PROGRAMS": str(programs), "UV_CACHE_DIR": str(cache)}
+        cache = subprocess.check_output(["uv", "cache", "dir"], text=True).strip()
+        variables = {"PROGRAMS": str(programs), "UV_CACHE_DIR": cache, "UV_NO_MANAGED_PYTHON": "1"}
         reader = Reader(home=home, path=str(programs), variables=variables)
         use_python(reader, sys._base_executable)
         reader.run("cd clone; git init --quiet; git add --all")
@@ -128,7 +129,8 @@ def test_all_that_the_readme_shows_works(machine: Machine, reader: Reader) -> No
         reader.kill_a_leader_in_the_tui("kcluster up")
         reader.kill_a_leader_with_commands()
         reader.run_the_test()
-        assert reader.run_test_app().splitlines()[-1] == line_with("at-least-once failed")
+        verdict = reader.run_test_app().splitlines()[-1]
+        assert re.fullmatch("at-least-once failed in hold-one.*: lost", verdict)
     finally:
         reader.stop_clusters()
 
