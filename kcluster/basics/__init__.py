@@ -11,6 +11,7 @@ clock          tells and measures real time, even while a test has frozen the cl
 command_hints  lists the commands, and adapts those in hints to the user's command line
 extras         says how to install a missing extra of the package
 interpreter    starts further Python processes
+open_files     raises the limit of open files, and says how much fits into it
 code_copy      keeps the code with which a cluster has started, for its later imports
 forks          guards objects that belong to one process
 signals        lists the signals that ask a process to exit

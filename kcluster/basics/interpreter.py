@@ -20,6 +20,7 @@ import os
 import sys
 
 import kcluster
+from kcluster.basics import open_files
 from kcluster.basics.code_copy import installed_copy
 
 KEPT = frozenset({
@@ -40,12 +41,14 @@ supervisor changes its working directory."""
 
 
 def python_command(module: str, *arguments: str) -> list[str]:
-    """Return the command line that runs this module, as `python -m` would.
+    """Return the command line that runs this module, as `python -m` would, after it has raised
+    its limit of open files.
 
     A process of a cluster passes on its copy of the code, so it must pass `child_descriptors`."""
     # -P: without the working directory; -s, -S: without `site`
     run = (
         f"import runpy, sys; sys.path += {_module_search_path()!r}; del sys.argv[0];"
+        f" import {open_files.__name__} as files; files.raise_limit({open_files.user_limit()});"
         f" runpy.run_module({module!r}, run_name='__main__', alter_sys=True)"
     )
     if (copy := installed_copy()) is not None:

@@ -7,11 +7,14 @@ import their code at the same time. `--help` and `version` import neither Typer 
 from __future__ import annotations
 
 import contextlib
+import errno
 import gc
 import importlib
 import io
 import os
 import sys
+
+from kcluster.basics import open_files
 
 TYPE_CHECKING = False  # not imported from `typing`, which would delay the start of the supervisor
 if TYPE_CHECKING:
@@ -27,6 +30,7 @@ def main() -> None:
     than most commands. Only the standard streams are still open then, and they are flushed here.
     """
     gc.disable()  # imports create no garbage, so that collections would only cost time
+    open_files.raise_limit()
     if os.environ.get("PYTHONTRACEMALLOC"):
         # The variable is meant for the user's program, which still gets it. In this process,
         # tracemalloc would make imports twenty times slower.
@@ -121,6 +125,8 @@ def _explain_surroundings(problem: OSError | UnicodeEncodeError) -> UsageError:
     if isinstance(problem, UnicodeEncodeError):
         # Python gives a byte of an argument or a path that is not UTF-8 a character of its own.
         return UsageError("a name or a path is not valid UTF-8", problem.object[:200])
+    if problem.errno == errno.EMFILE:
+        return open_files.exhausted_error()
     try:
         os.getcwd()  # noqa: PTH109 - pathlib is not imported yet
     except FileNotFoundError:

@@ -7,7 +7,6 @@ import importlib.metadata
 import os
 import platform as python_platform
 import re
-import resource
 import shutil
 import sys
 import tomllib
@@ -18,9 +17,12 @@ from typing import Final
 import msgspec
 
 import kcluster
+from kcluster.basics import open_files
 from kcluster.basics.extras import EXTRAS, install_command, package_name
+from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.release import describe_release
 from kcluster.processes.network.socket_directory import SOCKET_PATH_MAX, socket_parent_dirs
+from kcluster.world.descriptors import divide_descriptors, lowest_limit
 from kcluster.world.process_table import POLL_S
 
 OK: Final = "ok"
@@ -30,9 +32,7 @@ WRONG: Final = "wrong"
 PYTHON_MIN: Final = (3, 11)
 
 FILES_LOW: Final = 4096
-FILES_MIN: Final = 512
-"""File descriptors of one broker. A broker needs about three descriptors for each segment and one
-for each client."""
+"""With fewer open files, a broker accepts few clients, and `test-app` runs few trials at a time."""
 
 DISK_LOW: Final = 5 << 30
 DISK_MIN: Final = 500 << 20
@@ -59,8 +59,7 @@ def check_machine(data_dir: Path) -> Iterator[DoctorFinding]:
     yield check_kernel()
     yield check_dependencies(read_requirements())
     yield from map(check_extra_installed, EXTRAS)
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    yield check_open_file_limit(soft, hard)
+    yield check_open_file_limit(open_files.user_limit(), open_files.limit())
     yield from check_disk(data_dir)
     yield from check_memory()
     yield from check_socket_directory()
@@ -175,15 +174,18 @@ def _parse_version(version: str) -> list[int]:
 # --- resources ------------------------------------------------------------------------------
 
 
-def check_open_file_limit(soft: int, hard: int) -> DoctorFinding:
-    """Check the limits of open files. Servers raise the soft limit to the hard one."""
-    text = f"{_format_limit(soft)}, servers raise it to {_format_limit(hard)}"
-    hint = "ulimit -Hn 65536"
-    if 0 <= hard < FILES_MIN:
-        return DoctorFinding("descriptors", WRONG, f"{text}: too few for a broker", hint)
-    if 0 <= hard < FILES_LOW:
-        text += ": enough for few segments and clients"
-        return DoctorFinding("descriptors", WARNING, text, f"{hint}, as root or in limits.conf")
+def check_open_file_limit(user_limit: int, own_limit: int) -> DoctorFinding:
+    """Check the limit of open files that kcluster's processes get. Users' programs have
+    `user_limit`. A negative number means that there is no limit."""
+    text = f"{_format_limit(own_limit)} for kcluster, {_format_limit(user_limit)} for your programs"
+    hint = open_files.HARD_LIMIT_HINT
+    if 0 <= own_limit < (needed := lowest_limit(DEFAULT_BROKERS)):
+        text += f": a cluster of {DEFAULT_BROKERS} brokers needs {needed}"
+        return DoctorFinding("descriptors", WRONG, text, hint)
+    if 0 <= own_limit < FILES_LOW:
+        clients = divide_descriptors(own_limit).clients
+        text += f": a broker accepts {clients} connections, and fewer trials run at once"
+        return DoctorFinding("descriptors", WARNING, text, hint)
     return DoctorFinding("descriptors", OK, text)
 
 

@@ -26,7 +26,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from kcluster.basics import clock, interpreter
+from kcluster.basics import clock, interpreter, open_files
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -93,6 +93,7 @@ class ProgramRunner:
                 argv,
                 env={**environment, MARK: mark},
                 start_new_session=not in_foreground,
+                preexec_fn=open_files.user_limit_restorer(),  # noqa: PLW1509 - it takes no lock
                 **popen_options,
             )
         except OSError as error:
@@ -112,6 +113,7 @@ class ProgramRunner:
             check=False,
             capture_output=True,
             start_new_session=True,
+            preexec_fn=open_files.user_limit_restorer(),
             **popen_options,
         )
 

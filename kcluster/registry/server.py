@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgspec
 
+from kcluster.basics import open_files
 from kcluster.client.runners.runner import Deadline
 from kcluster.registry.errors import RegistryError, RegistryErrorCode
 from kcluster.registry.formats.schema import TEXT_BYTES_MAX
@@ -69,7 +70,8 @@ def serve(
     request, and raises RegistryError to refuse the request. Browsers may use the host names in
     `names`."""
     server = RegistryServer(SchemaStore(connect), tls, authenticate, names)
-    free = threading.Semaphore(CONNECTIONS_MAX)
+    # Half of the descriptors stay for the connections to the cluster.
+    free = threading.Semaphore(max(open_files.count_fitting(CONNECTIONS_MAX, 2), 1))
 
     def serve_and_release(connection: socket.socket) -> None:
         try:

@@ -19,7 +19,7 @@ from typing import Any, Final, Self
 import msgspec
 import zmq
 
-from kcluster.basics import clock
+from kcluster.basics import clock, open_files
 from kcluster.basics.forks import notify_if_forked, watch_for_fork
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.process_ids import COORDINATOR
@@ -43,6 +43,9 @@ SILENT_S = 10
 longer."""
 
 RECONNECT_MS = 20
+
+SOCKET_DESCRIPTORS = 2
+"""A ZeroMQ socket has a descriptor for its mailbox, and one for its connection."""
 
 FOLLOW_AGAIN_S = 2.0
 """How often a client that follows events renews its request. After three times without a response,
@@ -70,6 +73,13 @@ class ZmqContextWithoutFinalizer(zmq.Context[zmq.Socket[bytes]]):
 
     def __del__(self) -> None:
         pass
+
+    def socket(self, *arguments: Any, **options: Any) -> zmq.Socket[bytes]:
+        """Create a socket. Raises UsageError when the process is about to run out of descriptors,
+        where libzmq would abort it, or try to connect forever."""
+        if not open_files.count_fitting(1, SOCKET_DESCRIPTORS):
+            raise open_files.exhausted_error()
+        return super().socket(*arguments, **options)
 
 
 class ZmqClient:

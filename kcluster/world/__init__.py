@@ -6,6 +6,7 @@ epoll_loop               the event loop
 slow_work                does work in a thread that would hold up the loop
 disk                     the files. synced_sizes knows what a power failure would lose
 bus                      the ZeroMQ sockets between the processes of a cluster
+bus_admission            refuses connections to them when the descriptors run out
 tcp/                     the TCP connections of Kafka clients
 trace_log                writes traces to the log file, whose size rotating_file limits
 faults                   hands the faults that users set to link_faults, bus_faults and disk_faults

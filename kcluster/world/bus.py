@@ -56,6 +56,7 @@ from kcluster.wire.bus.servers import (
     join_frames,
     split_frame,
 )
+from kcluster.world.bus_admission import BusAdmission
 from kcluster.world.epoll_loop import Loop
 
 if TYPE_CHECKING:
@@ -179,9 +180,11 @@ class Bus:
         self._set_socket_options(self._router)
         self._router.setsockopt(zmq.ROUTER_MANDATORY, 1)
         self._router.setsockopt(zmq.ROUTER_HANDOVER, 1)
+        self._admission = BusAdmission(self._router, loop)
         try:
             self._router.bind(endpoint)
         except zmq.ZMQError:
+            self._admission.close()
             self._context.destroy(linger=0)
             raise
         self.endpoint: str = self._router.getsockopt_string(zmq.LAST_ENDPOINT)
@@ -203,6 +206,7 @@ class Bus:
         May be called twice."""
         if not self._context.closed:
             self._loop.remove_reader(self._fd)
+            self._admission.close()
             self._post = None
             # Destroy the context before the references to its sockets are dropped: a socket that is
             # garbage collected closes without sending its queued messages.

@@ -22,6 +22,16 @@ CLIENTS_MIN: Final = 16
 """The fewest connections that a broker accepts, however few descriptors it has, so that clients can
 still reach it and find out what is wrong."""
 
+CLUSTER_MIN: Final = 80
+PER_BROKER: Final = 6
+"""The descriptors that each process of a cluster needs: some in any case, and more for each broker.
+An idle supervisor on Linux uses 41, and 5 for each broker."""
+
+
+def lowest_limit(brokers: int) -> int:
+    """The lowest limit of open files with which a cluster of so many brokers starts."""
+    return CLUSTER_MIN + brokers * PER_BROKER
+
 
 class DescriptorBudget(NamedTuple):
     files: int

@@ -11,7 +11,6 @@ import fcntl
 import functools
 import mmap
 import os
-import resource
 import signal
 import subprocess
 import sys
@@ -21,11 +20,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from types import FrameType
 
-IS_LINUX = sys.platform.startswith("linux")
+from kcluster.basics import open_files
 
-FILE_LIMIT = 65_536
-"""The limit of file descriptors that a server process sets for itself, if the hard limit allows
-it."""
+IS_LINUX = sys.platform.startswith("linux")
 
 FILE_TABLE = 8192
 """The size of a server process's table of file descriptors: enough for connections and segments."""
@@ -171,25 +168,6 @@ def name_process(name: str) -> None:
         Path("/proc/self/comm").write_text(name[:15], "ascii")
 
 
-def raise_file_limit(wanted: int = FILE_LIMIT) -> int:
-    """Raise the soft limit of file descriptors to `wanted`, or to the hard limit if that is lower.
-
-    Returns the new limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    target = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-    if soft != resource.RLIM_INFINITY and soft < target:
-        with contextlib.suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (target, hard))
-            return target
-    return soft
-
-
-def file_limit() -> int:
-    """The number of file descriptors that this process may have."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return FILE_LIMIT if soft == resource.RLIM_INFINITY else soft
-
-
 def preallocate_fd_table(count: int = FILE_TABLE) -> None:
     """Enlarge the kernel's table of this process's file descriptors to `count`, or to the limit if
     that is lower.
@@ -197,8 +175,7 @@ def preallocate_fd_table(count: int = FILE_TABLE) -> None:
     Call it before any thread starts. In a process with threads, the call that opens the 256th file,
     the 512th and so on takes 8 to 17 ms, because Linux waits until all processors use the larger
     table."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    last = (count if soft == resource.RLIM_INFINITY else min(count, soft)) - 1
+    last = min(count, open_files.limit()) - 1
     with contextlib.suppress(OSError), Path(os.devnull).open("rb") as file:
         os.close(fcntl.fcntl(file, fcntl.F_DUPFD_CLOEXEC, last))
 

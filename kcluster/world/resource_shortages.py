@@ -11,9 +11,9 @@ from __future__ import annotations
 import os
 from typing import Final
 
+from kcluster.basics import open_files
 from kcluster.core.turn import VolumeInfo
 from kcluster.wire.bus.monitoring import ResourceShortage
-from kcluster.world import platform
 from kcluster.world.descriptors import OWN
 from kcluster.world.tcp.kafka_server import KafkaServer
 
@@ -34,7 +34,7 @@ def find_shortages(server: KafkaServer, volume: VolumeInfo) -> list[ResourceShor
     if 0 <= volume.usable_bytes < DISK_BYTES:
         used_bytes = volume.total_bytes - volume.usable_bytes
         shortages.append(ResourceShortage("disk", used_bytes, volume.total_bytes))
-    limit = platform.file_limit()
+    limit = open_files.limit()
     count = len(server.connections)
     connections_max = server.connections_max()
     descriptors_max = server.descriptors_max()
@@ -57,6 +57,6 @@ def _lowest_free_fd() -> int:
     try:
         free_fd = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
-        return platform.file_limit()
+        return open_files.limit()
     os.close(free_fd)
     return free_fd

@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from kcluster.basics import open_files
 from kcluster.core.turn import DiskOperation, Event, OutgoingMessage, Reply, Timer, VolumeInfo
-from kcluster.world import platform
 from kcluster.world.bus import Bus
 from kcluster.world.descriptors import divide_descriptors
 from kcluster.world.disk import RealDisk
@@ -40,7 +40,7 @@ class RealWorld:
         self.disk = disk_type(
             root,
             call_in_loop=loop.call_soon_threadsafe,
-            open_files_max=divide_descriptors(platform.file_limit()).files,
+            open_files_max=divide_descriptors(open_files.limit()).files,
         )
         self.bus = bus
         self.server: KafkaServer | None = None

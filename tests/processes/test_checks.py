@@ -49,7 +49,13 @@ def test_an_old_python_is_wrong() -> None:
 
 @pytest.mark.parametrize(
     ("soft", "hard", "verdict"),
-    [(1024, 65536, OK), (1024, -1, OK), (1024, 1024, WARNING), (256, 256, WRONG)],
+    [
+        (1024, 65536, OK),
+        (1024, -1, OK),
+        (1024, 1024, WARNING),
+        (256, 256, WARNING),
+        (64, 64, WRONG),
+    ],
 )
 def test_the_hard_limit_of_open_files_counts(soft: int, hard: int, verdict: str) -> None:
     assert check_machine.check_open_file_limit(soft, hard).verdict == verdict

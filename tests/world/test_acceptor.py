@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics import open_files
 from kcluster.core.turn import Listener, Request, RequestOrigin
 from kcluster.world import platform
 from kcluster.world.descriptors import CLIENTS_MIN, FILES_MAX, OWN, divide_descriptors
@@ -30,6 +31,15 @@ def test_a_connection_is_closed_at_once_when_there_is_no_descriptor_for_it(harne
     client = harness.connect()
     client.send(frame(b"x"))
     assert harness.read(client, 7) == frame(b"x")
+
+
+def test_a_connection_gets_no_descriptor_of_the_reserve(
+    harness: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = harness.serve()
+    monkeypatch.setattr(open_files, "RESERVE", open_files.limit())
+    assert harness.is_closed(harness.connect())
+    assert server.refused == 1
 
 
 def test_connections_are_accepted_again_after_the_reserved_descriptor_was_gone(

@@ -115,14 +115,6 @@ def test_a_directory_is_locked_by_one_process_at_a_time(tmp_path: Path) -> None:
     os.close(lock)
 
 
-def test_the_limit_of_file_descriptors_is_never_lowered() -> None:
-    import resource
-
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    assert platform.raise_file_limit(soft) == soft
-    assert platform.raise_file_limit(1) == soft
-
-
 def words_of(program: str) -> list[str]:
     """Run code in a new process, and return what it prints."""
     command = [sys.executable, "-c", program]
@@ -135,7 +127,7 @@ def test_the_table_of_file_descriptors_is_enlarged_once() -> None:
     code = (
         "from kcluster.world import platform; from pathlib import Path; import os\n"
         "before = os.listdir('/proc/self/fd')\n"
-        "platform.raise_file_limit(); platform.preallocate_fd_table(600)\n"
+        "platform.open_files.raise_limit(); platform.preallocate_fd_table(600)\n"
         "assert os.listdir('/proc/self/fd') == before\n"
         "print(Path('/proc/self/status').read_text().partition('FDSize:')[2].split()[0])"
     )

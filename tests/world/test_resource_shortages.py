@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics import open_files
 from kcluster.core.turn import VolumeInfo
 from kcluster.wire.bus.monitoring import ResourceShortage
 from kcluster.world import resource_shortages
-from kcluster.world.platform import file_limit
 from kcluster.world.resource_shortages import DISK_BYTES, find_shortages
 from tests.support.world.descriptors import no_descriptor_left
 from tests.support.world.frames import PRODUCE, echo, frame
@@ -47,7 +47,7 @@ def test_refused_connections_are_a_shortage_for_a_while(
     client = harness.connect()
     client.send(frame(b"x"))
     assert harness.read(client, 7) == frame(b"x")
-    limit = 1 if resource == "connections" else file_limit()
+    limit = 1 if resource == "connections" else open_files.limit()
     [shortage] = find_shortages(server, ROOMY)
     assert (shortage.resource, shortage.limit) == (resource, limit)
     assert harness.is_closed(harness.connect())

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
+from kcluster.basics import open_files
 from kcluster.basics.wording import duration_text, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format, OutputFormat, parse_duration_ms
@@ -36,6 +37,8 @@ app = typer.Typer()
 
 
 SEEDS_MAX = 10_000_000
+WORKER_DESCRIPTORS = 3
+"""This process keeps the standard streams of each worker open."""
 PROGRESS_S = 30.0
 """The seconds between two progress lines when there is no terminal."""
 SHOWN_LINES = 12
@@ -153,7 +156,10 @@ def sim(
     if seeds is not None:
         start = 1 if first is None else first
         many_seeds = range(start, start + seeds)
-        jobs = jobs or usable_cpu_count()
+        wanted_jobs = jobs or usable_cpu_count()
+        jobs = max(open_files.count_fitting(wanted_jobs, WORKER_DESCRIPTORS), 1)
+        if jobs < wanted_jobs:
+            output.warning(open_files.describe_fewer_jobs(jobs, wanted_jobs))
         return _run_many_seeds(
             trial=trial,
             seeds=many_seeds,

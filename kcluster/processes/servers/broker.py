@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from random import Random
 
+from kcluster.basics import open_files
 from kcluster.basics.addresses import format_address
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.broker import BrokerCore
@@ -39,7 +40,7 @@ def run(arguments: ServerArguments) -> int:
         request_bytes_max=settings.int("socket.request.max.bytes"),
         queued_bytes_max=negative_as_unlimited(settings.int("queued.max.request.bytes") or -1),
         connections_max=lambda: settings.int("max.connections"),
-        descriptors_max=lambda: divide_descriptors(platform.file_limit()).clients,
+        descriptors_max=lambda: divide_descriptors(open_files.limit()).clients,
         idle_ms=negative_as_unlimited(settings.int("connections.max.idle.ms")),
         has_authentication=bool(arguments.security.mechanisms),
         authentication_bytes_max=negative_as_unlimited(

@@ -95,7 +95,6 @@ def set_up_process(arguments: ServerArguments) -> None:
     if not is_killed_with_parent and os.getppid() != arguments.parent:
         os._exit(EXIT_BUG)  # the parent has ended already
     reset_signals()
-    platform.raise_file_limit()
     platform.preallocate_fd_table()
     platform.keep_freed_memory()
 

@@ -21,6 +21,7 @@ from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.world.bus import endpoint_exists
+from kcluster.world.bus_admission import BusAdmission
 
 COMMAND_BYTES_MAX = 1 << 20
 
@@ -59,6 +60,7 @@ class ControlServer:
         self._socket.setsockopt(zmq.LINGER, 500)
         self._socket.setsockopt(zmq.MAXMSGSIZE, COMMAND_BYTES_MAX)
         self._socket.setsockopt(zmq.SNDHWM, LIMITS.send_queue_max)
+        self._admission = BusAdmission(self._socket, loop)
         self._socket.bind(endpoint)
         self.endpoint = endpoint
         self._commands = commands
@@ -78,6 +80,7 @@ class ControlServer:
         if self._watch_handle is not None:
             self._watch_handle.cancel()
         self._loop.remove_reader(self._fd)
+        self._admission.close()
         self._socket.close()
         self._context.term()
 

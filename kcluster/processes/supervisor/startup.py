@@ -21,7 +21,7 @@ from pathlib import Path
 
 import msgspec
 
-from kcluster.basics import extras
+from kcluster.basics import extras, open_files
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.config.principal_settings import stored_setting_warnings
@@ -48,6 +48,7 @@ from kcluster.supervisor_client.emulated_release import parse_kafka_release, req
 from kcluster.supervisor_client.option_names import option_name, start_hint, use_option_spelling
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
+from kcluster.world.descriptors import lowest_limit
 from kcluster.world.process_table import ProcessExitWatcher
 
 REQUEST_READ_BYTES = 1 << 16
@@ -218,6 +219,7 @@ def describe_if_running(
 def _lock_dir_and_configure(up: c.Up) -> Workdir:
     """Lock the directory of the cluster, and apply the requested settings, brokers and ports to
     it."""
+    _require_descriptors(up)
     workdir = Workdir.lock_and_load(
         up.name,
         Path(up.directory) if up.directory else None,
@@ -258,6 +260,18 @@ def _lock_dir_and_configure(up: c.Up) -> Workdir:
         workdir.abort_start()
         raise
     return workdir
+
+
+def _require_descriptors(up: c.Up) -> None:
+    """Raise UsageError when the limit of open files is too low for the brokers of the cluster."""
+    brokers = up.brokers
+    if not (brokers or up.is_fresh):
+        stored = read_cluster(Path(up.directory) if up.directory else cluster_directory(up.name))
+        brokers = len(stored.brokers) if stored else None
+    needed = lowest_limit(brokers or DEFAULT_BROKERS)
+    if open_files.limit() < needed:
+        why = f"{open_files.describe_limit()}, and each of its processes needs {needed}"
+        raise UsageError(f"cluster {up.name} cannot start", why, open_files.limit_hint())
 
 
 def _resolve_security(up: c.Up, cluster: ClusterFile) -> Security:

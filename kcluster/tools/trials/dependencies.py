@@ -18,6 +18,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics import open_files
 from kcluster.errors import InvalidInput, Unhealthy
 from kcluster.tools.trials.checker.fault_points import REGISTRY, Target, TargetKind
 from kcluster.tools.trials.dependency_addresses import (
@@ -312,6 +313,9 @@ class DependencyRelays(contextlib.ExitStack[None]):
     def check_health(self) -> None:
         """Raises Unhealthy if a dependency does not work, although no trial has made it fail."""
         for name, relay in self.relays.items():
+            if relay.lacks_descriptors:
+                what = f"the relay of {name} has reset a connection of the program"
+                raise Unhealthy(what, open_files.describe_limit(), open_files.limit_hint())
             if relay.error:
                 hint = f"start the server, or correct the address in {name[1:]}"
                 raise Unhealthy(f"the relay cannot connect to {name}", relay.error, hint)

@@ -22,7 +22,9 @@ import msgspec
 import psutil
 from msgspec.structs import replace
 
+from kcluster.basics import open_files
 from kcluster.basics.clock import wall_ms
+from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.wording import printable, similar_names
 from kcluster.client.argument_checks import ArgumentChecker
 from kcluster.cluster import Cluster
@@ -49,6 +51,11 @@ from kcluster.world import platform
 CLUSTER_BYTES: Final = 150 << 20
 RUNS_PER_PROCESSOR: Final = 5
 """A run mostly waits."""
+RUN_DESCRIPTORS: Final = 40
+BROKER_DESCRIPTORS: Final = 20
+DEPENDENCY_DESCRIPTORS: Final = 40
+"""The descriptors that this process needs on Linux: for a run, for the connections to each broker
+of that run, and for each of its relays with about ten connections."""
 STARTS_PER_TIMEOUT: Final = 4
 """All programs that run at once have to be able to start this many times within the timeout."""
 STOP_AFTER_LOSS_S: Final = 210
@@ -142,8 +149,12 @@ def _run_all(setup: SharedSetup, scenario_ids: Sequence[str], begun_s: float) ->
     why_alone = _run_first_references(setup)
     profile = learn_profile(histories.options, histories.references)
     setup.result_pool.fill(profile)
-    possible_jobs = _max_parallel_runs(setup, profile.first)
+    wanted_jobs = _max_parallel_runs(setup, profile.first)
+    possible_jobs = _runs_within_file_limit(setup, wanted_jobs)
     jobs = 1 if why_alone else possible_jobs
+    if possible_jobs < wanted_jobs and not why_alone:
+        tell = setup.warn if setup.plan.jobs else setup.progress.say
+        tell(open_files.describe_fewer_jobs(possible_jobs, wanted_jobs))
     stop_s = begun_s + STOP_AFTER_LOSS_S if jobs > 1 else begun_s
     runner = TrialRunner(setup, profile, scenario_ids, math.inf if setup.plan.trials else stop_s)
     duration = describe_estimate(runner.estimate_s(jobs))
@@ -220,7 +231,7 @@ def _run_first_references(setup: SharedSetup) -> str:
     what would change that; empty if they can run in parallel."""
     references = setup.histories.references
     why_alone = _what_runs_share(setup)
-    is_alone = bool(why_alone) or _max_parallel_runs(setup) == 1
+    is_alone = bool(why_alone) or _runs_within_file_limit(setup, _max_parallel_runs(setup)) == 1
     is_job = False
     while True:
         pace = initial_pace(setup.histories.options, is_job=is_job)
@@ -275,3 +286,13 @@ def _max_parallel_runs(setup: SharedSetup, reference: History | None = None) -> 
         return plan.jobs
     affordable_count: int = min(fitting, int(per_processor * platform.usable_cpu_count()))
     return max(affordable_count, 1)
+
+
+def _runs_within_file_limit(setup: SharedSetup, wanted: int) -> int:
+    """Return how many of `wanted` parallel runs this process has descriptors for, at least one."""
+    brokers = setup.cluster_spec.brokers or DEFAULT_BROKERS
+    descriptors = RUN_DESCRIPTORS + brokers * BROKER_DESCRIPTORS
+    if not platform.IS_LINUX:
+        descriptors += descriptors // 2  # Without eventfd, each mailbox of libzmq is a socket pair.
+    descriptors += len(setup.dependencies) * DEPENDENCY_DESCRIPTORS
+    return max(open_files.count_fitting(wanted, descriptors), 1)

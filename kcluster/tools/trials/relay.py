@@ -24,6 +24,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from kcluster.basics import open_files
 from kcluster.tools.trials.dependency_addresses import LOOPBACK, DependencyAddress
 from kcluster.tools.trials.request_selector import RequestSelector
 from kcluster.tools.trials.request_shapes import RequestShape, ShapeReader
@@ -96,6 +97,8 @@ class TcpRelay:
         """Whether a connection has requests that cannot be told apart, as with TLS."""
         self.error = ""
         """Why the relay cannot connect to the address, if it never could."""
+        self.lacks_descriptors = False
+        """Whether a connection was reset because of the limit of open files."""
         self._has_connected = False
         self._failure: RelayFailure | None = None
         self._is_due: Callable[[], bool] | None = None
@@ -214,6 +217,9 @@ class TcpRelay:
             if self._refuses_all or len(self._connections) > CONNECTIONS_MAX:
                 self.hit_count += self._refuses_all
                 raise _ResetConnection
+            if open_files.is_reserved(client.get_extra_info("socket").fileno()):
+                self.lacks_descriptors = True
+                raise _ResetConnection
             # Otherwise, the second part of a response waits for the client's delayed ACK (RFC 1122,
             # 4.2.3.4). asyncio sets the option only on the sockets that it makes itself.
             client.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -244,6 +250,7 @@ class TcpRelay:
         try:
             streams = await asyncio.open_connection(self.address.host, self.address.port)
         except OSError as error:
+            self.lacks_descriptors |= error.errno == errno.EMFILE
             if not self._has_connected:
                 is_unknown = isinstance(error, socket.gaierror)
                 self.error = "its host is unknown" if is_unknown else "no server listens there"

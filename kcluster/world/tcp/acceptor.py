@@ -19,6 +19,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics import open_files
 from kcluster.core.turn import Listener, RequestOrigin
 from kcluster.world.epoll_loop import Cancellable, Loop
 
@@ -141,6 +142,10 @@ class Acceptor:
             # Any other error concerns only this connection, which its client has closed already.
             if error.errno in EXHAUSTED:
                 self._refuse_connection(listening)
+            return
+        if open_files.is_reserved(accepted.fileno()):
+            accepted.close()
+            self._refused()
             return
         accepted.setblocking(False)
         with contextlib.suppress(OSError):

@@ -3,6 +3,7 @@
     functions   those that only Linux has are removed from Python's modules
     /proc       kcluster and its tests do not find it; psutil does
     files       names that differ only in case are the same
+    limits      a program starts with a soft limit of 256 open files
     sysctl      tells the id of this boot
     sockets     a loopback address and a wildcard can share a port; options of a connection that was
                 reset are refused; 127.0.0.1 is the only IPv4 loopback address; unix sockets have
@@ -21,6 +22,7 @@ import builtins
 import errno
 import io
 import os
+import resource
 import select
 import selectors
 import signal
@@ -44,6 +46,7 @@ LINUX_ONLY = {
 }
 """Names of Python's modules that are missing on macOS. kcluster uses some of them."""
 
+OPEN_FILES = 256
 SOCKET_PATH_MAX = 103
 TCP_CLOSE = 7
 """`TCP_INFO` begins with this state when a connection has been reset."""
@@ -77,6 +80,13 @@ def imitate() -> None:
     interpreter.python_command = lambda module, *words: command(
         "tests.compat.portable.run", module, *words
     )
+
+
+def limit_open_files() -> None:
+    """Set the soft limit of a terminal of macOS. It is not part of `imitate`, because the processes
+    that kcluster starts have raised their limit by then."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (min(soft, OPEN_FILES), hard))
 
 
 # --- files --------------------------------------------------------------------------------------

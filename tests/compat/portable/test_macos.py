@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from kcluster import Cluster
+from kcluster.basics import open_files
 from kcluster.errors import ApiError, UsageError
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.network import ports
@@ -32,6 +33,11 @@ def cluster(live_home: Path) -> Iterator[Cluster]:
 
 def pids(cluster: Cluster) -> list[int | None]:
     return [broker.pid for broker in cluster.status().brokers]
+
+
+def test_a_program_with_a_cluster_keeps_its_256_open_files(cluster: Cluster) -> None:
+    assert cluster.status().brokers
+    assert open_files.limit() == 256
 
 
 def test_a_killed_leader_is_replaced_and_comes_back(cluster: Cluster) -> None:

@@ -13,6 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from kcluster.basics import open_files
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials import dependency_addresses, http_sink
 from kcluster.tools.trials import relay as relay_module
@@ -57,6 +58,15 @@ def status(connection: http.client.HTTPConnection) -> int:
 
 def bodies(sink: HttpSink) -> list[str]:
     return [result.fields["value"] for result in sink.results]
+
+
+def test_a_connection_that_would_use_up_the_descriptors_is_reset(relay, send, monkeypatch) -> None:
+    assert status(send("1")) == 200
+    assert not relay.lacks_descriptors
+    monkeypatch.setattr(open_files, "RESERVE", open_files.limit())
+    with pytest.raises(ConnectionError):
+        status(send("2"))
+    assert relay.lacks_descriptors
 
 
 def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) -> None:

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Final
 
+from kcluster.basics import open_files
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.checker.history import Killed
 from kcluster.tools.trials.program_instance import command_error
@@ -74,6 +75,7 @@ class _RepairAttempt:
             env=run.instance.environment,
             cwd=run.instance.directory,
             start_new_session=True,
+            preexec_fn=open_files.user_limit_restorer(),  # noqa: PLW1509 - it takes no lock
             stdin=subprocess.PIPE,
             stdout=self._output,
             stderr=self._output,

@@ -3,3 +3,4 @@
 from tests.compat.portable import macos
 
 macos.imitate()
+macos.limit_open_files()
