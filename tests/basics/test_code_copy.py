@@ -43,7 +43,7 @@ def copy(
 def test_an_unchanged_module_is_loaded_with_cached_bytecode(package: Path, copy: CodeCopy) -> None:
     module = importlib.import_module("copied.inner.late")
     assert module.__file__ == str(package / "inner" / "late.py")
-    assert Path(module.__cached__).exists()
+    assert Path(module.__spec__.cached).exists()
     assert installed_copy() is copy
     assert all(file_version(path) == version for path, version in copy.files())
 

@@ -13,7 +13,7 @@ from tests.fuzz.seeds import BUS
 NAMED = bus.encode(bus.Envelope(1, 2, 3, 4, bus.Failed(1, 2, "abcd")))
 TOO_DEEP = (
     msgspec.msgpack.encode([1, 2, 3, 4, {"type": "Freeze", "later": 1}])[:-1]
-    + b"\x91" * 100_000
+    + b"\x91" * 1_000_000  # since Python 3.14, only the size of the stack limits the depth
     + b"\x90"
 )
 

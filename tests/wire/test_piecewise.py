@@ -8,7 +8,6 @@ from random import Random
 from typing import Any
 
 import cramjam
-import lz4.frame
 import pytest
 
 from kcluster.errors import RemoteProtocolError
@@ -89,25 +88,34 @@ def test_decompression_ends_at_the_limit(codec: Compression) -> None:
 
 @pytest.mark.parametrize(
     "settings",
-    [
-        {"block_linked": True},
-        {"block_linked": False},
-        {"block_size": lz4.frame.BLOCKSIZE_MAX4MB},
-        {"block_checksum": True, "content_checksum": True},
-        {"store_size": False, "compression_level": 9},
-    ],
+    [{"block_linked": True}, {"block_linked": False}, {"content_checksum": False, "level": 9}],
     ids=str,
 )
 def test_lz4_frames_of_every_kind_are_read(settings: dict[str, Any]) -> None:
-    """kafka-python and aiokafka write blocks that depend on the previous ones."""
+    """A linked block depends on the previous ones. cramjam adds a checksum to each block, and by
+    default to the content."""
     for data in SAMPLES.values():
-        packed = lz4.frame.compress(data, **settings)
-        assert b"".join(decompress_pieces(packed, Compression.LZ4)) == data
+        writer = cramjam.lz4.Compressor(**settings)
+        writer.compress(data)
+        assert b"".join(decompress_pieces(bytes(writer.finish()), Compression.LZ4)) == data
+
+
+def test_an_lz4_frame_with_its_size_and_blocks_of_4_mib_is_read() -> None:
+    """cramjam cannot write this header, which the package lz4 has written for 3 MiB of data."""
+    header = bytes.fromhex("04224d18 68 70 0000300000000000 cc")
+    data = SAMPLES["zeros"]
+    block = bytes(cramjam.lz4.compress_block(data, store_size=False))
+    packed = header + len(block).to_bytes(4, "little") + block + bytes(4)
+    assert bytes(cramjam.lz4.decompress(packed)) == data
+    assert b"".join(decompress_pieces(packed, Compression.LZ4)) == data
 
 
 def test_an_lz4_block_may_refer_to_a_very_short_one() -> None:
-    writer = lz4.frame.LZ4FrameCompressor(auto_flush=True)
-    packed = writer.begin() + writer.compress(b"ab") + writer.compress(b"ab" * 50) + writer.flush()
+    writer = cramjam.lz4.Compressor(block_linked=True)
+    writer.compress(b"ab")
+    packed = bytes(writer.flush())
+    writer.compress(b"ab" * 50)
+    packed += bytes(writer.finish())
     assert b"".join(decompress_pieces(packed, Compression.LZ4)) == b"ab" * 51
 
 

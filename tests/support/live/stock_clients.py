@@ -109,6 +109,19 @@ class ConfluentKafka:
             consumer.close()
 
 
+def provide_lz4_to_kafka_python() -> None:
+    """kafka-python needs the package lz4, which has no wheel for Python 3.15. Without it, the
+    client gets aiokafka's functions for that codec, which use cramjam."""
+    import aiokafka.codec
+    import kafka.codec
+    from kafka.record import default_records
+
+    if not kafka.codec.has_lz4():
+        kafka.codec.lz4 = aiokafka.codec  # `has_lz4` only compares it with None
+        default_records.lz4_encode = aiokafka.codec.lz4_encode
+        default_records.lz4_decode = aiokafka.codec.lz4_decode
+
+
 class KafkaPython:
     name = "kafka-python"
 
@@ -133,6 +146,7 @@ class KafkaPython:
     ) -> None:
         from kafka import KafkaProducer
 
+        provide_lz4_to_kafka_python()
         producer = KafkaProducer(
             bootstrap_servers=bootstrap,
             compression_type=None if codec == "none" else codec,
@@ -160,6 +174,7 @@ class KafkaPython:
     def read(self, bootstrap: str, topic: str, count: int, offset: int = 0) -> list[Sent]:
         from kafka import KafkaConsumer, TopicPartition
 
+        provide_lz4_to_kafka_python()
         consumer = KafkaConsumer(
             bootstrap_servers=bootstrap, enable_auto_commit=False, consumer_timeout_ms=30_000
         )
