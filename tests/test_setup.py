@@ -1,4 +1,5 @@
-"""`make setup` deletes only what it has made. A stand-in for uv installs nothing."""
+"""`make setup` deletes only what it has made. It and `make lock` say when a package has no wheel.
+A stand-in for uv installs nothing."""
 
 from __future__ import annotations
 
@@ -19,6 +20,7 @@ if [ "$1" = venv ]; then
     printf '#!/bin/sh\\n' > "$directory/bin/python"
     chmod +x "$directory/bin/python"
 else
+    echo "$INSTALL_FAILS" >&2
     [ -z "$INSTALL_FAILS" ]
 fi
 """
@@ -35,9 +37,13 @@ def clone(tmp_path: Path) -> Path:
 
 
 def make_setup(clone: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    return make(clone, "setup", *arguments, **variables)
+
+
+def make(clone: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
     path = f"{clone}{os.pathsep}{os.environ['PATH']}"
     environment = {"PATH": path, "PYTHON": sys.executable, **variables}
-    command = ["make", "setup", *arguments]
+    command = ["make", *arguments]
     return subprocess.run(
         command, cwd=clone, env=environment, capture_output=True, text=True, check=False
     )
@@ -89,3 +95,34 @@ def test_a_directory_is_the_users_again_when_they_have_emptied_and_filled_it(clo
     package = create(clone / ".venv" / "lib" / "package.py")
     assert make_setup(clone).returncode
     assert package.exists()
+
+
+PIP_FINDS_NOTHING = "ERROR: No matching distribution found for lz4==4.4.5"
+
+
+@pytest.mark.parametrize(
+    ("output", "lacks_wheel"),
+    [
+        ("hint: Wheels are required for `lz4` because building from source is disabled", True),
+        (PIP_FINDS_NOTHING, True),
+        (f"WARNING: Retrying (Retry(total=0)) after connection broken\n{PIP_FINDS_NOTHING}", False),
+        ("error: No space left on device", False),
+    ],
+    ids=["uv", "pip", "pip without a network", "full disk"],
+)
+def test_a_missing_wheel_is_told_from_other_failures(
+    clone: Path, output: str, lacks_wheel: bool
+) -> None:
+    result = make_setup(clone, INSTALL_FAILS=output)
+    assert result.returncode and output in result.stderr
+    assert ("has no wheel for Python" in result.stderr) == lacks_wheel
+
+
+@pytest.mark.parametrize("python", ["3.11", "3.15"])
+def test_the_lock_stays_as_it_is_when_a_wheel_is_missing(clone: Path, python: str) -> None:
+    lacking = f"--only-binary :all: --python-version {python} --python-platform x86_64-apple-darwin"
+    (clone / "uv").write_text(f'#!/bin/sh\ncase "$*" in *"{lacking}"*) exit 1; esac\n')
+    before = (clone / "requirements.lock").read_text()
+    result = make(clone, "lock")
+    assert result.returncode and f"Python {python} on x86_64-apple-darwin" in result.stderr
+    assert (clone / "requirements.lock").read_text() == before
