@@ -107,10 +107,13 @@ class ParamParser:
         param = self._param
         value: Any
         if param.multiple or param.nargs == -1:
-            value = tuple(self.parse_value(item, context) for item in raw_value or ())
+            # Typer 0.31 passes this value to the command as it is.
+            value = [self.parse_value(item, context) for item in raw_value or ()]
+            if not value and param.default is None:
+                value = None
         else:
             value = None if raw_value is None else self.parse_value(raw_value, context)
-        if param.required and value in (None, ()):
+        if param.required and value in (None, []):
             return self._inner(context, None)  # raises Typer's error
         return value if param.callback is None else param.callback(context, param, value)
 
