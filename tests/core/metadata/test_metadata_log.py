@@ -328,12 +328,12 @@ def test_a_snapshot_and_the_records_after_it_equal_a_full_replay_of_any_log(
 NOT_TEXT = r.encode(r.ClusterCreated("abcd")).replace(b"abcd", b"\xff\xfe\xff\xfe")
 TOO_DEEP = (
     msgspec.msgpack.encode({"type": "ClusterCreated", "cluster_id": "abcd", "later": 1})[:-1]
-    + b"\x91" * 100_000
+    + b"\x91" * 1_000_000
     + b"\x90"
 )
 
 
-@pytest.mark.parametrize("value", [NOT_TEXT, TOO_DEEP])
+@pytest.mark.parametrize("value", [NOT_TEXT, TOO_DEEP], ids=["not text", "too deep"])
 def test_a_valid_batch_with_unknown_records_is_refused(value: bytes) -> None:
     """Found by fuzzing: msgspec also raises exceptions that are not its own."""
     disk = SimDisk()
