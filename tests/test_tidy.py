@@ -22,6 +22,28 @@ TOP_LEVEL = {
     "requirements.lock", ".ci", ".github", ".gitignore", "docs",
 }  # fmt: skip
 
+LIST_OTHER_DIRECTORIES = {
+    "kcluster/basics/code_copy.py",
+    "kcluster/cli/image/entrypoint.py",
+    "kcluster/cluster/project/file.py",
+    "kcluster/observe/files/checked_replica.py",
+    "kcluster/processes/datadir/leftovers.py",
+    "kcluster/processes/inherited_state.py",
+    "kcluster/processes/network/socket_directory.py",
+    "kcluster/registry/schema_files.py",
+    "kcluster/sim/results.py",
+    "kcluster/supervisor_client/directories.py",
+    "kcluster/supervisor_client/mounts.py",
+    "kcluster/supervisor_client/saved_clusters.py",
+    "kcluster/tools/chaos/scenarios/scenario.py",
+    "kcluster/tools/learn/lesson_files.py",
+    "kcluster/tools/trials/history_file.py",
+    "kcluster/tools/trials/program_instance.py",
+    "kcluster/world/disk.py",
+    "kcluster/world/process_table.py",
+}
+"""These modules list directories that are no cluster's, or do so for a caller that checks names."""
+
 MANY_FILES = {
     "kcluster/core/broker",
     "kcluster/client_core",
@@ -134,6 +156,13 @@ def test_below_the_command_line_only_steps_that_users_write_run_it() -> None:
         "kcluster/tools/chaos/scenarios/steps.py",
         "kcluster/tools/learn/commands.py",
     }
+
+
+def test_only_one_module_searches_the_directory_of_a_cluster() -> None:
+    """Any other module calls `own_entries`, so that it takes no backup for an entry of ours."""
+    lists_directory = re.compile(r"\b(r?glob|iglob|iterdir|listdir|scandir|os\.walk)\(")
+    searching = {name(path) for path in sources() if lists_directory.search(path.read_text())}
+    assert searching - LIST_OTHER_DIRECTORIES == {"kcluster/supervisor_client/entries.py"}
 
 
 def test_no_file_is_named_for_nothing() -> None:

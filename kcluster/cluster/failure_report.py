@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.basics.addresses import format_address
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.wording import pluralize
 from kcluster.cluster.cluster import Cluster
 from kcluster.errors import KclusterError
 from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.supervisor_client.entries import own_entries
 
 EVENTS_MAX: Final = 30
 """The maximum number of events in a report.
@@ -48,7 +50,7 @@ def report_lines(cluster: Cluster, since_ns: int, log_copy_dir: Path | None) -> 
         lines.append(f"{after_s:+8.3f} s  {event.type:<10} {event.subject:<16} {event.text}")
     logs = cluster.directory / "logs"
     if log_copy_dir is not None:
-        for log in logs.glob("*.log"):
+        for log in own_entries(logs, Entry.PROCESS_LOG):
             shutil.copy(log, log_copy_dir)
     return [*lines, "", f"log files of the processes: {log_copy_dir or logs}"]
 

@@ -7,15 +7,16 @@ import shlex
 from pathlib import Path
 
 from kcluster.basics import clock
-from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.entry_names import Entry
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.workdir import Workdir, process_name
+from kcluster.processes.datadir.workdir import Workdir
 from kcluster.supervisor_client.cluster_file import (
     lock_holder_pid,
     read_cluster,
     recorded_supervisor_pid,
 )
 from kcluster.supervisor_client.directories import remove_orphaned_cluster
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.world import process_table
 
 ENDS_S = 10.0
@@ -28,7 +29,7 @@ def kill_cluster(name: str, directory: Path) -> bool:
 
     Servers end with their supervisor. But a paused server may be left if the zygote, which would
     kill it, has died too (`zygote.py`)."""
-    directories = [directory, directory / process_name(COORDINATOR), *directory.glob("broker-*")]
+    directories = [directory, *own_entries(directory, Entry.SERVER)]
     has_killed = False
     for locked in directories:
         has_killed |= _kill_lock_holder(locked)

@@ -4,7 +4,8 @@ find               finds a cluster by its name, and connects to its supervisor
 directories        the way from the name of a cluster to its directory, for commands and for starts
 ephemeral          creates and recognizes the directories of ephemeral clusters
 deletion           decides whether a cluster's data may be deleted
-removal            removes the directory of an ephemeral cluster whose supervisor was killed
+entries            lists the entries of a cluster's directory that are ours
+removal            deletes those entries
 inherited_run      the variable with which `run` and `chaos run` lead a program to its cluster
 mounts             tells whether the disk of a directory is mounted
 cluster_file       reads cluster.json and the lock of a directory

@@ -14,9 +14,11 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, unquote
 
+from kcluster.basics.entry_names import Entry
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.errors import NotFound, UsageError
 from kcluster.supervisor_client.cluster_file import ClusterFile, security_dir
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.supervisor_client.passwords import ADMIN, password_file, read_password
 
 TOKENS: Final = "OAUTHBEARER"
@@ -252,7 +254,8 @@ def _require_password(security_dir: Path, user: str, cluster: str) -> str:
             f"kcluster user password {shlex.quote(user)} -c {cluster}",
         ) from None
     if not password:
-        names = [unquote(path.name) for path in (security_dir / "passwords").glob("*")]
+        files = own_entries(security_dir, Entry.PASSWORDS, Entry.PASSWORD)
+        names = [unquote(file.name) for file in files]
         what = f"the password of user {user} is not known here"
         if similar_users := [name for name in names if name.casefold() == user.casefold()]:
             why = f"that of {similar_users[0]} is known, and names are case-sensitive"

@@ -19,9 +19,11 @@ import msgspec
 
 from kcluster.basics import clock
 from kcluster.basics.addresses import format_address
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import UsageError
+from kcluster.supervisor_client.entries import CONTENTS, own_names
 from kcluster.supervisor_client.listener_options import ExtraListener, connectable_host
 from kcluster.wire.security import Security
 
@@ -169,24 +171,29 @@ def has_cluster(directory: Path) -> bool:
         return False
 
 
-def foreign_names(directory: Path) -> list[str]:
-    """Return the names in a directory that keep a new cluster from using it: all, except for the
-    leftovers of a start that was killed, or that an older version refused."""
-    names = {entry.name for entry in directory.iterdir()}
-    own_names = {"lock", "cluster.json.tmp"}
+def taken_names(directory: Path) -> list[str]:
+    """Return the names in a directory that a new cluster would take for its own, and delete later.
+
+    The leftovers of a start that was killed, or that an older version refused, do not count.
+    Neither does a directory that a purge has left because of a user's entries in it."""
+    names = set(own_names(directory, Entry.IN_CLUSTER))
     if "lock" in names:
         # A start creates the lock file first. Without it, somebody else has created these
         # directories, and they would be deleted with the cluster.
-        own_names |= {"logs", "security"}
-    return sorted(names - own_names)
+        names -= {"logs", "security"}
+    for kind, contents in CONTENTS.items():
+        for name in own_names(directory, kind):
+            if not own_names(directory / name, contents):
+                names.discard(name)
+    return sorted(names - {"lock", "cluster.json.tmp"})
 
 
 def is_free_for_new_cluster(directory: Path) -> bool:
-    """Whether the directory is missing, or has neither a cluster nor files of somebody else."""
+    """Whether the directory is missing, or has nothing that would be deleted with a cluster."""
     try:
-        return not foreign_names(directory)
-    except OSError as error:
-        return isinstance(error, FileNotFoundError)
+        return not taken_names(directory)
+    except OSError:
+        return False
 
 
 def security_dir(directory: Path) -> Path:

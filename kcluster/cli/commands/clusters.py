@@ -8,6 +8,7 @@ from pathlib import Path
 import typer
 
 from kcluster.basics import clock
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.cli.framework import output, project_guard
 from kcluster.cli.framework.options import (
@@ -37,6 +38,7 @@ from kcluster.supervisor_client.directories import (
     remove_link,
     suggest_unused_name,
 )
+from kcluster.supervisor_client.entries import foreign_entries
 from kcluster.supervisor_client.find import (
     connect,
     is_saved_name,
@@ -158,6 +160,8 @@ def purge(
     if directory.exists():  # an ephemeral cluster deletes its directory when it stops
         Workdir.lock_and_load(cluster, directory).purge(permit)
     output.success(f"cluster {cluster} is deleted")
+    if foreign_entries(directory, own_kinds=Entry.CLUSTER_FILE):
+        output.note(f"{directory} stays, because it has files that kcluster has not made")
 
 
 @app.command()

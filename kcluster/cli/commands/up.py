@@ -344,7 +344,7 @@ class _UpCommand:
     def _print_start_event(self, line: starting.Line) -> None:
         name = self._spec.name
         event = line.get("event", "running")
-        if event not in ("waiting", "running") and not self._is_starting:
+        if event not in ("waiting", "running", "emptied") and not self._is_starting:
             self._is_starting = True
             self._forward_interrupts()
         match event:
@@ -360,6 +360,10 @@ class _UpCommand:
                 output.print_line(line["bootstrap"])
             case "waiting":
                 output.note(line["text"])
+            case "emptied":
+                emptied = f"emptied cluster {name} in {line['text']}"
+                output.note(emptied)
+                self.notices.append(emptied)
             case "recovering":
                 self._recovery.show_recovery(line["id"], line["done_bytes"], line["total_bytes"])
             case "ready":
@@ -376,7 +380,7 @@ class _UpCommand:
                 output.print_line(line["bootstrap"])
                 for note in line["notes"]:
                     output.note(note)
-                self.notices = [*self._spec.kept_config_warnings, *line["notes"]]
+                self.notices += [*self._spec.kept_config_warnings, *line["notes"]]
                 self._print_dropped_configs()
             case "stopped":
                 output.note(f"cluster {name} is down")

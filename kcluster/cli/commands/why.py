@@ -108,7 +108,7 @@ def why(
         led = [history.tp for history in with_leader if history.tp not in down]
         if led:
             _explain_open_transactions(led, cluster)
-            if any(directory.glob(f"broker-*/{SHARE_STATE_TOPIC}-*")):
+            if _has_share_state(directory):
                 _explain_share_in_flight(cluster, None, led)
 
     parts = [
@@ -141,6 +141,12 @@ def _partitions_named(
     similar = similar_names(topic, {tp.topic for tp in stored_partitions})
     why = f"similar topics: {', '.join(similar)}" if similar else "no stored event is about it"
     raise NotFound(f"there is no {kind} {name}", why, f"kcluster topic ls -c {cluster}")
+
+
+def _has_share_state(directory: Path) -> bool:
+    from kcluster.observe.files.partition_names import stored_partitions
+
+    return any(tp.topic == SHARE_STATE_TOPIC for tp in stored_partitions(directory))
 
 
 def _may_have_leader(history: PartitionHistory) -> bool:

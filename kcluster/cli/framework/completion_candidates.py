@@ -15,7 +15,6 @@ import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import combinations, pairwise
-from pathlib import Path
 from typing import Any
 
 from kcluster.basics.command_hints import COMMANDS, resolve_aliases
@@ -213,10 +212,12 @@ def _topic_candidates(cluster: str, current: str, *, only_partitions: bool) -> C
 
     Partitions follow when the name of a topic is complete, or with `only_partitions`.
     """
+    from kcluster.basics.entry_names import Entry
     from kcluster.supervisor_client.directories import cluster_directory
+    from kcluster.supervisor_client.entries import own_entries, partition_of
 
-    brokers = cluster_directory(cluster).glob("broker-*")
-    partitions = sorted({tp for directory in brokers for tp in _partitions_on_disk(directory)})
+    replicas = own_entries(cluster_directory(cluster), Entry.BROKER, Entry.PARTITION)
+    partitions = sorted(set(map(partition_of, replicas)))
     is_internal = current.startswith("_")
     counts = Counter(topic for topic, _ in partitions if is_internal or not topic.startswith("__"))
     for topic, count in counts.items():
@@ -224,10 +225,3 @@ def _topic_candidates(cluster: str, current: str, *, only_partitions: bool) -> C
             yield topic, f"{count} partition{'s' if count > 1 else ''}"
         if only_partitions or current.startswith(f"{topic}-"):
             yield from ((f"{topic}-{number}", "") for name, number in partitions if name == topic)
-
-
-def _partitions_on_disk(directory: Path) -> Iterator[tuple[str, int]]:
-    for entry in os.scandir(directory):
-        topic, _, number = entry.name.rpartition("-")
-        if topic and number.isdecimal():
-            yield topic, int(number)

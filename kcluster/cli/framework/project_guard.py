@@ -5,7 +5,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,9 +16,17 @@ from kcluster.basics.paths import is_same_directory
 from kcluster.cli.framework import option_defaults, output
 from kcluster.cli.framework.parameters import TYPED, value_source
 from kcluster.cli.framework.traits import traits_of
+from kcluster.errors import UsageError
 
 if TYPE_CHECKING:
-    from kcluster.supervisor_client.deletion import CommandLine, Deletion, DeletionPermit
+    from kcluster.supervisor_client.deletion import (
+        CommandLine,
+        Deletion,
+        DeletionPermit,
+        ProjectCluster,
+    )
+
+_CLUSTER_LINE = re.compile(r"^\s*cluster\s*=\s*\W?([\w.-]+)", re.MULTILINE)
 
 
 def note_overridden_cluster(context: Any) -> None:
@@ -52,6 +62,7 @@ def describe_command_line(context: Any, cluster: str, directory: Path) -> Comman
         cluster=cluster,
         is_typed=value_source(context, "cluster") == TYPED,
         project_cluster=_cluster_in_project_file(context),
+        missed_cluster=_missed_cluster(context),
         other_projects=other_projects,
         confirm=context.params.get("confirm"),
         ask=output.ask_yes_no,
@@ -80,6 +91,36 @@ def _cluster_in_project_file(context: Any) -> str | None:
         return None
     _, _, command = context.command_path.partition(" ")
     return option_defaults.values_in_file(file, command).get(option_defaults.CLUSTER)
+
+
+def _missed_cluster(context: Any) -> ProjectCluster | None:
+    """Return the cluster that the nearest project's file names, unless an option, a variable or a
+    file has chosen the cluster of the command."""
+    from kcluster.supervisor_client.deletion import ProjectCluster
+
+    is_chosen = (
+        value_source(context, "cluster") != "DEFAULT"
+        or value_source(context, "dir") == TYPED
+        or _project_file(context) != option_defaults.PROJECT_FILE
+    )
+    file = None if is_chosen else nearest_project_file()
+    name = file and _cluster_in_unused_file(file, context)
+    return ProjectCluster(name, file) if file and name else None
+
+
+def _cluster_in_unused_file(file: Path, context: Any) -> str | None:
+    """Return the cluster that a file names for this command, or else for `up`. A mistake in another
+    line of the file does not hide the name."""
+    _, _, command = context.command_path.partition(" ")
+    try:
+        values = option_defaults.values_in_file(file, "up")
+        values |= option_defaults.values_in_file(file, command)
+    except UsageError:
+        with contextlib.suppress(OSError):
+            if match := _CLUSTER_LINE.search(file.read_text("utf-8-sig", "replace")):
+                return match[1]
+        return None
+    return values.get(option_defaults.CLUSTER)
 
 
 def _is_of_this_project(context: Any, file: Path, applied_in: str) -> bool:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from kcluster.basics.limits import LIMITS
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import join_truncated, pluralize
 from kcluster.client_core.credentials import WITH_PASSWORD
@@ -83,6 +84,8 @@ class ProjectPlan:
         self._warn = warn
         self._image = ClusterImage() if connection is None else connection.image()
         self._planned: set[str] = set()
+        self._partition_count = self._image.partition_count
+        """The partitions of the cluster, with those of the planned topics."""
         self._by_metric_name = {metric_name(name): name for name in self._image.topics}
         self._settings = Settings(cluster_file.settings)
         self._settings.dynamic = dict(self._image.configs.get((BROKER_RESOURCE, ""), {}))
@@ -251,6 +254,14 @@ class ProjectPlan:
         with project.errors_with_location("topics", name):
             if (other := self._by_metric_name.setdefault(metric_name(name), name)) != name:
                 raise UsageError(f"topic {name} collides with {other}", ". and _ count as the same")
+        with project.errors_with_location("topics", name, "partitions"):
+            default = self._settings.static.get("num.partitions", 1)
+            partitions = project.topics[name].partitions or int(default)
+            self._partition_count += partitions
+            if self._partition_count > LIMITS.cluster_partitions:
+                what = f"topic {name} cannot have {pluralize(partitions, 'partition')}"
+                why = f"kcluster supports at most {LIMITS.cluster_partitions} in a cluster"
+                raise UsageError(what, why)
 
     def _create_topics(self, project: Project, names: Sequence[str]) -> None:
         admin = self._admin

@@ -19,7 +19,6 @@ replica was moved while this broker was down (KIP-455).
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from itertools import count, islice
 from random import Random
@@ -27,6 +26,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry, is_directory_name
 from kcluster.basics.partitions import TopicPartition
 from kcluster.config import LogConfig
 from kcluster.core import traces
@@ -45,8 +45,6 @@ from kcluster.errors import CorruptLogError, errno_name
 from kcluster.wire.bus.monitoring import OldestTransaction, ReplicaState
 from kcluster.wire.bus.servers import LogEnd
 
-_DIRECTORY: Final = re.compile(r"(?P<topic>.+)-(?P<partition>\d+)")
-"""The name of a replica's directory. Directories that are set aside do not match it."""
 _METADATA_LOG: Final = "__cluster_metadata"
 _NAME_BYTES: Final = 255
 """The longest file name that common file systems allow."""
@@ -95,15 +93,21 @@ class LocalReplicas(msgspec.Struct, eq=False):
         for problem in self._checkpoints.problems:
             self.report_disk_problem(turn, problem, traces.WarningKind.FILE_IGNORED)
         for name in self._state.files.list(""):
-            if name.endswith("-delete"):
+            if not is_directory_name(name, Entry.ANY_PARTITION):
+                continue
+            if self._state.files.size(name) >= 0:  # This is a file, such as `._orders-0` of macOS.
+                continue
+            if is_directory_name(name, Entry.DELETED_PARTITION):
                 turn.disk.append(Delete(name, is_unhurried=True))
                 continue
-            if name.endswith("-stray") and (topic_id := self._read_undisputed_topic_id(name)):
-                self._set_aside[name] = topic_id
-            match = _DIRECTORY.fullmatch(name)
-            if match is None or match["topic"] == _METADATA_LOG:
+            if is_directory_name(name, Entry.STRAY_PARTITION):
+                if topic_id := self._read_undisputed_topic_id(name):
+                    self._set_aside[name] = topic_id
                 continue
-            tp = TopicPartition(match["topic"], int(match["partition"]))
+            topic, _, index = name.rpartition("-")
+            if topic == _METADATA_LOG:
+                continue
+            tp = TopicPartition(topic, int(index))
             topic_id = self._read_topic_id(name) or self._restore_topic_id(turn, name)
             if topic_id is None:
                 self._rename_as_stray(turn, name, "its topic id cannot be read")
@@ -331,7 +335,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
         directory = str(tp)
         if directory in self._leaving:
             self._rename_removed(turn, directory)
-        if directory not in self.moved and self._state.files.list(directory):
+        files = self._state.files
+        if directory not in self.moved and (files.list(directory) or files.size(directory) >= 0):
             self._free_directory_name(turn, self._name_on_disk(directory))
             self.moved.add(directory)
         return directory not in self.moved

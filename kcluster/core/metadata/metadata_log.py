@@ -34,6 +34,7 @@ from itertools import islice
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry, is_file_name
 from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata import segments, snapshot
@@ -222,7 +223,11 @@ class MetadataLog(msgspec.Struct, eq=False):
         """Return the content of the newest undamaged snapshot, or b"" without one. Sets
         `snapshot_offset`, and `_previous_snapshot` to the offset of the previous undamaged
         snapshot."""
-        names = [name for name in self.files.list(self.directory) if name.endswith(snapshot.SUFFIX)]
+        names = [
+            name
+            for name in self.files.list(self.directory)
+            if name.endswith(snapshot.SUFFIX) and is_file_name(name, Entry.PARTITION_FILE)
+        ]
         newest = b""
         for name in sorted(names, reverse=True):
             path = f"{self.directory}/{name}"

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import TopicPartition, partitions_named
+from kcluster.supervisor_client.entries import own_entries, partition_of
 from kcluster.wire.bus.events import ClusterEvent
 
 
 def stored_partitions(directory: Path) -> set[TopicPartition]:
     """Return the partitions of which any broker of the cluster in `directory` has a log."""
-    names = (path.name.rpartition("-") for path in directory.glob("broker-*/*-*"))
-    return {TopicPartition(topic, int(index)) for topic, _, index in names if index.isdecimal()}
+    return set(map(partition_of, own_entries(directory, Entry.BROKER, Entry.PARTITION)))
 
 
 def partitions_in_events(events: Iterable[ClusterEvent]) -> set[TopicPartition]:

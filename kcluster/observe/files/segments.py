@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
@@ -24,6 +25,7 @@ from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.observe.files.verify_log import base_offsets, segment_sibling
+from kcluster.supervisor_client.entries import own_entries, partition_of
 from kcluster.wire.records.batches import HEADER_BYTES, BatchHeader, iter_batches, read_header
 
 READ_BYTES: Final = 1 << 20
@@ -60,13 +62,7 @@ class SegmentFile(msgspec.Struct, frozen=True, kw_only=True):
 
 def list_stored_partitions(directory: Path, broker: int) -> list[TopicPartition]:
     """The partitions in the directory of a broker or of the coordinator."""
-    root = data_dir(directory, broker)
-    partitions = []
-    for name in ReadOnlyFiles(root).list(""):
-        topic, _, number = name.rpartition("-")
-        if topic and number.isdecimal() and (root / name).is_dir():
-            partitions.append(TopicPartition(topic, int(number)))
-    return sorted(partitions)
+    return sorted(map(partition_of, own_entries(data_dir(directory, broker), Entry.PARTITION)))
 
 
 def data_dir(directory: Path, broker: int) -> Path:

@@ -23,6 +23,7 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.config.settings import Settings
@@ -43,6 +44,7 @@ from kcluster.observe.files.checked_replica import (
 from kcluster.observe.files.segments import data_dir
 from kcluster.observe.files.verify_compacted import CompactedLog, find_differences
 from kcluster.observe.files.verify_log import check_log
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.wire.bus.monitoring import ReplicaState
 
 T = TypeVar("T")
@@ -127,7 +129,7 @@ def verify_cluster(
         for index, state in sorted(topic.partitions.items())
     }
     total = 0
-    for path in cluster.directory.glob("broker-*/*/*.log"):
+    for path in own_entries(cluster.directory, Entry.BROKER, Entry.PARTITION, Entry.SEGMENT):
         with suppress(FileNotFoundError):  # Retention has just deleted the segment.
             total += path.stat().st_size
 
@@ -370,6 +372,6 @@ def _check_checkpoints(cluster: ClusterToVerify, report: VerifyReport) -> Checkp
         report.notes += [
             f"{directory.name}/{path.name}: the metadata does not know this partition, so the"
             " broker has set it aside"
-            for path in directory.glob("*-stray")
+            for path in own_entries(directory, Entry.STRAY_PARTITION)
         ]
     return stored

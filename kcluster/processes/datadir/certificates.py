@@ -138,3 +138,15 @@ def ensure_certificate(
         reason = (result.stderr.strip() or f"exit code {result.returncode}").splitlines()[-1]
         what = "the certificates of the cluster cannot be made"
         raise UsageError(what, reason, "kcluster doctor")
+
+
+def require_usable_certificate(directory: Path) -> None:
+    """Raise UsageError if the brokers could not load their certificate."""
+    from kcluster.world.tcp.tls_handshakes import BrokerTlsConfig  # noqa: PLC0415 - slow to import
+
+    try:
+        BrokerTlsConfig(directory)
+    except OSError as error:
+        what = f"cannot load the certificate {directory / 'broker.pem'} with its key"
+        hint = "repair it, or move it and any broker.key away, so that kcluster makes a new one"
+        raise UsageError(what, error.strerror or str(error), hint) from None

@@ -10,16 +10,30 @@ from __future__ import annotations
 import base64
 import copy
 import os
+import re
+import shlex
+from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.paths import is_same_directory
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.cluster_file import ClusterFile, foreign_names, has_cluster
+from kcluster.supervisor_client.cluster_file import ClusterFile, has_cluster, taken_names
 from kcluster.supervisor_client.directories import (
     cluster_directory,
+    data_home,
     list_recorded_clusters,
 )
+from kcluster.supervisor_client.entries import foreign_entries
 from kcluster.supervisor_client.option_names import start_hint
+
+_LEFT_BY_USERS: Final = re.compile(
+    r"\.|Thumbs\.db$|desktop\.ini$|Icon\r$"
+    r"|(#|Copy of )?(broker-[0-9]+|coordinator|logs|security|snapshots|cluster|lock)[^a-zA-Z0-9]"
+)
+"""Matches the beginning of the names of hidden entries, of the files of file managers, and of
+backups of our entries."""
 
 
 def refuse_other_clusters_dir(name: str, directory: Path, stored: ClusterFile) -> None:
@@ -57,13 +71,29 @@ def _is_still_in_use(directory: Path) -> bool:
 
 
 def check_directory_usable(name: str, directory: Path) -> None:
-    """Raise UsageError unless a new cluster can use the directory."""
+    """Raise UsageError unless a new cluster can use the directory.
+
+    Other files in a directory that --dir names suggest a mistake, unless they are backups or
+    hidden."""
     if not directory.exists():
         return
     if not directory.is_dir():
         hint = start_hint(name=name, directory=directory.with_name(f"{directory.name}.d"))
         raise UsageError(f"{directory} is not a directory", "a file has that name", hint)
-    if names := foreign_names(directory):
+    names = taken_names(directory)
+    if not is_same_directory(directory, data_home() / name):
+        others = foreign_entries(directory, Entry.IN_CLUSTER)
+        names += [path.name for path in others if not _LEFT_BY_USERS.match(path.name)]
+    if names:
         why = f"it contains {', '.join(names[:3])}"
         hint = start_hint(name=name, directory=directory / name)
         raise UsageError(f"{directory} is not empty and has no cluster", why, hint)
+
+
+def require_directories(paths: Iterable[Path]) -> None:
+    """Raise UsageError if a file or a broken link is where the cluster needs a directory."""
+    for path in paths:
+        if os.path.lexists(path) and not path.is_dir():
+            why = "a file or a broken link has that name, and the cluster needs it"
+            hint = shlex.join(["mv", str(path), f"{path}.bak"])
+            raise UsageError(f"{path} is not a directory", why, hint)

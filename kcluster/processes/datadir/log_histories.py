@@ -7,10 +7,12 @@ from pathlib import Path
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import LogHistory
 from kcluster.core.log.manifest import FILE_NAME, Manifest, decode_manifest, encode_manifest
 from kcluster.errors import CorruptLogError
 from kcluster.processes.datadir.small_files import replace_file
+from kcluster.supervisor_client.entries import own_entries
 
 
 def read_log_histories(cluster_dir: Path) -> Iterator[LogHistory]:
@@ -29,7 +31,8 @@ def forget_log_histories(cluster_dir: Path) -> None:
 
 def _read_manifests(cluster_dir: Path) -> Iterator[tuple[Path, Manifest]]:
     """Yield the manifests that can be read. The brokers do without the others."""
-    for path in cluster_dir.glob(f"broker-*/*/{FILE_NAME}"):
+    for partition in own_entries(cluster_dir, Entry.BROKER, Entry.ANY_PARTITION):
+        path = partition / FILE_NAME
         try:
             manifest = decode_manifest(path.read_bytes())
         except (OSError, CorruptLogError):

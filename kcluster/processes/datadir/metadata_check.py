@@ -12,6 +12,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
+from kcluster.basics.entry_names import Entry
 from kcluster.core.log.partition_metadata import FILE_NAME as PARTITION_METADATA
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import DIRECTORY, MetadataLog
@@ -23,6 +24,7 @@ from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir.log_histories import read_log_histories
 from kcluster.processes.datadir.small_files import replace_file
 from kcluster.processes.datadir.snapshot_files import COORDINATOR_NAME
+from kcluster.supervisor_client.entries import own_entries, own_names
 
 
 def require_current_metadata(name: str, directory: Path, *, is_copy: bool) -> ClusterImage:
@@ -41,9 +43,7 @@ def require_current_metadata(name: str, directory: Path, *, is_copy: bool) -> Cl
     applied = _read_applied_offsets(directory)
     applied_offset = max(applied.values(), default=0)
     # Brokers of earlier releases have noted no offset, but have partitions.
-    if not image.next_offset and (
-        applied_offset or any(directory.glob(f"broker-*/*/{PARTITION_METADATA}"))
-    ):
+    if not image.next_offset and (applied_offset or _has_partitions(directory)):
         why = f"its brokers have data, but the metadata log in {log_dir} is missing or empty"
         raise UsageError(what, why, f"{put_back}, {start_empty}")
     if other_id := _other_cluster_id(directory, image.cluster_id):
@@ -54,7 +54,7 @@ def require_current_metadata(name: str, directory: Path, *, is_copy: bool) -> Cl
         raise UsageError(what, why, f"{put_back}, {start_empty}")
     if image.next_offset >= applied_offset or is_copy:
         return image
-    last_segment = max((path.name for path in log_dir.glob("*.log")), default="no segment")
+    last_segment = max(own_names(log_dir, Entry.SEGMENT), default="no segment")
     newest_broker = max(applied, key=applied.__getitem__)
     why = (
         f"the metadata log in {log_dir} is older than the brokers' files: it ends at offset "
@@ -68,7 +68,8 @@ def require_current_metadata(name: str, directory: Path, *, is_copy: bool) -> Cl
 def continue_older_metadata(directory: Path, image: ClusterImage) -> list[str]:
     """Continue the metadata of a copy above the offsets that its brokers have applied, if it ends
     below them. Returns the notes for the user."""
-    applied_offset = highest_applied_offset(map(ReadOnlyFiles, directory.glob("broker-*")))
+    broker_dirs = own_entries(directory, Entry.BROKER)
+    applied_offset = highest_applied_offset(map(ReadOnlyFiles, broker_dirs))
     if image.next_offset >= applied_offset:
         return []
     coordinator_dir = directory / COORDINATOR_NAME
@@ -81,8 +82,13 @@ def continue_older_metadata(directory: Path, image: ClusterImage) -> list[str]:
     ]
 
 
+def _has_partitions(directory: Path) -> bool:
+    partitions = own_entries(directory, Entry.BROKER, Entry.ANY_PARTITION)
+    return any((partition / PARTITION_METADATA).exists() for partition in partitions)
+
+
 def _read_applied_offsets(directory: Path) -> dict[str, int]:
-    broker_dirs = sorted(directory.glob("broker-*"))
+    broker_dirs = own_entries(directory, Entry.BROKER)
     return {path.name: read_applied_offset(ReadOnlyFiles(path)) for path in broker_dirs}
 
 

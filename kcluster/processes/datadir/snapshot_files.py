@@ -33,6 +33,7 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry, is_directory_name
 from kcluster.basics.partitions import TopicPartition
 from kcluster.core.log import checkpoints
 from kcluster.core.log.producers import GAPS_FILE
@@ -43,11 +44,19 @@ from kcluster.errors import CorruptLogError, InvalidInput, NotFound
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir.log_histories import forget_log_histories
 from kcluster.processes.datadir.small_files import make_private, replace_file
+from kcluster.processes.datadir.snapshot_sizes import FILE_NAME as SIZES_FILE
 from kcluster.processes.datadir.snapshot_sizes import record_segment_sizes, require_intact_replicas
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
 from kcluster.supervisor_client.cluster_file import BrokerEntry, security_dir
 from kcluster.supervisor_client.deletion import DeletionPermit
 from kcluster.supervisor_client.directories import NAME_RULE, is_valid_cluster_name
+from kcluster.supervisor_client.entries import (
+    SNAPSHOT_FILE,
+    foreign_entries,
+    own_entries,
+    own_names,
+    partition_of,
+)
 from kcluster.world.failpoints_file import FAILPOINTS_FILE
 from kcluster.world.platform import copy_file
 from kcluster.world.synced_sizes import SYNCED_FILE
@@ -96,11 +105,11 @@ def check_snapshot_name(name: str) -> None:
 def list_snapshots(cluster_dir: Path) -> list[Snapshot]:
     """The snapshots of the cluster in this directory, the oldest first."""
     snapshots = []
-    for path in (cluster_dir / SNAPSHOTS).glob("*/snapshot.json"):
+    for directory in own_entries(cluster_dir / SNAPSHOTS, Entry.SNAPSHOT):
         # A snapshot may be deleted at any time.
         with contextlib.suppress(OSError, msgspec.DecodeError):
-            if is_valid_cluster_name(path.parent.name):
-                snapshots.append(msgspec.json.decode(path.read_bytes(), type=Snapshot))
+            data = (directory / SNAPSHOT_FILE).read_bytes()
+            snapshots.append(msgspec.json.decode(data, type=Snapshot))
     return sorted(snapshots, key=lambda snapshot: (snapshot.saved_ms, snapshot.name))
 
 
@@ -118,10 +127,15 @@ def find_snapshot(cluster_dir: Path, name: str) -> Snapshot:
 
 def snapshot_size_bytes(cluster_dir: Path, snapshot: Snapshot) -> int:
     """The size of all files of the snapshot, including the files that it shares with brokers."""
+    directory = cluster_dir / SNAPSHOTS / snapshot.name
+    paths = [directory / SNAPSHOT_FILE, directory / SIZES_FILE]
+    paths += own_entries(directory, Entry.PASSWORDS, Entry.PASSWORD)
+    paths += own_entries(directory, Entry.SERVER, Entry.SERVER_FILE)
+    paths += own_entries(directory, Entry.SERVER, Entry.ANY_PARTITION, Entry.PARTITION_FILE)
     size = 0
-    for path in (cluster_dir / SNAPSHOTS / snapshot.name).rglob("*"):
+    for path in paths:
         with contextlib.suppress(OSError):
-            size += path.stat().st_size if path.is_file() else 0
+            size += path.stat().st_size
     return size
 
 
@@ -162,7 +176,7 @@ def finish_save(copy_dir: Path, snapshot: Snapshot) -> None:
     directory. Raises OSError."""
     with _deleted_on_error(copy_dir):
         record_segment_sizes(copy_dir)
-        replace_file(copy_dir / "snapshot.json", msgspec.json.encode(snapshot), durable=True)
+        replace_file(copy_dir / SNAPSHOT_FILE, msgspec.json.encode(snapshot), durable=True)
         copy_dir.rename(copy_dir.with_name(snapshot.name))
 
 
@@ -174,23 +188,21 @@ def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
     if target.name == COORDINATOR_NAME:
         make_private(target)
     end_offsets: dict[TopicPartition, int] = {}
-    with os.scandir(source) as entries:
-        for entry in entries:
-            if entry.name.endswith((*_UNFINISHED, *_OF_FAULTS, "-delete")):
-                continue
-            if not entry.is_dir(follow_symlinks=False):
-                copy_file(entry.path, target / entry.name)
-                continue
-            (target / entry.name).mkdir()
-            names = [name for name in os.listdir(entry.path) if not name.endswith(_UNFINISHED)]  # noqa: PTH208 - faster
-            last = max((name for name in names if name.endswith(LOG)), default="")
-            for name in names:
-                # The controller writes to all files of its log.
-                is_changed = name == last or entry.name == METADATA
-                _link_or_copy(f"{entry.path}/{name}", f"{target}/{entry.name}/{name}", is_changed)
-            topic, _, number = entry.name.rpartition("-")
-            if last and topic and number.isdecimal():
-                end_offsets[TopicPartition(topic, int(number))] = int(last.removesuffix(LOG))
+    for name in own_names(source, Entry.SERVER_FILE):
+        if not name.endswith((*_UNFINISHED, *_OF_FAULTS)):
+            copy_file(source / name, target / name)
+    for directory in own_entries(source, Entry.PARTITION | Entry.STRAY_PARTITION):
+        (target / directory.name).mkdir()
+        names = own_names(directory, Entry.PARTITION_FILE)
+        last = max((name for name in names if name.endswith(LOG)), default="")
+        for name in names:
+            # The controller writes to all files of its log.
+            is_changed = name == last or directory.name == METADATA
+            if not name.endswith(_UNFINISHED):
+                copy = f"{target}/{directory.name}/{name}"
+                _link_or_copy(f"{directory}/{name}", copy, is_changed)
+        if last and is_directory_name(directory.name, Entry.PARTITION):
+            end_offsets[partition_of(directory)] = int(last.removesuffix(LOG))
     return end_offsets
 
 
@@ -207,7 +219,7 @@ def _copy_passwords(source: Path, target: Path) -> None:
     """Copy the passwords of users, if there are any, so that only the owner can read them."""
     if source.is_dir():
         target.mkdir(0o700, parents=True)
-        for path in source.iterdir():
+        for path in own_entries(source, Entry.PASSWORD):
             (target / path.name).touch(0o600)
             (target / path.name).write_bytes(path.read_bytes())
 
@@ -237,12 +249,11 @@ def prepare_restore(cluster_dir: Path, snapshot: Snapshot, boot_id: str) -> None
     _delete_directory(target)
     with _deleted_on_error(target):
         _copy_passwords(source / PASSWORDS, target / PASSWORDS)
-        for entry in source.iterdir():
-            if entry.is_dir() and entry.name != PASSWORDS:
-                _copy_data(entry, target / entry.name)
-                if entry.name.startswith("broker-"):
-                    replace_file(target / entry.name / GAPS_FILE, b"")
-                    _renew_boot_id(target / entry.name / BOOT_ID_FILE, snapshot.boot_id, boot_id)
+        for name in own_names(source, Entry.SERVER):
+            _copy_data(source / name, target / name)
+        for broker_dir in own_entries(target, Entry.BROKER):
+            replace_file(broker_dir / GAPS_FILE, b"")
+            _renew_boot_id(broker_dir / BOOT_ID_FILE, snapshot.boot_id, boot_id)
         forget_log_histories(target)
 
 
@@ -281,18 +292,22 @@ def commit_restore(cluster_dir: Path, snapshot: Snapshot) -> None:
 def _finish_restore(cluster_dir: Path) -> None:
     """Put the directories of a committed restore in place.
 
-    Can be repeated after an interruption."""
+    A user's entries in the directory of a server move to the new one. This function can be repeated
+    after an interruption."""
     ready = cluster_dir / SNAPSHOTS / _READY
     if ready.is_dir():
-        for entry in ready.iterdir():
+        for entry in own_entries(ready, Entry.SERVER | Entry.PASSWORDS):
             present = cluster_dir / entry.name
             if entry.name == PASSWORDS:
                 present = security_dir(cluster_dir) / PASSWORDS
                 present.parent.mkdir(0o700, exist_ok=True)
+            elif not present.is_symlink():  # Of a link, only the link is replaced.
+                for foreign in foreign_entries(present, Entry.IN_SERVER):
+                    foreign.rename(entry / foreign.name)
             if present.exists():
                 _move_to_trash(cluster_dir, present)
             entry.rename(present)
-        ready.rmdir()
+        _delete_directory(ready)
 
 
 def finish_interrupted_restore(cluster_dir: Path) -> None:
@@ -304,7 +319,7 @@ def finish_interrupted_restore(cluster_dir: Path) -> None:
         for name in (_NEW, _NEXT):
             _delete_directory(cluster_dir / SNAPSHOTS / name)
         empty_trash(cluster_dir)
-        for directory in (cluster_dir / SNAPSHOTS).glob(f"*/{COORDINATOR_NAME}"):
+        for directory in own_entries(cluster_dir / SNAPSHOTS, Entry.SNAPSHOT, Entry.COORDINATOR):
             make_private(directory)
 
 

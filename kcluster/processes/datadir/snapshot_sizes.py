@@ -12,9 +12,10 @@ from typing import Final
 
 import msgspec
 
-from kcluster.core.log.segment import LOG
+from kcluster.basics.entry_names import Entry
 from kcluster.errors import CorruptLogError
 from kcluster.processes.datadir.small_files import replace_file
+from kcluster.supervisor_client.entries import own_entries
 
 FILE_NAME: Final = "segment-sizes.json"
 
@@ -47,8 +48,7 @@ def require_intact_replicas(snapshot_dir: Path) -> None:
 
 def _read_sizes(snapshot_dir: Path) -> SegmentSizes:
     sizes: SegmentSizes = defaultdict(lambda: defaultdict(dict))
-    for path in snapshot_dir.glob(f"broker-*/*/*{LOG}"):
+    for path in own_entries(snapshot_dir, Entry.BROKER, Entry.PARTITION, Entry.SEGMENT):
         broker, partition, name = path.parts[-3:]
-        if not partition.endswith("-stray"):
-            sizes[partition][broker][name] = path.stat().st_size
+        sizes[partition][broker][name] = path.stat().st_size
     return sizes

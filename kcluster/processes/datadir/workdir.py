@@ -12,8 +12,8 @@ As long as it runs, the supervisor locks (flock(2)) both the file `lock` and the
 releases test only the file. The lock on the directory stays when that file is deleted, and keeps
 systemd-tmpfiles from deleting old files of an ephemeral cluster.
 
-`supervisor_client/directories.py` decides which directory a cluster uses. `processes/network/` has
-its sockets.
+`supervisor_client/directories.py` decides which directory a cluster uses, and `entries.py` there
+which of its entries are ours. `processes/network/` has the sockets.
 """
 
 from __future__ import annotations
@@ -21,14 +21,13 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
-import re
-import shutil
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
 import msgspec
 
 from kcluster.basics import clock
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.paths import is_same_directory
 from kcluster.basics.process_ids import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.errors import UsageError
@@ -36,6 +35,7 @@ from kcluster.processes.datadir.directory_contents import (
     adjust_for_move_or_copy,
     check_directory_usable,
     refuse_other_clusters_dir,
+    require_directories,
 )
 from kcluster.processes.datadir.leftovers import remove_left_over_data
 from kcluster.processes.datadir.log_histories import forget_log_histories
@@ -44,11 +44,7 @@ from kcluster.processes.datadir.metadata_check import (
     require_current_metadata,
 )
 from kcluster.processes.datadir.small_files import replace_file, write_secret
-from kcluster.processes.datadir.snapshot_files import (
-    PASSWORDS,
-    SNAPSHOTS,
-    finish_interrupted_restore,
-)
+from kcluster.processes.datadir.snapshot_files import finish_interrupted_restore
 from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
 from kcluster.processes.network.registry_port import RegistryPort, is_registry_port_free
 from kcluster.processes.network.socket_directory import (
@@ -75,12 +71,16 @@ from kcluster.supervisor_client.directories import (
     is_data_missing,
     record_directory,
 )
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.supervisor_client.find import require_local_name
 from kcluster.supervisor_client.option_names import start_hint
 from kcluster.supervisor_client.passwords import make_password, registry_token_file
+from kcluster.supervisor_client.removal import (
+    delete_cluster_files,
+    delete_own_directories,  # noqa: TID251 - the replicas of a removed broker have moved
+)
 from kcluster.wire.security import Security
 from kcluster.world import platform
-from kcluster.world.disk import delete_tree  # noqa: TID251 - used only with a permit
 
 INCARNATION_BLOCK = 100
 """This many incarnation numbers are reserved in cluster.json at once, so that most starts of a
@@ -121,7 +121,8 @@ class Workdir:
         """The permit to delete the cluster again, if the directory had no cluster before."""
         self._cluster_before = cluster
         """The content of cluster.json before this start."""
-        self._is_fresh = False
+        self.is_fresh = False
+        """Whether the start deletes the data of an existing cluster."""
         self._sockets: SocketDirectory | None = None
         self._broker_ports = BrokerPorts()
         self.registry_port = RegistryPort()
@@ -177,7 +178,7 @@ class Workdir:
             remove_legacy_sockets(stored.sockets, stored.supervisor_pid)
             remove_orphaned_sockets()
             self._await_old_servers_exit(stored)
-        self._is_fresh = is_fresh
+        self.is_fresh = is_fresh
         if not is_fresh:
             self.cluster = cluster
             self._next_incarnation = cluster.incarnations_reserved
@@ -205,10 +206,11 @@ class Workdir:
         passed. A fresh start deletes the old data first. Before this call, nothing in the directory
         has changed, except certificates. Raises UsageError if the metadata is missing or old."""
         self.cluster.directory = str(self.directory)
+        require_directories([self.directory / "logs", *map(self.data_dir, self.cluster.server_ids)])
         finish_interrupted_restore(self.directory)
-        if self._is_fresh:
+        if self.is_fresh:
             permit = permit_deletion(self.directory, "fresh start", Caller.FRESH_START)
-            _delete_cluster_files(permit, is_fresh_start=True)
+            delete_cluster_files(permit, is_fresh_start=True)
         is_copy = self.original is not None
         image = require_current_metadata(self.cluster.name, self.directory, is_copy=is_copy)
         # An earlier version of cluster.json would give out numbers that brokers have had.
@@ -217,7 +219,7 @@ class Workdir:
         if is_copy:
             forget_log_histories(self.directory)
             self.notes += continue_older_metadata(self.directory, image)
-            for data_dir in self.directory.glob("broker-*"):
+            for data_dir in own_entries(self.directory, Entry.BROKER):
                 mark_possibly_lossy(data_dir)
         (self.directory / "logs").mkdir(exist_ok=True)
         if self.cluster.registry_port and self.cluster.security != Security():
@@ -327,15 +329,15 @@ class Workdir:
     def _delete_cluster(self, permit: DeletionPermit, directories: Sequence[Path]) -> None:
         """Delete the files of the cluster, and then these directories if they are empty."""
         assert is_same_directory(permit.directory, self.directory), "the permit is for this cluster"
+        delete_cluster_files(permit)
         forget_directory(self.cluster.name, self.directory)
-        _delete_cluster_files(permit)
         (self.directory / "lock").unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             for path in directories:
                 path.rmdir()
 
     def _has_topics(self) -> bool:
-        return any(entry.is_dir() for entry in self.directory.glob("broker-*/*"))
+        return bool(own_entries(self.directory, Entry.BROKER, Entry.ANY_PARTITION))
 
     def _remove_socket_dir(self) -> None:
         if self._sockets is not None:
@@ -416,8 +418,9 @@ class Workdir:
         self._broker_ports.remove(self.cluster, id)
         self.save_cluster_file(durable=True)
         data_dir = self.data_dir(id)
-        if data_dir.is_dir() and not any(data_dir.glob("*-stray")):
-            shutil.rmtree(data_dir, ignore_errors=True)  # noqa: TID251 - its replicas have moved
+        with contextlib.suppress(OSError, UsageError):
+            if not own_entries(data_dir, Entry.STRAY_PARTITION):
+                delete_own_directories([data_dir])
 
     # --- paths and addresses --------------------------------------------------------------
 
@@ -512,22 +515,3 @@ def _try_lock_file(path: Path) -> int | None:
 def _write_pid(lock_fd: int) -> None:
     os.ftruncate(lock_fd, 0)
     os.pwrite(lock_fd, str(os.getpid()).encode(), 0)
-
-
-def _delete_cluster_files(permit: DeletionPermit, *, is_fresh_start: bool = False) -> None:
-    """Delete all files of a cluster except the lock file.
-
-    Other files stay. When a cluster begins anew at the same place, it keeps its snapshots and
-    certificates. cluster.json goes last, because it says whose the other files are."""
-    directory = permit.directory
-    own_names = {"coordinator", "logs"}
-    if is_fresh_start:
-        delete_tree(str(security_dir(directory) / PASSWORDS))
-    else:
-        own_names |= {"security", SNAPSHOTS}
-    for entry in directory.iterdir():
-        is_ours = entry.name in own_names or re.fullmatch(r"broker-\d+", entry.name)
-        if is_ours and entry.is_dir():
-            delete_tree(str(entry))  # a thread may still delete what a restore has replaced
-    for name in ("cluster.json.tmp", "cluster.json"):
-        (directory / name).unlink(missing_ok=True)

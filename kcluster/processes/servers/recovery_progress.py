@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.world.disk import RealDisk
 
 REPORT_S = 0.25
@@ -50,9 +52,10 @@ class RecoveryProgress(msgspec.Struct, eq=False, dict=True):
         self._report(self._done_bytes, self._total_bytes)
 
     def _measure_segments(self) -> None:
-        for path in sorted(self._directory.glob("*/*.log")):
-            self._segment_starts[str(path.relative_to(self._directory))] = self._total_bytes
-            self._total_bytes += path.stat().st_size
+        with suppress(OSError):  # The recovery itself reports a log that cannot be read.
+            for path in own_entries(self._directory, Entry.PARTITION, Entry.SEGMENT):
+                self._segment_starts[str(path.relative_to(self._directory))] = self._total_bytes
+                self._total_bytes += path.stat().st_size
 
 
 @contextmanager

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from kcluster.basics.entry_names import Entry
 from kcluster.processes.datadir.small_files import replace_file
+from kcluster.supervisor_client.entries import own_names
 
 CLEAN_MARKER = ".kafka_cleanshutdown"
 """The broker writes this file at a clean stop, when all its data is synced."""
@@ -33,9 +35,7 @@ def detect_restart_kind(directory: Path, boot_id: str) -> str:
         last_boot_id = boot_file.read_text()
     except FileNotFoundError:
         last_boot_id = ""
-    if marker.exists() or not (
-        last_boot_id or any(entry.is_dir() for entry in directory.iterdir())
-    ):
+    if marker.exists() or not (last_boot_id or own_names(directory, Entry.ANY_PARTITION)):
         kind = "clean"
     else:
         # Without a boot id, nobody knows whether the machine has booted.

@@ -12,7 +12,9 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
+from kcluster.basics.entry_names import Entry
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.world.disk import TEMPORARY
 from kcluster.world.platform import copy_file
 from kcluster.world.synced_sizes import SYNCED_FILE, SyncedSizes
@@ -30,8 +32,10 @@ def damage_unsynced_files(data_dir: Path, random: Random) -> list[str]:
     (data_dir / BOOT_ID_FILE).write_text("of a machine that lost power")
     synced_sizes = SyncedSizes(data_dir)
     lost: list[str] = []
-    for path in sorted(data_dir.rglob("*")):
-        if not path.is_file() or path.name.startswith(".kcluster"):
+    paths = own_entries(data_dir, Entry.SERVER_FILE)
+    paths += own_entries(data_dir, Entry.ANY_PARTITION, Entry.PARTITION_FILE)
+    for path in sorted(paths):
+        if path.name.startswith(".kcluster"):
             continue
         name = str(path.relative_to(data_dir))
         size = path.stat().st_size

@@ -65,6 +65,9 @@ class SnapshotCommands:
         if any(existing.name == name for existing in files.list_snapshots(directory)):
             why = "a snapshot does not change; choose another name"
             raise UsageError(f"snapshot {name} exists", why, "kcluster snapshot ls")
+        if os.path.lexists(path := directory / files.SNAPSHOTS / name):
+            why = "it is a copy, or no complete snapshot; move it away, or choose another name"
+            raise UsageError(f"{path} is in the way of snapshot {name}", why)
         await self._await_started(deadline)
         await self._roll_large_segments()
         await self._await_started(deadline)  # another process may have been started meanwhile

@@ -138,6 +138,8 @@ def _run_cluster(up: c.Up, spawner: Spawner, unread_input: bytes) -> int:
     if isinstance(workdir, c.Running):
         starter.write(workdir)
         return 1
+    if workdir.is_fresh:
+        starter.write(c.Progress("emptied", text=str(workdir.directory)))
     try:
         return asyncio.run(_supervise(up, workdir, spawner, starter, unread_input))
     except OSError as error:
@@ -246,6 +248,7 @@ def _lock_dir_and_configure(up: c.Up) -> Workdir:
             hosts = certificates.certificate_hosts(cluster)
             addresses = certificates.listen_addresses(cluster)
             certificates.ensure_certificate(workdir.security_dir, hosts, addresses)
+            certificates.require_usable_certificate(workdir.security_dir)
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
         workdir.assign_broker_ports(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
         if has_registry:

@@ -10,10 +10,11 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import TopicPartition
-from kcluster.core.log.segment import LOG
 from kcluster.observe.files.stored_replicas import read_replica
 from kcluster.observe.snapshot import ReplicaStatus
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, right
 
@@ -26,7 +27,10 @@ def segment_table(directory: Path, log_end: int | None, compacted_end: int = 0) 
     of records is not known, because it does not follow from the offsets."""
     head = f"    {'BASE OFFSET':>20}{'RECORDS':>12}{'LOG':>8}{'INDEX':>8}{'TIME':>8}{'AGE':>6}"
     yield ((head, "dim"),)
-    logs = _log_files(directory)
+    try:
+        logs = own_entries(directory, Entry.SEGMENT)
+    except OSError:
+        logs = []
     if not logs:
         yield (("    no files", "dim"),)
         return
@@ -47,10 +51,6 @@ def segment_table(directory: Path, log_end: int | None, compacted_end: int = 0) 
             row.add(right(figures.size(_file_size(log.with_suffix(suffix))), 8))
         row.add(right(figures.short_duration(int((time.time() - stat.st_mtime) * 1000)), 6))
         yield row.add("  active" if log == logs[-1] else "", "active").line()
-
-
-def _log_files(directory: Path) -> list[Path]:
-    return sorted(path for path in directory.glob(f"*{LOG}") if path.stem.isdecimal())
 
 
 def _file_size(path: Path) -> int | None:

@@ -82,8 +82,8 @@ class Progress(msgspec.Struct, frozen=True, tag=True):
     """Reports the progress of the start to the program that has started the supervisor."""
 
     event: str
-    """waiting (until another supervisor has started or stopped the cluster), recovering, ready, up
-    or stopped."""
+    """waiting (until another supervisor has started or stopped the cluster), emptied (by a fresh
+    start), recovering, ready, up or stopped."""
     id: int = -1
     """The process that the event is about: a broker's id, COORDINATOR, REGISTRY, or -1."""
     text: str = ""

@@ -80,7 +80,8 @@ class BrokerTlsConfig:
         new certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         key = self._directory / "broker.key"
-        context.load_cert_chain(self._path, key if key.exists() else None)
+        # Without `password`, OpenSSL would prompt for that of an encrypted key (Python's `ssl`).
+        context.load_cert_chain(self._path, key if key.exists() else None, password="")
         context.verify_mode = self._client_auth
         if self._client_auth != ssl.CERT_NONE:
             context.load_verify_locations(self._directory / "ca.pem")

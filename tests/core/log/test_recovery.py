@@ -372,6 +372,13 @@ def test_files_of_unfinished_deletions_are_deleted() -> None:
     assert not [name for name in left if name.endswith((".deleted", ".tmp")) or "99.index" in name]
 
 
+def test_a_file_that_only_ends_like_a_leftover_stays() -> None:
+    bench = filled()
+    bench.disk.perform(Replace(path("notes.tmp"), b"of a user"))
+    bench.reopen()
+    assert "notes.tmp" in bench.disk.list(DIRECTORY)
+
+
 def test_a_truncation_lowers_the_checkpointed_recovery_point_first() -> None:
     bench = filled(flushed=True)
     observed_offsets: list[tuple[int, int]] = []

@@ -62,7 +62,9 @@ def test_a_purge_deletes_all_files_of_the_cluster_and_no_others() -> None:
     directory = stopped_cluster()
     users_files = {"notes/todo.txt", "broker-1.backup/records", "broker-2"}
     create_files(directory, *users_files)
-    create_files(directory, "coordinator/log", "logs/log", "security/key", "snapshots/one/log")
+    create_files(
+        directory, "coordinator/lock", "logs/log", "security/key", "snapshots/one/snapshot.json"
+    )
     Workdir.lock_and_load("dev").purge(
         permit_deletion(cluster_directory("dev"), "purge", Caller.USER_CODE)
     )
@@ -71,9 +73,14 @@ def test_a_purge_deletes_all_files_of_the_cluster_and_no_others() -> None:
 
 def test_a_fresh_start_keeps_snapshots_and_deletes_records_and_metadata() -> None:
     directory = stopped_cluster()
-    create_files(directory, "coordinator/log", "snapshots/one/log", "notes/todo.txt")
+    create_files(directory, "coordinator/lock", "snapshots/one/snapshot.json", "notes/todo.txt")
     Workdir.lock_and_load("dev", is_fresh=True).commit_start()
-    assert files_in(directory) == {"cluster.json", "lock", "snapshots/one/log", "notes/todo.txt"}
+    assert files_in(directory) == {
+        "cluster.json",
+        "lock",
+        "snapshots/one/snapshot.json",
+        "notes/todo.txt",
+    }
 
 
 @pytest.mark.parametrize("is_fresh", [False, True])
@@ -81,9 +88,9 @@ def test_a_start_finishes_an_interrupted_restore_unless_it_is_fresh(is_fresh: bo
     """The restored records must not appear at a later start, in place of newer ones."""
     directory = stopped_cluster()
     ready = directory / "snapshots" / snapshot_files._READY
-    create_files(ready, "broker-1/restored")
+    create_files(ready, "broker-1/restored-0/log")
     Workdir.lock_and_load("dev", is_fresh=is_fresh).commit_start()
-    assert files_in(directory / "broker-1") == (set() if is_fresh else {"restored"})
+    assert files_in(directory / "broker-1") == (set() if is_fresh else {"restored-0/log"})
     assert not ready.exists()
 
 
@@ -94,7 +101,7 @@ def test_a_fresh_start_deletes_nothing_while_a_server_of_a_killed_supervisor_run
     monkeypatch.setattr("kcluster.processes.datadir.workdir.SERVERS_END_S", 0)
     directory = killed_cluster()
     change_cluster_file(directory, sockets=str(directory / "sockets"))
-    create_files(directory, "coordinator/log")
+    create_files(directory, "coordinator/lock")
     servers_lock = platform.lock_directory(directory / server)
     assert servers_lock is not None
     with pytest.raises(UsageError, match=f"{server} is in use"):
@@ -136,12 +143,12 @@ def test_a_refused_start_deletes_only_the_directories_that_it_has_created(tmp_pa
 def test_a_failed_start_keeps_an_existing_cluster_that_has_no_topics() -> None:
     directory = stopped_cluster()
     shutil.rmtree(directory / "broker-1")
-    create_files(directory, "coordinator/log")
+    create_files(directory, "coordinator/lock")
     workdir = Workdir.lock_and_load("dev")
     workdir.cluster.options = {"log.retention.ms": "1"}
     workdir.commit_start()
     workdir.roll_back_start()
-    assert files_in(directory) == {"cluster.json", "lock", "coordinator/log"}
+    assert files_in(directory) == {"cluster.json", "lock", "coordinator/lock"}
     assert read_cluster(directory).options == {}
 
 

@@ -19,7 +19,8 @@ from kcluster.world.faulty_disk import FaultyDisk
 from kcluster.world.synced_sizes import SYNCED_FILE
 
 NO_OWNER: Any = None
-LOG = "t-0/0.log"
+LOG = "t-0/00000000000000000000.log"
+OFFSETS = "replication-offset-checkpoint"
 OLD = b"a" * 10_000
 NEW = b"b" * 10_000
 
@@ -66,13 +67,13 @@ def test_a_restart_of_the_process_makes_nothing_durable(tmp_path: Path) -> None:
 
 def test_files_from_before_the_setting_stay(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
-        run(directory, append(0, OLD), Replace("offsets", OLD), disk_type=RealDisk)
+        run(directory, append(0, OLD), Replace(OFFSETS, OLD), disk_type=RealDisk)
         run(directory, append(10_000, NEW))
 
     outcomes = contents(tmp_path, prepare)
     assert all(content.startswith(OLD) for content in outcomes)
     assert OLD in outcomes
-    assert contents(tmp_path / "other", prepare, "offsets") == {OLD}
+    assert contents(tmp_path / "other", prepare, OFFSETS) == {OLD}
 
 
 def test_a_truncated_log_is_synced_only_up_to_there(tmp_path: Path) -> None:
@@ -89,11 +90,11 @@ def test_a_replaced_file_may_be_empty_unless_it_was_synced(tmp_path: Path, durab
     def prepare(directory: Path) -> None:
         run(
             directory,
-            Replace("offsets", OLD, not durable),
-            Replace("offsets", NEW, durable),
+            Replace(OFFSETS, OLD, not durable),
+            Replace(OFFSETS, NEW, durable),
         )
 
-    assert contents(tmp_path, prepare, "offsets") == ({NEW} if durable else {NEW, b""})
+    assert contents(tmp_path, prepare, OFFSETS) == ({NEW} if durable else {NEW, b""})
 
 
 def test_what_is_synced_stays_so_under_another_name(tmp_path: Path) -> None:
@@ -149,6 +150,6 @@ def test_a_snapshot_that_shares_a_file_is_spared(tmp_path: Path) -> None:
 def test_a_missing_or_damaged_table_loses_nothing(tmp_path: Path) -> None:
     def prepare(directory: Path) -> None:
         run(directory, append(0, OLD))
-        (directory / SYNCED_FILE).write_bytes(b'["t-0/0.log", 0]\n')
+        (directory / SYNCED_FILE).write_bytes(b'["t-0/00000000000000000000.log", 0]\n')
 
     assert contents(tmp_path, prepare) == {OLD}

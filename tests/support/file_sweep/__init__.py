@@ -3,6 +3,7 @@ what its clients get.
 
     filling     fills a cluster in two phases, and keeps the files of both
     cases       lists those files, and makes one case of each file and each kind of damage
+    additions   adds backups and hidden files beside the entries of a real cluster
     judging     starts the cluster with the files of a case, and compares what clients get
     reading     reads all that clients can get
     client      sends the requests of Kafka's protocol, and repeats them

@@ -72,7 +72,7 @@ class RealCluster:
                     control.run_command(c.Down(is_forced=stop == "kill"))
             finally:
                 self._end_supervisor()
-        return _read_files(self.directory)
+        return read_files(self.directory)
 
     def _end_supervisor(self) -> None:
         """Wait for the exit of the supervisor. It first kills the servers that still run."""
@@ -106,7 +106,7 @@ class RealCluster:
         return time.time_ns() // 1_000_000
 
 
-def _read_files(directory: Path) -> Files:
+def read_files(directory: Path) -> Files:
     files: Files = {}
     for path in directory.rglob("*"):
         name = path.relative_to(directory).as_posix()

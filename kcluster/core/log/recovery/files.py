@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kcluster.basics.entry_names import Entry, is_file_name
 from kcluster.core.log.compaction.job_files import CLEANED, SWAP
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import DELETED, INDEX, LOG, TIME_INDEX, TXN_INDEX, file_name
@@ -53,7 +54,7 @@ class LogFiles:
 
     def delete_leftovers(self) -> None:
         for name in sorted(self.names):
-            if name.endswith(LEFTOVERS):
+            if name.endswith(LEFTOVERS) and is_file_name(name, Entry.PARTITION_FILE):
                 self.delete(name)
 
     def complete_compactions(self) -> None:

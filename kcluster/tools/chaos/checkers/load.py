@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcluster.basics.clock import format_time_of_day
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import SHARE_STATE_TOPIC, TopicPartition
 from kcluster.basics.wording import pluralize
 from kcluster.check import groups
@@ -23,6 +24,7 @@ from kcluster.errors import CorruptLogError
 from kcluster.observe.fault_history import count_injected_faults
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.directories import cluster_directory
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.tools.chaos.checkers import anomaly_causes
 from kcluster.tools.chaos.checkers.anomaly_causes import FINDINGS_MAX
 from kcluster.tools.chaos.checkers.check_result import CheckResult
@@ -298,9 +300,8 @@ def _read_replica_files(
 
 def _broker_directories(cluster: str) -> dict[int, Path]:
     """The log directories of a cluster by broker id. The cluster need not run."""
-    entries = cluster_directory(cluster).glob("broker-*")
-    paths = {path.name.removeprefix("broker-"): path for path in entries}
-    return {int(id): path for id, path in paths.items() if id.isdecimal() and path.is_dir()}
+    paths = own_entries(cluster_directory(cluster), Entry.BROKER)
+    return {int(path.name.removeprefix("broker-")): path for path in paths}
 
 
 def _read_high_watermark(directory: Path, tp: TopicPartition) -> int:

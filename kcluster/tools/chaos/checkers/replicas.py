@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from kcluster.basics.entry_names import Entry
 from kcluster.basics.partitions import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core.batch_reader import (
@@ -29,6 +30,7 @@ from kcluster.client_core.batch_reader import (
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.turn import VolumeInfo
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.tools.chaos.load.topic import AGAIN_S
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 from kcluster.wire.records.batches import Buffer
@@ -93,9 +95,7 @@ def read_from_files(directory: Path, end_offset: int | None) -> Iterator[Replica
     CorruptLogError at the first damaged batch.
     """
     expected = -1
-    for path in sorted(directory.glob("*.log")):
-        if not path.stem.isdecimal():
-            continue
+    for path in own_entries(directory, Entry.SEGMENT):
         base_offset = int(path.stem)
         if end_offset is not None and base_offset >= end_offset:
             return

@@ -19,8 +19,10 @@ from typing import Final
 
 import msgspec
 
+from kcluster.basics.entry_names import Entry
 from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.directories import cluster_directory
+from kcluster.supervisor_client.entries import own_entries
 from kcluster.world.process_table import is_alive
 
 EVERY_S: Final = 0.5
@@ -144,7 +146,7 @@ def list_loads(cluster: str) -> list[PublishedLoad]:
     deleted."""
     loads = []
     with contextlib.suppress(OSError):
-        for path in (cluster_directory(cluster) / "logs").glob("load-*"):
+        for path in own_entries(cluster_directory(cluster), Entry.LOGS, Entry.LOAD_STATUS):
             load = _read_status_file(path)
             if load is not None:
                 loads.append(load)
