@@ -21,7 +21,7 @@ if [ "$1" = venv ]; then
     chmod +x "$directory/bin/python"
 else
     echo "$INSTALL_FAILS" >&2
-    [ -z "$INSTALL_FAILS" ]
+    [ -z "$INSTALL_FAILS$UV_PYTHON$UV_SYSTEM_PYTHON" ]
 fi
 """
 
@@ -53,6 +53,11 @@ def create(file: Path) -> Path:
     file.parent.mkdir(parents=True, exist_ok=True)
     file.touch()
     return file
+
+
+@pytest.mark.parametrize("variable", ["UV_PYTHON", "UV_SYSTEM_PYTHON"])
+def test_no_variable_leads_uv_to_another_python(clone: Path, variable: str) -> None:
+    assert make_setup(clone, **{variable: "1"}).returncode == 0
 
 
 def test_an_exported_venv_is_not_used(clone: Path) -> None:

@@ -11,6 +11,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from kcluster.basics import open_files
+from kcluster.errors import UsageError
+
 FILES_MAX: Final = 1000
 """The most files that are kept open. More were not faster in measurements."""
 
@@ -31,6 +34,14 @@ An idle supervisor on Linux uses 41, and 5 for each broker."""
 def lowest_limit(brokers: int) -> int:
     """The lowest limit of open files with which a cluster of so many brokers starts."""
     return CLUSTER_MIN + brokers * PER_BROKER
+
+
+def require_descriptors(brokers: int, what: str) -> None:
+    """Raise UsageError, which says `what`, if the limit is too low for so many brokers."""
+    needed = lowest_limit(brokers)
+    if open_files.limit() < needed:
+        why = f"{open_files.describe_limit()}, and each process of the cluster needs {needed}"
+        raise UsageError(what, why, open_files.limit_hint())
 
 
 class DescriptorBudget(NamedTuple):

@@ -33,6 +33,7 @@ from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.world import process_table
+from kcluster.world.descriptors import require_descriptors
 
 DEADLY = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGABRT)
 """Signals after which a server process exits."""
@@ -398,6 +399,7 @@ class CommandHandler:
 
     async def _add_broker(self, command: c.AddBroker) -> c.Done:
         supervisor = self._supervisor
+        require_descriptors(len(supervisor.workdir.cluster.brokers) + 1, "no broker was added")
         broker = supervisor.workdir.add_broker(command.rack)
         supervisor.workdir.save_cluster_file()
         supervisor.processes[broker.id] = ServerProcess(id=broker.id)

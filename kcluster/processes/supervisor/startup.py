@@ -21,7 +21,7 @@ from pathlib import Path
 
 import msgspec
 
-from kcluster.basics import extras, open_files
+from kcluster.basics import extras
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.process_ids import SUPERVISOR
 from kcluster.config.principal_settings import stored_setting_warnings
@@ -48,7 +48,7 @@ from kcluster.supervisor_client.emulated_release import parse_kafka_release, req
 from kcluster.supervisor_client.option_names import option_name, start_hint, use_option_spelling
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
-from kcluster.world.descriptors import lowest_limit
+from kcluster.world.descriptors import require_descriptors
 from kcluster.world.process_table import ProcessExitWatcher
 
 REQUEST_READ_BYTES = 1 << 16
@@ -271,10 +271,7 @@ def _require_descriptors(up: c.Up) -> None:
     if not (brokers or up.is_fresh):
         stored = read_cluster(Path(up.directory) if up.directory else cluster_directory(up.name))
         brokers = len(stored.brokers) if stored else None
-    needed = lowest_limit(brokers or DEFAULT_BROKERS)
-    if open_files.limit() < needed:
-        why = f"{open_files.describe_limit()}, and each of its processes needs {needed}"
-        raise UsageError(f"cluster {up.name} cannot start", why, open_files.limit_hint())
+    require_descriptors(brokers or DEFAULT_BROKERS, f"cluster {up.name} cannot start")
 
 
 def _resolve_security(up: c.Up, cluster: ClusterFile) -> Security:

@@ -141,8 +141,10 @@ def _with_variables(dependency: Dependency, names: Collection[str]) -> Dependenc
 
 def _common_prefix(dependency: Dependency) -> str:
     """Return how the variables of the host and the port both begin, or "" for a single variable."""
-    pair = [dependency.variable, dependency.port_variable]
-    return os.path.commonprefix(pair)  # noqa: RUF071 - these are no paths
+    prefix = dependency.variable
+    while not dependency.port_variable.startswith(prefix):
+        prefix = prefix[:-1]
+    return prefix
 
 
 def _example_value(dependency: Dependency, name: str) -> str:

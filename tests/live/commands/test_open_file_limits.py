@@ -50,7 +50,8 @@ def test_a_cluster_that_does_not_fit_is_refused_and_doctor_agrees() -> None:
     assert "a cluster of 3 brokers needs 98" in " ".join(
         run_limited("-n 64", "doctor").stdout.split()
     )
-    assert run_limited("-n 98", "run", "--topic", "orders", "--", "true").returncode == 0
+    result = run_limited("-n 98", "run", "--topic", "orders", "--", *COMMAND, "add-broker")
+    assert "no broker was added" in result.stderr
 
 
 @pytest.mark.extended
