@@ -35,7 +35,7 @@ from kcluster.cluster.local_connection import LocalConnection
 from kcluster.cluster.number_checks import seconds_to_ms
 from kcluster.cluster.operations.reassigner import ReassignmentProgress
 from kcluster.cluster.operations.reassignment_plan import Move
-from kcluster.cluster.operations.repair import ENDED, repair
+from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
 from kcluster.cluster.owned_supervisor import OwnedSupervisor
 from kcluster.cluster.process_control import FailoverResult, KillOptions
@@ -52,6 +52,7 @@ from kcluster.config.values import stringify_configs
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import ArgumentError
 from kcluster.observe.clients import client_requests, connected_clients, producer_connections
+from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.old_names.renamed import OldClusterAliases
 from kcluster.processes.datadir import certificates

@@ -17,6 +17,7 @@ from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, NotRunning
 from kcluster.observe.build_status import request_snapshot
+from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.client_settings import ClientSettings, client_settings
 from kcluster.supervisor_client.cluster_file import (
@@ -126,8 +127,9 @@ class LocalConnection(ClusterConnection):
         }
 
     def timeout_error(self, what: str, timeout: float) -> ClusterTimeout:
-        why = "; ".join(self.status().problems) or "the cluster reports no problem"
-        hint = "" if self._initial_file.is_ephemeral else f"kcluster events -c {self.name}"
+        why, hint = explain_problems(self.status())
+        if self._initial_file.is_ephemeral:
+            hint = ""
         if _has_event_loop():
             why += ", but nothing else in the event loop of this thread could run meanwhile"
             hint = "AsyncCluster, or the pytest fixture kcluster_async"

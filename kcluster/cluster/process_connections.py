@@ -12,7 +12,8 @@ from typing import ClassVar, Final, Self
 
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import Unhealthy
-from kcluster.observe.build_status import request_metadata_image
+from kcluster.observe.build_status import request_metadata_image, request_snapshot
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client import find
 from kcluster.supervisor_client.control import BusClient, ControlClient
 
@@ -58,6 +59,10 @@ class ProcessConnections:
                 f"kcluster status -c {self.control.name}",
             )
         return image
+
+    def snapshot(self) -> ClusterSnapshot:
+        """Return the state of all brokers and partitions."""
+        return request_snapshot(self.control, self.bus_client)
 
     def ids_in_state(self, *states: str) -> list[int]:
         """Return the ids of the processes that are in one of these states, such as "running"."""

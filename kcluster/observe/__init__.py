@@ -2,11 +2,11 @@
 
 remote/            the state and the events of any Kafka cluster, from Kafka's own requests
 files/             reads and checks the files of a cluster
+diagnosis/         what is wrong with a cluster, and the way back
 snapshot           the state of all brokers and partitions as one value
 build_status       makes a snapshot from what the processes report
 watch              keeps a snapshot up to date with what the processes send
 clients            which Kafka clients are connected to each broker
-health_problems    what is wrong with a cluster, in words
 resource_shortages what a broker has run out of, in words
 held_back          open transactions that block read_committed consumers
 held_back_texts    describes those transactions in words
@@ -18,7 +18,7 @@ local_time         the times of events, for users
 event_traces       events as structs with typed fields
 failover_timeline  the steps of a failover, from events
 outages            what each fault did, from events
-change_texts       says what a kill, a pause or a start has changed for clients
+change_texts       says what a kill, a pause or a start has changed in leaders and ISRs
 outage_texts       describes an outage in one sentence
 partition_history  why a partition is as it is, from the journal of events
 rebalances         why a group has rebalanced, from the same journal

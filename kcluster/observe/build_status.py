@@ -26,13 +26,13 @@ from kcluster.core.metadata.image import (
 )
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import UsageError
-from kcluster.observe.health_problems import PartitionProblemCounts, describe_problems, restart_hint
+from kcluster.observe.diagnosis.problems import with_health
+from kcluster.observe.diagnosis.texts import restart_hint
 from kcluster.observe.held_back import (
     TransactionsByProducer,
     find_blocking_transaction,
     last_stable_offset,
 )
-from kcluster.observe.resource_shortages import shortage_texts
 from kcluster.observe.snapshot import (
     MIN_ISR,
     SCHEMA,
@@ -117,27 +117,16 @@ def build_snapshot(
     partitions = partitions or PartitionStatusCache()
     if image is not None:
         partitions.update(image, reports, now_ms, description.options)
-    shortages = []
     notices = []
     for id, report in sorted(reports.items()):
         notices += [f"broker {id}: {notice}" for notice in report.notices]
-        if report.is_current and report.counters is not None:
-            shortages += shortage_texts(id, report.counters.shortages)
-    all_problems = describe_problems(description, image, partitions.counts, reports, shortages)
-    has_brokers = any(info.state.state == "running" for info in brokers.values())
-    if partitions.counts.offline > 0 or not has_brokers:
-        health = "unavailable"
-    elif all_problems:
-        health = "degraded"
-    else:
-        health = "ok"
     registered = image.brokers if image is not None else {}
     configs = image.configs if image is not None else {}
-    return ClusterSnapshot(
+    snapshot = ClusterSnapshot(
         schema=SCHEMA,
         name=description.name,
-        health=health,
-        problems=all_problems,
+        health="",
+        problems=[],
         cluster_id=image.cluster_id if image is not None else "",
         bootstrap=",".join(format_address(info.host, info.port) for info in brokers.values()),
         directory=description.directory,
@@ -155,6 +144,8 @@ def build_snapshot(
             starts=coordinator.starts,
             since_ms=coordinator.since_ms,
             last_end=coordinator.last_end,
+            start_failure=coordinator.start_failure,
+            disabling_faults=coordinator.disabling_faults,
         ),
         brokers=[
             _broker_status(info, registered.get(id), reports.get(id), partitions)
@@ -175,7 +166,9 @@ def build_snapshot(
         like_kafka=description.like_kafka or None,
         changed_packages=description.packages.changed,
         missing_packages=description.packages.missing,
+        broker_session_ms=description.broker_session_ms,
     )
+    return with_health(snapshot)
 
 
 def request_metadata_image(bus: BusClient, states: list[bus.ProcessState]) -> ClusterImage | None:
@@ -231,7 +224,7 @@ of partitions that were rebuilt, so watching a large cluster takes little work."
 
 
 class PartitionStatusCache:
-    """The status of all partitions, with totals for the cluster and for each broker.
+    """The status of all partitions, with totals for each broker.
 
     A caller that builds many snapshots keeps this object, so that only partitions whose replicas
     have changed are built again.
@@ -240,7 +233,6 @@ class PartitionStatusCache:
     def __init__(self) -> None:
         self.statuses: list[PartitionStatus] = []
         """Ordered by topic and number. It is replaced when a partition has changed."""
-        self.counts = PartitionProblemCounts()
         self.leads: dict[int, int] = {}
         """For each broker, how many partitions it leads."""
         self.assigned: dict[int, int] = {}
@@ -365,10 +357,10 @@ class PartitionStatusCache:
             last_stable_offset=last_stable_offset(leader),
             held_back=find_blocking_transaction(leader, transactions, now_ms),
             min_isr=min(self._min_isr[topic], len(state.replicas)),
+            last_known_elr=sorted(state.last_known_elr),
         )
 
     def _update_totals(self) -> None:
-        counts = self.counts = PartitionProblemCounts()
         leads: defaultdict[int, int] = defaultdict(int)
         assigned: defaultdict[int, int] = defaultdict(int)
         lags: dict[int, int] = {}
@@ -376,9 +368,6 @@ class PartitionStatusCache:
         outside_isr: defaultdict[int, int] = defaultdict(int)
         for partition in self.statuses:
             leads[partition.leader] += 1
-            counts.offline += partition.is_offline
-            counts.under_replicated += partition.is_under_replicated
-            counts.lossy += partition.may_lack_records
             for replica in partition.replicas:
                 id = replica.broker
                 assigned[id] += 1
@@ -387,8 +376,6 @@ class PartitionStatusCache:
                 if replica.lag is not None:
                     lags[id] = max(replica.lag, lags.get(id, 0))
                     total_lags[id] += replica.lag
-                if replica.role == "offline" and replica.problem:
-                    counts.failed_logs.append(f"{partition.tp} on broker {id}: {replica.problem}")
         self.leads = leads
         self.assigned = assigned
         self.lags = lags
@@ -450,6 +437,12 @@ def _broker_status(
     counters = None
     if report is not None and report.is_current:
         counters = report.counters
+    unrecovered_bytes = None
+    recovered_percent = None
+    if info.recovered is not None:
+        done_bytes, total_bytes = info.recovered
+        unrecovered_bytes = total_bytes - done_bytes
+        recovered_percent = 100 * done_bytes // max(total_bytes, 1)
     is_unfenced = registration is not None and not registration.is_fenced
     return BrokerStatus(
         id=id,
@@ -475,10 +468,13 @@ def _broker_status(
         rack=None if registration is None else registration.rack,
         disk_used=disk_used,
         disk_free=disk_free,
-        unrecovered_bytes=None if info.recovered is None else info.recovered[1] - info.recovered[0],
+        unrecovered_bytes=unrecovered_bytes,
         session_left_ms=info.session_left_ms if is_unfenced else 0,
         replicas_outside_isr=partitions.outside_isr.get(id, 0),
         total_lag=partitions.total_lags.get(id),
+        recovered_percent=recovered_percent,
+        start_failure=info.start_failure,
+        disabling_faults=info.disabling_faults,
     )
 
 

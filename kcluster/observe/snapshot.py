@@ -68,6 +68,8 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
     min_isr: int = 1
     """`min.insync.replicas` of the topic. With fewer replicas in the ISR, producers with acks=all
     are refused."""
+    last_known_elr: list[int] = []
+    """The replicas that were in sync until they may have lost records (KIP-966)."""
 
     @property
     def tp(self) -> TopicPartition:
@@ -163,6 +165,18 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     total_lag: int | None = None
     """The sum of the known lags of its replicas; None if none is known. Unlike `max_lag`, the sum
     falls from the moment that the broker catches up, even with one partition after another."""
+    recovered_percent: int | None = None
+    """How much of its logs the broker has recovered, while it does so at a start."""
+    start_failure: str = ""
+    """Why the last start of the process has failed; empty if it has not."""
+    disabling_faults: list[int] = []
+    """The numbers of the faults that fail its writes to disk, or cut it off from the
+    coordinator."""
+
+    @property
+    def has_responded(self) -> bool:
+        """Whether the broker has reported its logs."""
+        return self.segments is not None
 
     @property
     def disk_share(self) -> float | None:
@@ -183,6 +197,9 @@ class CoordinatorStatus(msgspec.Struct, frozen=True):
     starts: int = 0
     since_ms: int = 0
     last_end: str = ""
+    start_failure: str = ""
+    """See `BrokerStatus`."""
+    disabling_faults: list[int] = []
 
 
 class SupervisorStatus(msgspec.Struct, frozen=True):
@@ -231,6 +248,7 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     health: str
     """ok, degraded (there are problems, but each partition has a leader) or unavailable."""
     problems: list[str]
+    """What is wrong, the worst first. The package `diagnosis` also has the way back."""
     cluster_id: str
     bootstrap: str
     directory: str
@@ -265,6 +283,8 @@ class ClusterSnapshot(msgspec.Struct, frozen=True):
     missing_packages: list[str] = []
     """The Python packages that servers may need, and that were deleted since the cluster started.
     They are among the `problems`."""
+    broker_session_ms: int = 0
+    """The time after which the coordinator fences a broker that sends no heartbeats."""
 
     @property
     def is_healthy(self) -> bool:

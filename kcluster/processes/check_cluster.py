@@ -11,8 +11,7 @@ from pathlib import Path
 from kcluster.basics.wording import pluralize
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.health_problems import describe_changed_packages, restart_hint
-from kcluster.observe.snapshot import ClusterSnapshot
+from kcluster.observe.diagnosis.texts import describe_warnings, explain_problems
 from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.workdir import is_locked, process_name
@@ -101,25 +100,12 @@ def _check_running_cluster(name: str, pid: int) -> Iterator[DoctorFinding]:
     if snapshot.is_healthy:
         yield DoctorFinding(what, OK, text)
     else:
-        problems = "; ".join(snapshot.problems)
-        yield DoctorFinding(what, WRONG, f"{text}: {problems}", _repair_hint(name, snapshot))
-    if snapshot.changed_packages:
-        text = describe_changed_packages(snapshot.changed_packages)
-        yield DoctorFinding(what, WARNING, text, restart_hint(name))
+        problems, hint = explain_problems(snapshot)
+        yield DoctorFinding(what, WRONG, f"{text}: {problems}", hint)
+    for text, hint in describe_warnings(snapshot):
+        yield DoctorFinding(what, WARNING, text, hint)
     for notice in snapshot.notices:
         yield DoctorFinding(what, WARNING, notice, f"kcluster verify -c {name}")
-
-
-def _repair_hint(name: str, snapshot: ClusterSnapshot) -> str:
-    if snapshot.missing_packages:
-        return restart_hint(name)
-    paused = [str(broker.id) for broker in snapshot.brokers if broker.state == "paused"]
-    if paused:
-        return f"kcluster resume-broker {' '.join(paused)} -c {name}"
-    ended = [str(b.id) for b in snapshot.brokers if b.state in ("killed", "stopped", "failed")]
-    if ended:
-        return f"kcluster start-broker {' '.join(ended)} -c {name}"
-    return f"kcluster status -c {name}"
 
 
 # --- stopped clusters -----------------------------------------------------------------------

@@ -7,105 +7,97 @@ from typing import Annotated
 import typer
 
 from kcluster.basics.addresses import format_address
-from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.cli.framework import output
+from kcluster.cli.framework.broker_selectors import (
+    SELECTORS,
+    All,
+    BrokerSelection,
+    Coordinator,
+    FollowersOf,
+    Ids,
+    LeaderOf,
+    RandomOne,
+    all_broker_ids,
+)
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     optional_ms,
     parse_duration_ms,
-    parse_partition,
-    parse_process_ids,
 )
-from kcluster.cli.framework.parameters import argument, option, shared_option
+from kcluster.cli.framework.parameters import option, shared_option
 from kcluster.cli.framework.traits import traits
+from kcluster.cli.reports.process_change import ProcessChangeNotes
 from kcluster.cli.reports.recovery import show_log_recovery
-from kcluster.errors import InvalidInput
-from kcluster.supervisor_client.control import ControlClient
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, process_names
 from kcluster.wire.bus import control as c
 
 app = typer.Typer()
 
-Ids = Annotated[list[str] | None, argument("[ID]...", "Broker ids.")]
-Coordinator = Annotated[
-    bool, shared_option("--coordinator", "Apply the command to the coordinator.")
-]
-All = Annotated[bool, shared_option("--all", "Apply the command to all brokers.")]
 Timeout = Annotated[str, shared_option("--timeout TIME", "Longest time to wait.")]
 
-
-def selected_ids(
-    control: ControlClient, ids: list[str] | None, *, coordinator: bool = False
-) -> list[int]:
-    """Return the ids of the processes that the command line names."""
-    return parse_process_ids(ids, all_broker_ids(control)) + ([COORDINATOR] if coordinator else [])
+ALIVE = ("running", "paused")
 
 
-def require_broker_ids(
-    ids: list[str] | None, command: str, *, has_other_selector: bool = False
-) -> None:
-    """Raise UsageError when no id is given, or when one is not valid.
-
-    `has_other_selector` says that another option selects a broker, so that no id is needed.
-    `command` is the name of the command.
-    """
-    parse_process_ids(ids, ())
-    if not ids and not has_other_selector:
-        why = "no id was given"
-        raise InvalidInput(f"{command} needs the id of a broker", why, f"kcluster {command} 2")
-
-
-def all_broker_ids(control: ControlClient) -> list[int]:
-    return [info.state.id for info in control.describe().processes if info.state.id >= 0]
-
-
-def _run_process_command(cluster: str, control: ControlClient, command: ProcessCommand) -> None:
+def _run_process_command(connections: ProcessConnections, command: ProcessCommand) -> None:
     """Send the command, and print the state of its processes and its effects afterwards."""
-    from kcluster.cli.reports.process_change import ProcessChangeNotes
-    from kcluster.cluster.process_connections import ProcessConnections
-
-    with ProcessConnections.for_cluster(cluster) as connections:
-        notes = ProcessChangeNotes(connections)
-        with show_log_recovery(control):
-            control.run_command(command)
-        output.success(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
-        notes.print(
-            command.ids, back_after_ms=command.for_ms if isinstance(command, c.Pause) else None
-        )
+    notes = ProcessChangeNotes(connections)
+    with show_log_recovery(connections.control):
+        connections.control.run_command(command)
+    output.success(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
+    notes.print(command.ids, back_after_ms=command.for_ms if isinstance(command, c.Pause) else None)
 
 
 @app.command(name="start-broker")
-@traits(needs_one_of=("ids", "all", "coordinator"), example="--all")
+@traits(needs_one_of=SELECTORS, example="--all")
 def start_broker(
+    context: typer.Context,
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
     coordinator: Coordinator = False,
     all: All = False,
+    random_one: RandomOne = False,
+    leader_of: LeaderOf = None,
+    followers_of: FollowersOf = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Start brokers and wait until they are ready.
 
+    A broker needs the coordinator for its start, so --all starts that too if a broker is down.
     After a silent kill, --timeout counts from the end of the broker's session.
 
     \b
     kcluster start-broker 2
     kcluster start-broker --all
     """
-    require_broker_ids(ids, "start-broker", has_other_selector=coordinator or all)
+    selection = BrokerSelection.of_command(context)
     timeout_ms = parse_duration_ms(timeout)
-    with connect(cluster) as control:
-        process_ids = selected_ids(control, ids, coordinator=coordinator)
-        process_ids += [id for id in all_broker_ids(control) if all and id not in process_ids]
-        _run_process_command(cluster, control, c.Start(process_ids, timeout_ms))
+    with ProcessConnections.for_cluster(cluster) as connections:
+        process_ids = selection.resolve(connections, ENDED)
+        if all:
+            process_ids += all_broker_ids(connections.control)
+            down = connections.ids_in_state(*ENDED, "starting")
+            if COORDINATOR in down and len(down) > 1:
+                process_ids.insert(0, COORDINATOR)
+        _run_process_command(connections, c.Start(list(dict.fromkeys(process_ids)), timeout_ms))
 
 
 @app.command(name="stop-broker")
-@traits(needs_one_of=("ids",), example="2")
+@traits(needs_one_of=SELECTORS, example="2")
 def stop_broker(
-    ids: Ids = None, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout = "30s"
+    context: typer.Context,
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    coordinator: Coordinator = False,
+    all: All = False,
+    random_one: RandomOne = False,
+    leader_of: LeaderOf = None,
+    followers_of: FollowersOf = None,
+    timeout: Timeout = "30s",
 ) -> None:
     """Shut brokers down cleanly.
 
@@ -114,19 +106,24 @@ def stop_broker(
     \b
     kcluster stop-broker 2
     """
-    require_broker_ids(ids, "stop-broker")
+    selection = BrokerSelection.of_command(context)
     timeout_ms = parse_duration_ms(timeout)
-    with connect(cluster) as control:
-        broker_ids = selected_ids(control, ids)
-        _run_process_command(cluster, control, c.Stop(broker_ids, timeout_ms))
+    with ProcessConnections.for_cluster(cluster) as connections:
+        process_ids = selection.resolve(connections, ALIVE)
+        _run_process_command(connections, c.Stop(process_ids, timeout_ms))
 
 
 @app.command(name="restart-broker")
-@traits(needs_one_of=("ids", "coordinator"), example="2")
+@traits(needs_one_of=SELECTORS, example="2")
 def restart_broker(
+    context: typer.Context,
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
     coordinator: Coordinator = False,
+    all: All = False,
+    random_one: RandomOne = False,
+    leader_of: LeaderOf = None,
+    followers_of: FollowersOf = None,
     timeout: Timeout = "30s",
 ) -> None:
     """Shut brokers down cleanly and start them again.
@@ -134,22 +131,24 @@ def restart_broker(
     \b
     kcluster restart-broker 2
     """
-    require_broker_ids(ids, "restart-broker", has_other_selector=coordinator)
+    selection = BrokerSelection.of_command(context)
     timeout_ms = parse_duration_ms(timeout)
-    with connect(cluster) as control:
-        process_ids = selected_ids(control, ids, coordinator=coordinator)
-        _run_process_command(cluster, control, c.Restart(process_ids, timeout_ms))
+    with ProcessConnections.for_cluster(cluster) as connections:
+        process_ids = selection.resolve(connections, ALIVE)
+        _run_process_command(connections, c.Restart(process_ids, timeout_ms))
 
 
 @app.command(name="pause-broker")
-@traits(needs_one_of=("ids", "coordinator"), example="2")
+@traits(needs_one_of=SELECTORS, example="2")
 def pause_broker(
+    context: typer.Context,
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
     coordinator: Coordinator = False,
-    followers_of: str | None = option(
-        "--followers-of TOPIC-PARTITION", "Pause the running followers of this partition."
-    ),
+    all: All = False,
+    random_one: RandomOne = False,
+    leader_of: LeaderOf = None,
+    followers_of: FollowersOf = None,
     for_time: str | None = option("--for TIME", "Resume them after this time."),
 ) -> None:
     """Suspend brokers with SIGSTOP.
@@ -160,44 +159,34 @@ def pause_broker(
     kcluster pause-broker 2 --for 5s
     kcluster pause-broker --followers-of orders-0 --for 2s
     """
-    require_broker_ids(
-        ids, "pause-broker", has_other_selector=coordinator or followers_of is not None
-    )
+    selection = BrokerSelection.of_command(context)
     for_ms = optional_ms(for_time)
-    example = "kcluster pause-broker --followers-of orders-0"
-    tp = None if followers_of is None else parse_partition(followers_of, example)
-    with connect(cluster) as control:
-        process_ids = selected_ids(control, ids, coordinator=coordinator)
-        if tp is not None:
-            process_ids += [id for id in _followers_of(cluster, tp) if id not in process_ids]
-        _run_process_command(cluster, control, c.Pause(process_ids, for_ms))
-
-
-def _followers_of(cluster: str, tp: TopicPartition) -> list[int]:
-    from kcluster.cluster import process_lookup
-    from kcluster.cluster.process_connections import ProcessConnections
-
     with ProcessConnections.for_cluster(cluster) as connections:
-        return process_lookup.followers_of(
-            tp, connections.metadata_image(), connections.ids_in_state("running")
-        )
+        process_ids = selection.resolve(connections, ["running"])
+        _run_process_command(connections, c.Pause(process_ids, for_ms))
 
 
 @app.command(name="resume-broker")
-@traits(needs_one_of=("ids", "coordinator"), example="2")
+@traits(needs_one_of=SELECTORS, example="2")
 def resume_broker(
-    ids: Ids = None, cluster: ClusterName = DEFAULT_CLUSTER, coordinator: Coordinator = False
+    context: typer.Context,
+    ids: Ids = None,
+    cluster: ClusterName = DEFAULT_CLUSTER,
+    coordinator: Coordinator = False,
+    all: All = False,
+    random_one: RandomOne = False,
+    leader_of: LeaderOf = None,
+    followers_of: FollowersOf = None,
 ) -> None:
     """Resume paused brokers.
 
     \b
     kcluster resume-broker 2
     """
-    require_broker_ids(ids, "resume-broker", has_other_selector=coordinator)
-    with connect(cluster) as control:
-        _run_process_command(
-            cluster, control, c.Resume(selected_ids(control, ids, coordinator=coordinator))
-        )
+    selection = BrokerSelection.of_command(context)
+    with ProcessConnections.for_cluster(cluster) as connections:
+        process_ids = selection.resolve(connections, ["paused"])
+        _run_process_command(connections, c.Resume(process_ids))
 
 
 @app.command(name="add-broker")

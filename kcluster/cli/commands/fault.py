@@ -10,8 +10,8 @@ import typer
 
 from kcluster.basics.quantities import parse_percentage, parse_size
 from kcluster.basics.wording import duration_text, pluralize
-from kcluster.cli.commands.brokers import All, Ids, require_broker_ids
 from kcluster.cli.framework import output
+from kcluster.cli.framework.broker_selectors import All, Ids, require_broker_ids
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,

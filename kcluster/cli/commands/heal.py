@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 
 import typer
@@ -19,8 +20,11 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import argument
 from kcluster.cli.framework.printer import display
 from kcluster.cli.reports.recovery import show_log_recovery
+from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import InvalidInput
-from kcluster.supervisor_client.find import connect
+from kcluster.observe.diagnosis.problems import diagnose
+from kcluster.observe.diagnosis.texts import describe_problem, describe_warnings, describe_way_back
+from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
 
@@ -46,22 +50,31 @@ def heal(
     kcluster heal 2
     """
     command = c.Heal(_parse_fault_numbers(numbers or []), parse_duration_ms(timeout))
-    with connect(cluster) as control, show_log_recovery(control):
-        result = control.run_command(command)
-        down = [info.id for info in control.process_states() if info.state in ("killed", "stopped")]
-    view = partial(_print_healed, result, still_down=[] if command.numbers else down)
-    display(output_format, view, healed=result.faults)
+    with ProcessConnections.for_cluster(cluster) as connections:
+        with show_log_recovery(connections.control):
+            result = connections.control.run_command(command)
+        view = partial(_print_healed, result, connections.snapshot)
+        display(output_format, view, healed=result.faults)
 
 
-def _print_healed(result: c.Done, still_down: list[int]) -> None:
+def _print_healed(result: c.Done, read_snapshot: Callable[[], ClusterSnapshot]) -> None:
     for fault in result.faults:
         output.success(f"fault {fault.number} has ended: {fault.text}")
     if result.ids:
         output.success(f"{process_names(result.ids)}: running")
     if not result.faults and not result.ids:
         output.note("no fault was active")
-    if names := process_names(still_down):
-        output.note(f"still down: {names}; to start: kcluster start-broker --all")
+    if not output.is_quiet():
+        _note_what_remains(read_snapshot())
+
+
+def _note_what_remains(snapshot: ClusterSnapshot) -> None:
+    """Print the problems that do not end by themselves, and the way back."""
+    problems = [problem for problem in diagnose(snapshot) if problem.steps or problem.needs_user]
+    for problem in problems:
+        output.note(f"what remains: {describe_problem(problem)}")
+    for line in describe_way_back(problems):
+        output.note(line)
 
 
 @app.command()
@@ -76,7 +89,11 @@ def repair(cluster: ClusterName = DEFAULT_CLUSTER, timeout: wait.Timeout = None)
     """
     with wait.attach_with_timeout(cluster, timeout) as (running, seconds):
         running.repair(seconds)
+        snapshot = running.status()
     output.success(f"cluster {cluster} has no fault, and all its replicas are in sync")
+    _note_what_remains(snapshot)
+    for text, hint in describe_warnings(snapshot):
+        output.note(f"{text}: {hint}")
 
 
 def _parse_fault_numbers(words: list[str]) -> list[int]:

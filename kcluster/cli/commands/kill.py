@@ -17,8 +17,18 @@ from msgspec.structs import asdict
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import duration_text, format_duration, pluralize
-from kcluster.cli.commands.brokers import Coordinator, Ids, require_broker_ids, selected_ids
+from kcluster.cli.commands.brokers import ALIVE
 from kcluster.cli.framework import output
+from kcluster.cli.framework.broker_selectors import (
+    SELECTORS,
+    All,
+    BrokerSelection,
+    Coordinator,
+    FollowersOf,
+    Ids,
+    LeaderOf,
+    RandomOne,
+)
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -69,21 +79,21 @@ KAFKA_SESSION_MS = 9_000
 
 
 @app.command(name="kill-broker")
-@traits(needs_one_of=("ids", "random_one", "leader_of", "coordinator"), example="2")
+@traits(needs_one_of=SELECTORS, example="2")
 def kill_broker(
     context: typer.Context,
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
-    random_one: bool = flag("--random", "Kill a running broker, chosen at random."),
-    leader_of: str | None = option(
-        "--leader-of TOPIC-PARTITION", "Kill the broker that leads this partition."
-    ),
+    coordinator: Coordinator = False,
+    all: All = False,
+    random_one: RandomOne = False,
+    leader_of: LeaderOf = None,
+    followers_of: FollowersOf = None,
     pause_followers: bool = flag(
         "--pause-followers",
         "With --leader-of: pause the followers for a second before the kill, so that they"
         " lack the newest records. With acks=1, these are lost.",
     ),
-    coordinator: Coordinator = False,
     signal_name: str = option(
         "--signal KILL|TERM|INT",
         "Signal to send: KILL ends a broker at once, TERM and INT shut it down cleanly.",
@@ -150,6 +160,10 @@ def kill_broker(
         why = "--pause-followers already reports which records were lost"
         hint = f"{LEADER_EXAMPLE} --pause-followers"
         raise InvalidInput("--pause-followers and --check cannot be used together", why, hint)
+    if pause_followers and (all or followers_of):
+        why = "it kills only the leader"
+        hint = f"{LEADER_EXAMPLE} --pause-followers"
+        raise InvalidInput("--pause-followers needs --leader-of, and no other broker", why, hint)
     plan = KillPlan(
         ids=parse_process_ids(ids, ()) + [COORDINATOR] * coordinator,
         seed=seed if random_one else None,
@@ -164,8 +178,7 @@ def kill_broker(
         times=times,
         interval_ms=parse_duration_ms(interval),
     )
-    has_other_selector = coordinator or random_one or leader_of is not None
-    require_broker_ids(ids, "kill-broker", has_other_selector=has_other_selector)
+    selection = BrokerSelection.of_command(context)
     recorded = running_cluster(cluster)
     unnoticed_ms = plan.detection_delay_ms(recorded)
     has_summary = check or times > 1
@@ -177,7 +190,7 @@ def kill_broker(
         ProcessConnections.for_cluster(cluster) as connections,
         _watch_for_interrupt(has_summary or plan.until != "none") as is_over,
     ):
-        plan.ids = selected_ids(connections.control, ids, coordinator=coordinator)
+        plan.ids = selection.named_ids(connections, ALIVE)
         on_step = (lambda _: None) if is_json else _make_step_printer(plan, has_summary=has_summary)
         kill = partial(execute_plan, connections, recorded, plan, on_step, is_over)
         report = None
@@ -198,16 +211,15 @@ def kill_broker(
         else:
             result = kill()
         if notes is not None and result.timelines and not result.error:
-            victims = list(result.timelines[0].victims)
-            notes.print(victims, back_after_ms=plan.restart_after_ms)
+            notes.print(list(result.timelines[0].victims), back_after_ms=plan.restart_after_ms)
     has_kills = result.timelines or check
     view = partial(_print_summary, plan, result, report) if has_summary and has_kills else None
     if result.ahead is not None:
         display(output_format, view, **asdict(result.ahead))
     elif has_kills:
         display(output_format, view, **_result_json(plan, result, report, recorded.first_id))
-    has_killed_broker = result.timelines and not result.error and (ids or random_one or leader_of)
-    if has_killed_broker and plan.signal == "KILL":
+    victims = [id for timeline in result.timelines for id in timeline.victims]
+    if any(id != COORDINATOR for id in victims) and not result.error and plan.signal == "KILL":
         _note_kafka_failover_time(plan, unnoticed_ms)
     return _exit_code(result, report)
 

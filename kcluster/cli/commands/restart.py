@@ -9,8 +9,8 @@ from functools import partial
 import typer
 
 from kcluster.basics.wording import duration_text
-from kcluster.cli.commands.brokers import all_broker_ids
 from kcluster.cli.framework import output
+from kcluster.cli.framework.broker_selectors import all_broker_ids
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,

@@ -31,7 +31,14 @@ from kcluster.cli.framework.signal_handlers import interrupt_on_termination
 from kcluster.cli.framework.traits import traits
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.health_problems import describe_changed_packages, restart_hint
+from kcluster.observe.diagnosis.availability import NAMED_MAX, describe_availability
+from kcluster.observe.diagnosis.problems import Kind, diagnose
+from kcluster.observe.diagnosis.texts import (
+    describe_problem,
+    describe_warnings,
+    describe_way_back,
+    explain_problems,
+)
 from kcluster.observe.held_back_texts import held_back_texts
 from kcluster.observe.recovery_deadline import STALLED_S, RecoveryDeadline, distances_from_healthy
 from kcluster.observe.snapshot import (
@@ -44,7 +51,6 @@ from kcluster.observe.snapshot import (
 from kcluster.observe.watch import watch as watch_cluster
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
-from kcluster.wire.bus.faults import ActiveFault
 
 if TYPE_CHECKING:
     from rich.console import Group
@@ -84,8 +90,9 @@ def status(
 ) -> int:
     """Show brokers, partitions, segments, sizes and lag.
 
-    The exit code is 10 when the cluster has a problem, which is then listed. With --bootstrap, it
-    shows what any Kafka cluster tells a client.
+    The exit code is 10 when the cluster has a problem. The command then says what is wrong, which
+    requests fail, and the commands that mend it. With --bootstrap, it shows what any Kafka cluster
+    tells a client.
 
     A broker of that cluster is `running`, `no response` (the cluster lists it, but this client
     cannot reach it), `fenced` (registered but not alive; Kafka tells this from 4.0 on), or `gone`
@@ -116,8 +123,7 @@ def status(
             if deadline.has_passed(time.monotonic(), distances_from_healthy(snapshot)):
                 waited = timeout or f"{STALLED_S:g}s without progress"
                 what = f"cluster {cluster} is still {snapshot.health} after {waited}"
-                hint = f"kcluster status -c {cluster}" if external is None else "kcluster status"
-                raise TimedOut(what, "; ".join(snapshot.problems), hint)
+                raise TimedOut(what, *explain_problems(snapshot))
             # Large responses cost the brokers time, and the brokers need that time to recover.
             pause_s = max(HEALTHY_POLL_S, time.monotonic() - requested_s)
             time.sleep(min(pause_s, HEALTHY_POLL_MAX_S))
@@ -198,12 +204,10 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     if (registry := snapshot.schema_registry) is not None:
         process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
         parts.append(styled_line(f"registry  {registry.url}  {registry.state}{process}"))
-    parts += [styled_line(f"! {problem}", "yellow") for problem in snapshot.problems]
-    for fault in snapshot.faults:
-        parts.append(styled_line(f"fault {_format_fault(fault, snapshot.at_ms)}", "yellow"))
-    if snapshot.changed_packages:
-        text = describe_changed_packages(snapshot.changed_packages)
-        parts.append(styled_line(make_hints_runnable(f"· {text}: {restart_hint(snapshot.name)}")))
+    parts += [
+        styled_line(make_hints_runnable(text), style)
+        for text, style in _diagnosis_lines(snapshot, is_wide=is_wide)
+    ]
     notices = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
     parts += [styled_line(f"· {notice}", "dim") for notice in notices]
     if more := len(snapshot.notices) - len(notices):
@@ -244,11 +248,22 @@ def _controller_text(snapshot: ClusterSnapshot) -> str:
     return "" if controller is None else f"  controller {controller}"
 
 
-def _format_fault(fault: ActiveFault, now_ms: int) -> str:
-    text = f"{fault.number}: {fault.text}"
-    if fault.ends_ms is None:
-        return make_hints_runnable(f"{text}; to end it: kcluster heal {fault.number}")
-    return f"{text}; ends in {duration_text(max(0, fault.ends_ms - now_ms))}"
+def _diagnosis_lines(snapshot: ClusterSnapshot, *, is_wide: bool) -> Iterator[tuple[str, str]]:
+    """Yield the problems, what they mean for clients, and the way back, each with its style."""
+    problems = diagnose(snapshot)
+    for problem in problems:
+        if problem.kind is not Kind.FAULT:
+            yield f"! {describe_problem(problem)}", "yellow"
+    for fault in snapshot.faults:
+        left_ms = None if fault.ends_ms is None else max(0, fault.ends_ms - snapshot.at_ms)
+        end = "" if left_ms is None else f"; ends in {duration_text(left_ms)}"
+        yield f"fault {fault.number}: {fault.text}{end}", "yellow"
+    if problems and snapshot.external is None:
+        most = len(snapshot.partitions) if is_wide else NAMED_MAX
+        yield from ((text, "") for text in describe_availability(snapshot, most))
+        yield from ((text, "bold") for text in describe_way_back(problems))
+    for text, hint in describe_warnings(snapshot):
+        yield f"· {text}: {hint}", ""
 
 
 def _process_row(process: CoordinatorStatus | BrokerStatus) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import typer
 from msgspec.structs import asdict, replace
 
-from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.command_hints import command_with_name, make_hints_runnable
 from kcluster.basics.partitions import NO_LEADER, SHARE_STATE_TOPIC, TopicPartition
 from kcluster.basics.wording import printable, similar_names
 from kcluster.cli.framework import output
@@ -55,7 +55,8 @@ def why(
     """Explain the changes of a topic, a partition or a group.
 
     For a partition, it prints each change of leader, ISR and epoch, with its cause.
-    If the cluster runs, a transaction that holds back consumers with read_committed is shown, too.
+    If the cluster runs, it adds what is wrong now and the way back, and a transaction that holds
+    back consumers with read_committed.
     For a topic, it does so for each partition; JSON has them in the list `partitions`.
 
     For a group, it prints who joined, left or was too late, which partitions moved, and for how
@@ -103,9 +104,7 @@ def why(
             _print_unaccepted_records(returned[history.tp])
         if lock_holder_pid(directory) is None:
             return
-        with_leader = [history for history in histories if _may_have_leader(history)]
-        down = _explain_leaders_that_do_not_run(with_leader, cluster)
-        led = [history.tp for history in with_leader if history.tp not in down]
+        led = _explain_present_state(partitions, cluster)
         if led:
             _explain_open_transactions(led, cluster)
             if _has_share_state(directory):
@@ -149,43 +148,26 @@ def _has_share_state(directory: Path) -> bool:
     return any(tp.topic == SHARE_STATE_TOPIC for tp in stored_partitions(directory))
 
 
-def _may_have_leader(history: PartitionHistory) -> bool:
-    """Whether the partition may have a leader now, as far as its events tell."""
-    last = history.changes[-1] if history.changes else None
-    return last is None or (
-        last.kind != "deleted" and (last.leader != NO_LEADER or last.leader_epoch < 0)
-    )
-
-
-def _explain_leaders_that_do_not_run(
-    histories: Sequence[PartitionHistory], cluster: str
-) -> set[TopicPartition]:
-    """Print and return the partitions whose leader does not run.
-
-    Their events still name the old leader until the coordinator elects a new leader.
-    """
-    from kcluster.supervisor_client.find import connect
+def _explain_present_state(
+    partitions: Sequence[TopicPartition], cluster: str
+) -> list[TopicPartition]:
+    """Print the problems that these partitions have now, and the way back. Return those of them
+    that have a running leader."""
+    from kcluster.cluster.process_connections import ProcessConnections
+    from kcluster.observe.diagnosis.texts import describe_partitions
 
     try:
-        with connect(cluster) as control:
-            processes = control.describe().processes
+        with ProcessConnections.for_cluster(cluster) as connections:
+            snapshot = connections.snapshot()
     except KclusterError as error:
-        output.note(f"whether the leaders run is unknown: {error}")
-        return set()
-    states = {process.state.id: process.state.state for process in processes}
-    partitions = set()
-    for history in histories:
-        if not history.changes:
-            continue
-        leader = history.changes[-1].leader
-        state = states.get(leader, "running")
-        if state != "running":
-            partitions.add(history.tp)
-            output.print_line(
-                f"now the leader of {history.tp} does not run (broker {leader}: {state}),"
-                " and no other has been elected"
-            )
-    return partitions
+        output.note(f"the present state is unknown: {error}")
+        return []
+    wanted = set(partitions)
+    statuses = [status for status in snapshot.partitions if status.tp in wanted]
+    for line in describe_partitions(snapshot, statuses):
+        output.print_line(make_hints_runnable(line))
+    running = {broker.id for broker in snapshot.brokers if broker.state == "running"}
+    return [status.tp for status in statuses if status.leader in running]
 
 
 def _unaccepted_records_since(

@@ -35,7 +35,12 @@ def open_local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
             yield admin
         except ApiError as error:
             if error.code is ErrorCode.REQUEST_TIMED_OUT:
-                raise TimedOut(what, error.with_code, f"kcluster status -c {cluster}") from None
+                from kcluster.cluster.process_connections import ProcessConnections
+                from kcluster.observe.diagnosis.texts import explain_problems
+
+                with ProcessConnections.for_cluster(cluster) as connections:
+                    problems, hint = explain_problems(connections.snapshot())
+                raise TimedOut(what, f"{error.with_code}; {problems}", hint) from None
             raise to_usage_error(what, error, hint) from None
 
 

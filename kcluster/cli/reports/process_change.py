@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -15,10 +15,12 @@ from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import UsageError
 from kcluster.observe import change_texts
 from kcluster.observe.build_status import build_snapshot, request_metadata_image
+from kcluster.observe.diagnosis.availability import describe_availability
+from kcluster.observe.diagnosis.problems import Kind, diagnose, steps_for_processes, way_back
+from kcluster.observe.diagnosis.texts import describe_problem, format_steps
 from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
-from kcluster.supervisor_client.find import running_cluster
 from kcluster.supervisor_client.process_commands import process_names
 
 SETTLE_S: Final = 1.0
@@ -46,14 +48,15 @@ class ProcessChangeNotes:
         if before is None or after is None:
             return
         clock.sleep(JOURNAL_S)
-        session_ms = running_cluster(after.name).broker_session_ms
         lines = [
             *change_texts.describe_change(before, after, self._elected_ms(before, ids)),
             *change_texts.describe_catching_up(after, ids),
-            *change_texts.describe_availability(after, session_ms),
         ]
-        for line in (*lines, *_describe_way_back(after, ids, back_after_ms)):
+        for line in lines:
             output.note(line)
+        with contextlib.suppress(UsageError):
+            for line in _describe_state(self._connections.snapshot(), ids, back_after_ms):
+                output.note(line)
 
     def _elected_ms(self, before: ClusterSnapshot, ids: Sequence[int]) -> float | None:
         """Return after how long the last partition that these brokers led had a new leader, as the
@@ -99,20 +102,25 @@ def _is_changing(broker: BrokerStatus) -> bool:
     return broker.state != "paused" and not broker.session_left_ms and broker.is_fenced is False
 
 
-def _describe_way_back(
+def _describe_state(
     snapshot: ClusterSnapshot, ids: Sequence[int], back_after_ms: int | None
-) -> list[str]:
+) -> Iterator[str]:
+    """Yield what the cluster's state means for clients, and the way back."""
+    problems = diagnose(snapshot)
+    for problem in problems:
+        if problem.kind in (Kind.NO_LEADER, Kind.FAULT) or problem.needs_user:
+            yield describe_problem(problem)
+    yield from describe_availability(snapshot)
     states = {broker.id: broker.state for broker in snapshot.brokers}
     states[COORDINATOR] = snapshot.coordinator.state
     away = [id for id in ids if states.get(id, "running") not in ("running", "starting")]
-    if not away:
-        return []
-    is_paused = states[away[0]] == "paused"
-    names = process_names(away)
-    if back_after_ms is not None:
+    own_steps = steps_for_processes(snapshot, away) if away else []
+    is_paused = any(states[id] == "paused" for id in away)
+    if away and back_after_ms is not None:
         verb = "resumed" if is_paused else "started again"
-        return [f"{names} will be {verb} after {format_duration(back_after_ms)}"]
-    words = " ".join("--coordinator" if id == COORDINATOR else str(id) for id in away)
-    if is_paused:
-        return [f"{names} will stay paused until you run: kcluster resume-broker {words}"]
-    return [f"{names} will stay down until you run: kcluster start-broker {words}"]
+        yield f"{process_names(away)} will be {verb} after {format_duration(back_after_ms)}"
+    elif own_steps:
+        state = "paused" if is_paused else "down"
+        yield f"{process_names(away)} will stay {state} until you run: {format_steps(own_steps)}"
+    if (all_steps := way_back(problems)) not in ([], own_steps):
+        yield f"to mend the whole cluster: {format_steps(all_steps)}"

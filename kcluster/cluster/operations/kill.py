@@ -22,6 +22,7 @@ from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, kill_lea
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.process_lookup import PartitionName, leader_of
 from kcluster.errors import InvalidInput, TimedOut, UsageError, check_choice
+from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.failover import FailoverRunner
 from kcluster.observe.failover_timeline import STAGES, FailoverStep, Timeline
 from kcluster.supervisor_client.cluster_file import ClusterFile
@@ -136,7 +137,6 @@ def execute_plan(
     `on_step` gets the timeline of each kill, or each step with `pauses_followers`. `should_stop`
     says whether the caller wants no more kills."""
     result = KillResult()
-    hint = f"kcluster status -c {cluster_file.name}"
     timeout_ms = plan.timeout_ms
     if timeout_ms is None:
         timeout_ms = TIMEOUT_MS + plan.detection_delay_ms(cluster_file)
@@ -152,7 +152,8 @@ def execute_plan(
             )
             if result.ahead.lost < 0:
                 what = f"broker {result.ahead.killed} was not back in sync"
-                raise TimedOut(f"{what} within {format_duration(timeout_ms)}", "", hint)
+                why, hint = explain_problems(connections.snapshot())
+                raise TimedOut(f"{what} within {format_duration(timeout_ms)}", why, hint)
             return result
         with connections.connect() as event_client:
             runner = FailoverRunner(
@@ -165,7 +166,9 @@ def execute_plan(
                 if not has_reached_stage(timeline, plan.until) and not should_stop():
                     limit = format_duration(timeout_ms)
                     what = f"the step {plan.until!r} was not reached within {limit}"
-                    raise TimedOut(what, f"the last step was {timeline.describe_stage()}", hint)
+                    problems, hint = explain_problems(connections.snapshot())
+                    why = f"the last step was {timeline.describe_stage()}; {problems}"
+                    raise TimedOut(what, why, hint)
     except UsageError as error:
         result.error = error
     result.is_interrupted = should_stop()

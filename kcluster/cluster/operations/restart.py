@@ -20,9 +20,9 @@ from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.process_lookup import partition_states
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.errors import Unhealthy
-from kcluster.supervisor_client.control import ControlClient
+from kcluster.observe.diagnosis.texts import explain_problems, format_way_back_of
 from kcluster.supervisor_client.directories import cluster_directory
-from kcluster.supervisor_client.process_commands import format_process_command, process_names
+from kcluster.supervisor_client.process_commands import process_names
 from kcluster.wire.bus import control as c
 
 POLL_S: Final = 0.02
@@ -62,7 +62,7 @@ def rolling_restart(
                 f"kcluster status -c {name}",
             ) from None
         restarted = []
-        for id in _processes_to_restart(control, ids):
+        for id in _processes_to_restart(connections, ids):
             # Another broker may have failed since the last step.
             _await_in_sync(connections, None, timeout_ms)
             stop_ms = _measure_call_ms(control.run_command, c.Stop([id], timeout_ms))
@@ -73,11 +73,12 @@ def rolling_restart(
         return restarted
 
 
-def _processes_to_restart(control: ControlClient, ids: Sequence[int]) -> Sequence[int]:
+def _processes_to_restart(connections: ProcessConnections, ids: Sequence[int]) -> Sequence[int]:
     """Return `ids`, or all brokers if there are none.
 
     Raises NotFound for an unknown id, and Unhealthy when a process that the restart needs is not
     running."""
+    control = connections.control
     states = {process.id: process.state for process in control.process_states()}
     brokers = [id for id in states if id != COORDINATOR]
     chosen = [bus_address_of_id(id, brokers) for id in ids] or brokers
@@ -88,12 +89,11 @@ def _processes_to_restart(control: ControlClient, ids: Sequence[int]) -> Sequenc
     needed_ids = brokers if chosen[0] == COORDINATOR else list(states)
     for id in needed_ids:
         if states[id] != "running":
-            repair = c.Resume([id]) if states[id] == "paused" else c.Start([id])
             needed = "it" if id == COORDINATOR else "all brokers"
             raise Unhealthy(
                 f"{process_names([id])} is {states[id]}",
                 f"a rolling restart needs {needed} to be running",
-                f"kcluster {format_process_command(repair)} -c {control.name}",
+                format_way_back_of(id, connections.snapshot()),
             )
     return ids or brokers
 
@@ -111,7 +111,8 @@ def _await_in_sync(connections: ProcessConnections, id: int | None, timeout_ms: 
         if not (why := _why_out_of_sync(connections, id)):
             return
     what = f"not all replicas are in sync after {format_duration(timeout_ms)}"
-    raise ClusterTimeout(what, why, f"kcluster status -c {connections.control.name}")
+    problems, hint = explain_problems(connections.snapshot())
+    raise ClusterTimeout(what, f"{why}; {problems}", hint)
 
 
 def _why_out_of_sync(connections: ProcessConnections, id: int | None) -> str:

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kcluster.basics.addresses import format_address
 from kcluster.basics.partitions import topic_id_text
-from kcluster.basics.wording import printable
-from kcluster.observe.health_problems import PartitionProblemCounts, partition_problems
+from kcluster.observe.diagnosis.problems import with_health
 from kcluster.observe.remote import offsets
 from kcluster.observe.remote.state import ClusterState, PolledPartition
 from kcluster.observe.snapshot import (
@@ -39,29 +37,13 @@ def build_remote_snapshot(
             rates.setdefault(partition.topic, {})[partition.number] = partition.records_per_s
     brokers = _broker_statuses(state, statuses)
     silent = {id: broker.silence for id, broker in state.brokers.items() if broker.silence}
-    counts = PartitionProblemCounts(
-        sum(status.is_offline for status in statuses),
-        sum(status.is_under_replicated for status in statuses),
-    )
-    of_brokers = [f"broker {b.id} is {b.state}" for b in brokers if b.state != "running"]
-    for id in sorted(silent):
-        address = format_address(state.brokers[id].host, state.brokers[id].port)
-        of_brokers.append(printable(f"broker {id} at {address} does not respond: {silent[id]}"))
-    problems = partition_problems(counts, of_brokers)
-    is_cut_off = all(broker.id in silent for broker in brokers if broker.state == "running")
     settings = {name: topic.settings for name, topic in state.topics.items() if topic.settings}
     offsets_every_ms = offsets.rounds_per_full_poll(state) * offsets.ROUND_MS
-    if counts.offline or is_cut_off:
-        health = "unavailable"
-    elif problems:
-        health = "degraded"
-    else:
-        health = "ok"
-    return ClusterSnapshot(
+    snapshot = ClusterSnapshot(
         schema=SCHEMA,
         name=name,
-        health=health,
-        problems=problems,
+        health="",
+        problems=[],
         cluster_id=state.cluster_id or "",
         bootstrap=bootstrap,
         directory="",
@@ -81,6 +63,7 @@ def build_remote_snapshot(
             silent=silent,
         ),
     )
+    return with_health(snapshot)
 
 
 def _partition_status(

@@ -99,6 +99,7 @@ class CommandHandler:
             case c.Stop():
                 return await self._stop_processes(command)
             case c.Restart():
+                self._require_way_back(command.ids)
                 await self._stop_processes(c.Stop(command.ids, command.timeout_ms))
                 return await self._start_processes(c.Start(command.ids, command.timeout_ms))
             case c.Pause():
@@ -161,6 +162,10 @@ class CommandHandler:
                     last_end=process.failure or process.last_end,
                     recovered=process.recovered,
                     session_left_ms=supervisor.session_left_ms(process),
+                    start_failure=process.start_failure,
+                    disabling_faults=[
+                        fault.number for fault in supervisor.faults.disabling_faults(id)
+                    ],
                 )
             )
         return c.Description(
@@ -180,6 +185,7 @@ class CommandHandler:
             security=cluster.security,
             registry=supervisor.registry.status() if supervisor.registry is not None else None,
             packages=self.installation.changes,
+            broker_session_ms=cluster.broker_session_ms,
         )
 
     # --- commands -------------------------------------------------------------------------
@@ -268,6 +274,9 @@ class CommandHandler:
         events = [_process_event("started", process) for process in started]
         if command.waits_until_ready:
             for process in started:
+                obstacle = self._registration_obstacle(process.id)
+                if obstacle and process.state != "running":
+                    raise StartFailed(process, obstacle)
                 try:
                     await supervisor.await_ready(process, deadline, command.timeout_ms)
                 except StartFailed:
@@ -279,6 +288,20 @@ class CommandHandler:
                     await supervisor.await_ready(process, deadline, command.timeout_ms)
                 events.append(_process_event("ready", process))
         return c.Done(command.ids, events)
+
+    def _registration_obstacle(self, id: int) -> str:
+        """Return why a broker that starts now cannot register with the coordinator unless the user
+        acts, or "" if it can."""
+        supervisor = self._supervisor
+        if id == COORDINATOR:
+            return ""
+        if not supervisor.comes_back(COORDINATOR):
+            state = supervisor.processes[COORDINATOR].state
+            return f"it cannot register, because the coordinator is {state}"
+        for fault in supervisor.faults.disabling_faults(id):
+            if fault.kind == "link" and fault.ends_ms is None:
+                return f"it cannot register, because of fault {fault.number}: {fault.text}"
+        return ""
 
     async def _launch_if_down(self, processes: Sequence[ServerProcess]) -> None:
         """Start the processes that neither run nor are being started."""
@@ -372,21 +395,24 @@ class CommandHandler:
         # Brokers need the coordinator for their shutdown, so start the coordinator first.
         failed = [process for process in affected if process.state == "failed"]
         await self._launch_if_down(failed)
+        # A broker that could not register again keeps its failed logs, and serves the others.
+        can_start = [process for process in affected if not self._registration_obstacle(process.id)]
         stopped = [
             broker.id
-            for broker in affected
+            for broker in can_start
             if broker.has_stopped_logs and broker.state == "running"
         ]
         if stopped:
             await self._stop_processes(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
-        stopped += [process.id for process in failed]
+        stopped += [process.id for process in failed if process in can_start]
         if stopped:
             await self._start_processes(c.Start(stopped, command.timeout_ms))
         registry = supervisor.registry
         if is_all and registry is not None and supervisor.phase == "up":
             registry.start()
-            deadline = monotonic_ms() + command.timeout_ms
-            await supervisor.await_ready(registry.process, deadline, command.timeout_ms)
+            if all(map(supervisor.comes_back, supervisor.processes)):  # It needs the brokers.
+                deadline = monotonic_ms() + command.timeout_ms
+                await supervisor.await_ready(registry.process, deadline, command.timeout_ms)
         ids = [process.id for process in paused] + stopped
         return c.Done(ids, faults=[tracked.active_fault for tracked in healed])
 
@@ -453,9 +479,27 @@ class CommandHandler:
                 why = f"it is {process.state}"
                 if process.state == "failed" and process.last_end:
                     why = f"it has failed ({process.last_end})"
-                hint = self._command_hint(format_process_command(c.Start([process.id])))
+                hint = self._way_back(process.id)
                 raise UsageError(f"{process_names([process.id])} is not running", why, hint)
         return processes
+
+    def _require_way_back(self, ids: list[int]) -> None:
+        """Raises UsageError if one of these brokers would not come back from a restart."""
+        if COORDINATOR in ids:
+            return
+        for id in ids:
+            if obstacle := self._registration_obstacle(id):
+                what = f"{process_names([id])} was not restarted"
+                raise UsageError(what, obstacle, self._way_back(id))
+
+    def _way_back(self, id: int) -> str:
+        """Return the commands after which this process works, or else one that shows its log."""
+        # Only errors need these modules.
+        from kcluster.observe.build_status import build_snapshot  # noqa: PLC0415
+        from kcluster.observe.diagnosis.texts import format_way_back_of  # noqa: PLC0415
+
+        snapshot = build_snapshot(self.describe(), image=None, reports={})
+        return format_way_back_of(id, snapshot) or f"tail {self._supervisor.workdir.log_path(id)}"
 
     def _require_disk_faults_enabled(self) -> None:
         """Raises UsageError when the disks of this cluster cannot have faults."""
@@ -467,25 +511,17 @@ class CommandHandler:
             raise UsageError("the disks of this cluster cannot have faults", why, hint)
 
     def _start_failure_response(self, failed: StartFailed) -> c.Refused:
-        """Return the response for a process that did not start.
-
-        A broker has to register with the coordinator before it is ready. So a coordinator that does
-        not run, or a fault of the broker, is named as the reason."""
-        supervisor = self._supervisor
+        """Return the response for a process that did not start."""
         process = failed.process
-        coordinator = supervisor.processes[COORDINATOR]
-        what = f"{process_names([process.id])} did not start"
         if process.id == REGISTRY:
             what = "the schema registry did not start"
             return c.Refused(what, failed.reason, self._command_hint("logs registry"))
-        if faults := supervisor.faults.faults_of_process(process.id):
+        what = f"{process_names([process.id])} did not start"
+        faults = self._supervisor.faults.faults_of_process(process.id)
+        if faults and not self._registration_obstacle(process.id):
             why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
             return c.Refused(what, why, self._command_hint(f"heal {faults[0].number}"))
-        if process is coordinator or coordinator.state == "running":
-            return c.Refused(what, failed.reason, f"tail {supervisor.workdir.log_path(process.id)}")
-        why = f"{failed.reason}: it cannot register, because the coordinator is {coordinator.state}"
-        hint = self._command_hint(format_process_command(c.Start([COORDINATOR])))
-        return c.Refused(what, why, hint)
+        return c.Refused(what, failed.reason, self._way_back(process.id))
 
 
 def _process_event(event: str, process: ServerProcess) -> c.ProcessEvent:

@@ -28,6 +28,7 @@ from kcluster.wire.bus.faults import (
     DiskFault,
     Fault,
     FaultStruck,
+    LinkFault,
     SetFaults,
 )
 from kcluster.wire.bus.request_fault import RequestFault
@@ -77,6 +78,14 @@ class FaultRegistry(msgspec.Struct, eq=False, kw_only=True):
             tracked.active_fault
             for tracked in self._active.values()
             if tracked.fault.is_applied_by(id) or id in tracked.fault.process_ids
+        ]
+
+    def disabling_faults(self, id: int) -> list[ActiveFault]:
+        """The active faults that fail the writes of this process, or keep it from registering."""
+        return [
+            tracked.active_fault
+            for tracked in self._active.values()
+            if isinstance(tracked.fault, LinkFault | DiskFault) and tracked.fault.disables(id)
         ]
 
     def activate(self, fault: Fault, for_ms: int | None) -> ActiveFault:

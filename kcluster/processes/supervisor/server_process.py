@@ -80,6 +80,7 @@ class ServerProcess(msgspec.Struct, kw_only=True):
     """How far the cluster's clock was ahead of the real time at that response."""
     failure: str = ""
     """Why the process cannot continue, as it has reported itself."""
+    _start_failure: str = ""
     last_end: str = ""
     """How the process last ended, for users."""
     ended_ns: int = 0
@@ -101,10 +102,17 @@ class ServerProcess(msgspec.Struct, kw_only=True):
         """Whether a command has stopped or killed the process, and it has not exited yet."""
         return self.is_active and bool(self.commanded_end)
 
+    @property
+    def start_failure(self) -> str:
+        """Why the last start has failed, as the process has reported it. It stays while the process
+        is started again, until that succeeds."""
+        return "" if self.was_ready else self.failure or self._start_failure
+
     def begin_incarnation(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
         assert not self.has_pid, "the previous process has not ended"
         self.incarnation = incarnation
         self.endpoint = ""
+        self._start_failure = self.start_failure if self.state == "failed" else ""
         self.commanded_end = self.failure = ""
         self.was_ready = self.has_stopped_logs = False
         self.faults = None

@@ -342,6 +342,11 @@ class Supervisor:
         if not process.is_active:
             await self.launch(process)
 
+    def comes_back(self, id: int) -> bool:
+        """Whether the process runs, or will run without a command."""
+        is_up = self.processes[id].state in ("running", "starting")
+        return is_up or id in self._restarts or id in self._resumes
+
     def cancel_restart(self, id: int) -> None:
         if handle := self._restarts.pop(id, None):
             handle.cancel()

@@ -326,6 +326,11 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     session_left_ms: int = 0
     """After a broker has exited without the other processes being told: how much longer its session
     with the controller can last."""
+    start_failure: str = ""
+    """Why the last start of the process has failed; empty if it has not."""
+    disabling_faults: list[int] = []
+    """The numbers of the faults that fail its writes to disk, or cut it off from the
+    coordinator."""
 
 
 class RegistryStatus(msgspec.Struct, frozen=True):
@@ -378,6 +383,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     security: Security = Security()
     registry: RegistryStatus | None = None
     packages: PackageChanges = PackageChanges()
+    broker_session_ms: int = 0
 
     @property
     def like_kafka(self) -> str:

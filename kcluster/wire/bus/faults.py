@@ -110,6 +110,11 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         """Whether the process with this id carries out the fault."""
         return self._is_left(id) or (not self.is_one_way and self._is_right(id))
 
+    def disables(self, id: int) -> bool:
+        """Whether the fault cuts a broker off from the coordinator, so that it cannot register."""
+        is_on_link = self.affects(id, COORDINATOR) or self.affects(COORDINATOR, id)
+        return self.drop and self.share == 1 and id != COORDINATOR and is_on_link
+
     def _is_left(self, id: int) -> bool:
         if self.left:
             return id in self.left
@@ -233,6 +238,10 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
         directory = path.partition("/")[0]
         is_partition = not self.is_topic and self.topic == directory
         return is_partition or self.topic in ("", directory.rpartition("-")[0])
+
+    def disables(self, id: int) -> bool:
+        """Whether the fault makes writes of this process fail."""
+        return self.is_applied_by(id) and bool(self.is_full or self.errno)
 
     def with_bus_addresses(self, broker_ids: Container[int]) -> DiskFault:
         ids = [bus_address_of_id(id, broker_ids) for id in self.brokers]

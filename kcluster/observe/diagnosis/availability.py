@@ -1,0 +1,66 @@
+"""Says which reads and writes of clients fail or wait in the state of a snapshot, and why."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from kcluster.basics.wording import duration_text, join_truncated, join_with_and
+from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+
+NAMED_MAX: Final = 3
+"""How many partitions a line names."""
+
+
+def partition_names(partitions: Iterable[PartitionStatus], most: int = NAMED_MAX) -> str:
+    """Name the first partitions, those of users before internal ones, and count the others."""
+    ordered = sorted(partitions, key=lambda partition: partition.topic in INTERNAL_TOPICS)
+    return join_truncated((str(partition.tp) for partition in ordered), most)
+
+
+def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> Iterator[str]:
+    """Yield the lines for a cluster on this machine. A line names at most `most` partitions."""
+    down = {broker.id for broker in snapshot.brokers if broker.state != "running"}
+    if len(down) == len(snapshot.brokers):
+        yield "all writes and reads fail, because no broker runs"
+        return
+    by_effect: dict[tuple[str, str], list[PartitionStatus]] = {}
+    for partition in snapshot.partitions:
+        if effect := _find_effect(partition, down):
+            by_effect.setdefault(effect, []).append(partition)
+    for (what, why), partitions in by_effect.items():
+        yield f"{what}: {partition_names(partitions, most)}, {why}"
+    unnoticed = [b for b in snapshot.brokers if b.id in down and b.is_fenced is False]
+    if snapshot.coordinator.state != "running":
+        yield "without the coordinator, no leader is elected and no ISR changes"
+    elif unnoticed and by_effect:
+        left_ms = max(broker.session_left_ms or snapshot.broker_session_ms for broker in unnoticed)
+        yield (
+            "the coordinator changes leaders and ISRs when it has missed the heartbeats,"
+            f" in at most {duration_text(left_ms)}"
+        )
+    if snapshot.faults:
+        numbers = join_with_and(fault.number for fault in snapshot.faults)
+        yield f"requests may also fail because of fault {numbers}"
+    elif snapshot.partitions and not by_effect:
+        yield "each partition has a leader and enough in-sync replicas for writes with acks=all"
+
+
+def _find_effect(partition: PartitionStatus, down: set[int]) -> tuple[str, str] | None:
+    """Return what happens to the requests for a partition and why, or None if they succeed."""
+    failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
+    if partition.is_offline:
+        return "writes and reads are refused", "because there is no leader"
+    if partition.leader in down:
+        return "writes and reads get no response", "whose leader does not run"
+    if partition.leader in failed:
+        return "writes and reads are refused", "because the log of the leader has failed"
+    if partition.is_below_min_isr:
+        why = f"because the ISR is smaller than min.insync.replicas={partition.min_isr}"
+        return "writes with acks=all are refused", why
+    if down.intersection(partition.isr):
+        return "writes with acks=all wait", "whose ISR has a broker that is down"
+    if failed.intersection(partition.isr):
+        return "writes with acks=all wait", "whose ISR has a log that has failed"
+    return None

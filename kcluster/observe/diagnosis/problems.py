@@ -1,0 +1,333 @@
+"""Finds the problems of a cluster in its snapshot, with the steps that end each of them."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Iterable, Iterator, Sequence
+
+import msgspec
+
+from kcluster.basics.addresses import format_address
+from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import join_with_and, pluralize, printable
+from kcluster.observe.diagnosis.availability import partition_names
+from kcluster.observe.diagnosis.steps import Action, Step, merge_steps
+from kcluster.observe.resource_shortages import shortage_texts
+from kcluster.observe.snapshot import (
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    PartitionStatus,
+)
+from kcluster.supervisor_client.process_commands import process_names
+
+ENDED = ("stopped", "killed", "failed")
+"""The states of processes that can be started."""
+
+
+class Kind(enum.Enum):
+    NO_LEADER = enum.auto()
+    PROCESS = enum.auto()
+    SHORTAGE = enum.auto()
+    FAILED_LOGS = enum.auto()
+    UNDER_REPLICATED = enum.auto()
+    MISSING_RECORDS = enum.auto()
+    REGISTRY = enum.auto()
+    NO_METADATA = enum.auto()
+    MISSING_PACKAGES = enum.auto()
+    FAULT = enum.auto()
+    """An active fault. It does not make a cluster unhealthy by itself."""
+
+
+class Problem(msgspec.Struct, frozen=True):
+    kind: Kind
+    text: str
+    """What is wrong."""
+    waits_for: str = ""
+    """What has to happen before the problem ends, unless the text or the steps say that."""
+    steps: Sequence[Step] = ()
+    """The steps that end the problem, in the order in which they work. Without steps, the problem
+    ends by itself, or with the other problems, unless it `needs_user`."""
+    needs_user: bool = False
+    """Whether the cause is one that no command of kcluster removes."""
+    process_id: int | None = None
+    """The process that has a problem of the kind PROCESS."""
+
+
+def diagnose(snapshot: ClusterSnapshot) -> list[Problem]:
+    """Return the problems of the cluster, the worst first. `snapshot.problems` and
+    `snapshot.health` are not read, because `with_health` takes them from here."""
+    return list(_Diagnosis(snapshot).find_problems())
+
+
+def way_back(problems: Iterable[Problem]) -> list[Step]:
+    """Return the steps that end all these problems, in the order in which they work."""
+    return merge_steps(step for problem in problems for step in problem.steps)
+
+
+def steps_for_processes(snapshot: ClusterSnapshot, ids: Iterable[int]) -> list[Step]:
+    """Return those steps of the way back that these processes need in order to work again."""
+    return _Diagnosis(snapshot).steps_for(ids)
+
+
+def with_health(snapshot: ClusterSnapshot) -> ClusterSnapshot:
+    """Return the snapshot with its `problems` and its `health`."""
+    problems = [problem for problem in diagnose(snapshot) if problem.kind is not Kind.FAULT]
+    silent = snapshot.external.silent if snapshot.external is not None else {}
+    has_broker = any(
+        broker.state == "running" and broker.id not in silent for broker in snapshot.brokers
+    )
+    if not has_broker or any(problem.kind is Kind.NO_LEADER for problem in problems):
+        health = "unavailable"
+    elif problems:
+        health = "degraded"
+    else:
+        health = "ok"
+    texts = [problem.text for problem in problems]
+    return msgspec.structs.replace(snapshot, health=health, problems=texts)
+
+
+def _broker_names(ids: Collection[int]) -> str:
+    return f"{'broker' if len(ids) == 1 else 'brokers'} {join_with_and(sorted(ids))}"
+
+
+class _Diagnosis:
+    def __init__(self, snapshot: ClusterSnapshot) -> None:
+        self._snapshot = snapshot
+        self._coordinator = snapshot.coordinator
+        self._brokers = {broker.id: broker for broker in snapshot.brokers}
+        self._processes: dict[int, CoordinatorStatus | BrokerStatus] = {
+            COORDINATOR: snapshot.coordinator,
+            **self._brokers,
+        }
+        self._is_local = snapshot.external is None
+        self._has_metadata = snapshot.coordinator.metadata_offset is not None
+        self._failed_logs = [
+            (partition, replica)
+            for partition in snapshot.partitions
+            for replica in partition.replicas
+            if replica.problem and replica.role == "offline"
+        ]
+        self._with_failed_logs = {replica.broker for _, replica in self._failed_logs}
+
+    def find_problems(self) -> Iterator[Problem]:
+        snapshot = self._snapshot
+        if offline := [partition for partition in snapshot.partitions if partition.is_offline]:
+            yield self._no_leader(offline)
+        yield from self._local_processes() if self._is_local else self._external_brokers()
+        for broker in snapshot.brokers:
+            yield from self._shortages(broker)
+        if self._failed_logs:
+            partition, replica = self._failed_logs[0]
+            logs = pluralize(len(self._failed_logs), "failed log")
+            text = f"{logs}: {partition.tp} on broker {replica.broker}: {replica.problem}"
+            yield Problem(Kind.FAILED_LOGS, text, steps=self.steps_for(self._with_failed_logs))
+        yield from self._replication()
+        if self._is_local:
+            yield from self._surroundings()
+
+    # --- processes ------------------------------------------------------------------------
+
+    def _is_stuck(self, id: int) -> bool:
+        """Whether a process is down, and would not start after any step."""
+        process = self._processes[id]
+        if process.state in ("running", "paused"):
+            return False
+        if process.start_failure and not process.disabling_faults:
+            return True
+        return id != COORDINATOR and self._is_stuck(COORDINATOR)
+
+    def steps_for(self, ids: Iterable[int]) -> list[Step]:
+        """Return the steps after which these processes work with the others again. A broker needs
+        the coordinator for that."""
+        if not self._is_local:
+            return []
+        known_ids = self._processes.keys() & {COORDINATOR, *ids}
+        return merge_steps(step for id in known_ids for step in self._own_steps(id))
+
+    def _own_steps(self, id: int) -> Iterator[Step]:
+        process = self._processes[id]
+        if process.disabling_faults:
+            yield Step(Action.HEAL, tuple(process.disabling_faults))
+        if process.state == "paused":
+            yield Step(Action.RESUME, (id,))
+        elif process.state in ENDED and not self._is_stuck(id):
+            yield Step(Action.START, (id,))
+        elif self._needs_restart(id) and not self._is_stuck(COORDINATOR):
+            yield Step(Action.RESTART, (id,))
+
+    def _needs_restart(self, id: int) -> bool:
+        """Whether a running broker has to be restarted: it hangs without a fault, or one of its
+        logs has failed (INV-15)."""
+        broker = self._brokers.get(id)
+        if broker is None or broker.state != "running":
+            return False
+        if id not in self._with_failed_logs:
+            return self._has_metadata and not broker.has_responded and not self._snapshot.faults
+        # The end of a disk fault restarts the broker, provided that it can register.
+        return not self._has_disk_fault(broker) or self._coordinator.state in ENDED
+
+    def _has_disk_fault(self, broker: BrokerStatus) -> bool:
+        return any(
+            fault.kind == "disk" and fault.number in broker.disabling_faults
+            for fault in self._snapshot.faults
+        )
+
+    def _local_processes(self) -> Iterator[Problem]:
+        for id, process in self._processes.items():
+            if not (condition := self._describe_condition(id)):
+                continue
+            yield Problem(
+                kind=Kind.PROCESS,
+                text=f"{process_names([id])} {condition}",
+                waits_for=self._describe_obstacle(id),
+                steps=self.steps_for([id]),
+                needs_user=bool(process.start_failure) and self._is_stuck(id),
+                process_id=id,
+            )
+
+    def _describe_condition(self, id: int) -> str:
+        """Return what is wrong with a process, such as "is killed", or "" if nothing is."""
+        state = self._processes[id].state
+        broker = self._brokers.get(id)
+        if broker is None:
+            return "" if state == "running" else f"is {state}"
+        if state != "running":
+            if broker.session_left_ms:
+                return f"is {state}: the coordinator has not noticed its silent exit yet"
+            if broker.recovered_percent is not None:
+                return f"is {state}: {broker.recovered_percent} % of its logs are recovered"
+            return f"is {state}"
+        if not self._has_metadata:
+            return ""
+        if broker.is_fenced is not False:
+            return "is fenced"
+        return "" if broker.has_responded else "runs but does not respond: see its log"
+
+    def _describe_obstacle(self, id: int) -> str:
+        """Return what keeps a process from working, apart from its own state."""
+        process = self._processes[id]
+        if process.disabling_faults:
+            return f"the end of fault {join_with_and(process.disabling_faults)}"
+        if process.start_failure:
+            return f"you to remove the reason why it cannot start ({process.start_failure})"
+        if id != COORDINATOR and self._coordinator.state != "running":
+            return "the coordinator" if process.state in ("starting", "running") else ""
+        return ""
+
+    def _shortages(self, broker: BrokerStatus) -> Iterator[Problem]:
+        for shortage in broker.counters.shortages if broker.counters is not None else ():
+            if shortage.resource == "disk" and self._has_disk_fault(broker):
+                text = f"broker {broker.id} has no disk space left"
+                waits_for = self._describe_obstacle(broker.id)
+                yield Problem(Kind.SHORTAGE, text, waits_for, self.steps_for([broker.id]))
+            else:
+                [text] = shortage_texts(broker.id, [shortage])
+                yield Problem(Kind.SHORTAGE, text, needs_user=True)
+
+    def _external_brokers(self) -> Iterator[Problem]:
+        assert self._snapshot.external is not None
+        for broker in self._snapshot.brokers:
+            if broker.state != "running":
+                text = f"broker {broker.id} is {broker.state}"
+                yield Problem(Kind.PROCESS, text, process_id=broker.id)
+        for id, reason in sorted(self._snapshot.external.silent.items()):
+            address = format_address(self._brokers[id].host, self._brokers[id].port)
+            text = printable(f"broker {id} at {address} does not respond: {reason}")
+            yield Problem(Kind.PROCESS, text, process_id=id)
+
+    # --- partitions -----------------------------------------------------------------------
+
+    def _no_leader(self, offline: Sequence[PartitionStatus]) -> Problem:
+        text = f"{pluralize(len(offline), 'partition')} without a leader"
+        if not self._is_local:
+            return Problem(Kind.NO_LEADER, text)
+        by_wait: dict[str, list[PartitionStatus]] = {}
+        awaited: set[int] = set()
+        lossy = []
+        for partition in offline:
+            candidates = partition.isr or partition.elr or partition.last_known_elr
+            by_wait.setdefault(self._describe_election(partition), []).append(partition)
+            awaited.update(candidates)
+            others = [r.broker for r in partition.replicas if not self._is_stuck(r.broker)]
+            if others and self._needs_unclean_election(partition):
+                awaited.update(others)
+                lossy.append(partition.tp)
+        steps = self.steps_for(awaited)
+        if lossy:
+            steps.append(Step(Action.ELECT_UNCLEAN, partitions=tuple(lossy)))
+        waits = [f"{wait} ({partition_names(same)})" for wait, same in by_wait.items()]
+        return Problem(Kind.NO_LEADER, text, waits_for="; ".join(waits), steps=steps)
+
+    def _describe_election(self, partition: PartitionStatus) -> str:
+        """Return what a partition without a leader waits for. `core/controller/election.py` has the
+        rules: one member of the ISR or else of the ELR is enough. If both are empty, the controller
+        compares the logs of all replicas that were in sync."""
+        working = {
+            replica.broker
+            for replica in partition.replicas
+            if replica.role not in ("down", "offline")
+            and not self._describe_condition(replica.broker)
+        }
+        if complete := partition.isr or partition.elr:
+            if working.isdisjoint(complete):
+                replicas = "replica" if len(complete) == 1 else "replicas"
+                names = " or ".join(f"broker {id}" for id in complete)
+                return f"{names}, the last in-sync {replicas}"
+        elif missing := [id for id in partition.last_known_elr if id not in working]:
+            return f"{_broker_names(missing)}, to compare the logs that may have lost records"
+        return "an election" if self._coordinator.state == "running" else "the coordinator"
+
+    def _needs_unclean_election(self, partition: PartitionStatus) -> bool:
+        """Whether the brokers that a partition waits for cannot come back."""
+        if self._is_stuck(COORDINATOR):
+            return False
+        if complete := partition.isr or partition.elr:
+            return all(map(self._is_stuck, complete))
+        return any(map(self._is_stuck, partition.last_known_elr))
+
+    def _replication(self) -> Iterator[Problem]:
+        under_replicated = [p for p in self._snapshot.partitions if p.is_under_replicated]
+        if not under_replicated:
+            return
+        outside_isr = {
+            replica.broker
+            for partition in under_replicated
+            for replica in partition.replicas
+            if replica.broker not in partition.isr
+        }
+        partitions = pluralize(len(under_replicated), "partition")
+        yield Problem(
+            kind=Kind.UNDER_REPLICATED,
+            text=f"{partitions} with fewer in-sync replicas than assigned",
+            waits_for=f"{_broker_names(outside_isr)} to catch up",
+            steps=self.steps_for(outside_isr),
+        )
+        # With a full ISR, the loss has happened, and nothing is left to wait for.
+        if count := sum(partition.may_lack_records for partition in under_replicated):
+            text = f"{pluralize(count, 'partition')} in which records may be missing"
+            yield Problem(Kind.MISSING_RECORDS, text)
+
+    # --- the rest -------------------------------------------------------------------------
+
+    def _surroundings(self) -> Iterator[Problem]:
+        snapshot = self._snapshot
+        registry = snapshot.schema_registry
+        if registry is not None and registry.state == "starting":
+            yield Problem(Kind.REGISTRY, "the schema registry is starting")
+        elif registry is not None and registry.state != "running":
+            text = f"the schema registry is down ({registry.last_end})"
+            yield Problem(Kind.REGISTRY, text, steps=[Step(Action.START_REGISTRY)])
+        if not self._has_metadata:
+            text = "leaders and ISRs are unknown: no process has sent the metadata"
+            yield Problem(Kind.NO_METADATA, text)
+        if snapshot.missing_packages:
+            text = (
+                f"the files of {', '.join(snapshot.missing_packages)} were deleted since the"
+                " cluster started, and a server fails when it needs them: install kcluster again,"
+                " and restart the cluster"
+            )
+            yield Problem(Kind.MISSING_PACKAGES, text, needs_user=True)
+        for fault in snapshot.faults:
+            text = f"fault {fault.number}: {fault.text}"
+            yield Problem(Kind.FAULT, text, steps=[Step(Action.HEAL, (fault.number,))])

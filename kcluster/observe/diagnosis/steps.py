@@ -1,0 +1,77 @@
+"""The commands that end the problems of a cluster, and the order in which they work."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from typing import assert_never
+
+import msgspec
+
+from kcluster.basics.partitions import TopicPartition
+from kcluster.supervisor_client.process_commands import format_process_command
+from kcluster.wire.bus import control as c
+
+
+class Action(enum.IntEnum):
+    """What a step does. Steps work in this order."""
+
+    RESUME = enum.auto()
+    """It comes first, because it needs nothing, and the other steps may need the coordinator."""
+    HEAL = enum.auto()
+    """A fault may keep a process from starting."""
+    START = enum.auto()
+    RESTART = enum.auto()
+    """A broker that restarts has to register with a running coordinator."""
+    ELECT_UNCLEAN = enum.auto()
+    START_REGISTRY = enum.auto()
+    """The schema registry needs the leader of its topic."""
+
+
+class Step(msgspec.Struct, frozen=True):
+    action: Action
+    ids: tuple[int, ...] = ()
+    """The ids of the processes, or with HEAL the numbers of the faults."""
+    partitions: tuple[TopicPartition, ...] = ()
+    """The partitions that get a leader with ELECT_UNCLEAN."""
+
+    @property
+    def can_lose_records(self) -> bool:
+        return self.action is Action.ELECT_UNCLEAN
+
+    @property
+    def words(self) -> str:
+        """The arguments of `kcluster` that take this step."""
+        ids = list(self.ids)
+        match self.action:
+            case Action.RESUME:
+                return format_process_command(c.Resume(ids))
+            case Action.HEAL:
+                return " ".join(["heal", *map(str, ids)])
+            case Action.START:
+                return format_process_command(c.Start(ids))
+            case Action.RESTART:
+                return format_process_command(c.Restart(ids))
+            case Action.ELECT_UNCLEAN:
+                names = list(map(str, self.partitions))
+                if any(name.startswith("-") for name in names):
+                    names.insert(0, "--")
+                return " ".join(["elect-leaders --unclean", *names])
+            case Action.START_REGISTRY:
+                return "repair"
+        assert_never(self.action)
+
+
+def merge_steps(steps: Iterable[Step]) -> list[Step]:
+    """Return one step for each action among these steps, in the order in which they work."""
+    by_action: dict[Action, list[Step]] = {}
+    for step in steps:
+        by_action.setdefault(step.action, []).append(step)
+    return [
+        Step(
+            action=action,
+            ids=tuple(sorted({id for step in same for id in step.ids})),
+            partitions=tuple(sorted({tp for step in same for tp in step.partitions})),
+        )
+        for action, same in sorted(by_action.items())
+    ]

@@ -1,0 +1,87 @@
+"""Puts a diagnosis into the lines that commands print, and into the parts of errors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+
+from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.wording import printable
+from kcluster.observe.diagnosis.availability import describe_availability, partition_names
+from kcluster.observe.diagnosis.problems import Problem, diagnose, steps_for_processes, way_back
+from kcluster.observe.diagnosis.steps import Step
+from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+
+LOSS_WARNING = "this loses the records that the new leaders lack, but nothing else helps"
+
+
+def describe_problem(problem: Problem) -> str:
+    """Return what is wrong, and what it waits for."""
+    waiting = f", waiting for {problem.waits_for}" if problem.waits_for else ""
+    return printable(problem.text + waiting)
+
+
+def format_steps(steps: Sequence[Step], options: str = "") -> str:
+    """Return one line for a shell that takes these steps. A comment warns if they can lose records.
+
+    `options` names the cluster, as in " -c dev". Commands leave that to `make_hints_runnable`."""
+    commands = []
+    for step in steps:
+        command, _, arguments = step.words.partition(" ")
+        commands.append(f"kcluster {command}{options} {arguments}".rstrip())
+    line = " && ".join(commands)
+    return f"{line}  # {LOSS_WARNING}" if any(step.can_lose_records for step in steps) else line
+
+
+def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
+    """Yield a line for each step that the user has to take, or say that there is none."""
+    steps = way_back(problems)
+    for step in steps:
+        yield f"{'next' if step is steps[0] else 'then'}: {format_steps([step])}"
+    if any(problem.needs_user for problem in problems):
+        yield "no command mends all of this: remove the cause, and then run kcluster repair"
+    elif problems and not steps:
+        yield "the cluster is recovering, and needs no command"
+
+
+def describe_partitions(
+    snapshot: ClusterSnapshot, partitions: list[PartitionStatus]
+) -> Iterator[str]:
+    """Yield the problems of the processes and of these partitions, what they mean for clients, and
+    the way back. Without a problem, yield nothing."""
+    narrowed = msgspec.structs.replace(snapshot, partitions=partitions)
+    problems = diagnose(narrowed)
+    if problems:
+        lines = [*map(describe_problem, problems), *describe_availability(narrowed)]
+        yield from (f"now: {line}" for line in lines)
+        yield from describe_way_back(problems)
+
+
+def format_way_back_of(id: int, snapshot: ClusterSnapshot) -> str:
+    """Return the commands after which this process works again; empty if no step helps."""
+    return format_steps(steps_for_processes(snapshot, [id]), f" -c {snapshot.name}")
+
+
+def explain_problems(snapshot: ClusterSnapshot) -> tuple[str, str]:
+    """Return the reason and the hint for an error, such as a timeout, in this cluster."""
+    problems = diagnose(snapshot)
+    why = "; ".join(map(describe_problem, problems)) or "the cluster reports no problem"
+    options = f" -c {snapshot.name}" if snapshot.external is None else ""
+    return why, format_steps(way_back(problems), options) or f"kcluster status{options}"
+
+
+def describe_warnings(snapshot: ClusterSnapshot) -> Iterator[tuple[str, str]]:
+    """Yield what the user should know although it is no problem, each with a command line."""
+    if lossy := [partition for partition in snapshot.partitions if partition.may_lack_records]:
+        text = f"{partition_names(lossy)} got a leader that may have lost records"
+        yield text, command_with_name("why", str(lossy[0].tp))
+    if snapshot.changed_packages:
+        names = ", ".join(snapshot.changed_packages)
+        text = f"the files of {names} have changed since the cluster started"
+        yield f"{text}; restart it to use them", restart_hint(snapshot.name)
+
+
+def restart_hint(name: str) -> str:
+    """Return the commands that restart all processes of this cluster, including its supervisor."""
+    return f"kcluster down -c {name} && kcluster up -c {name}"

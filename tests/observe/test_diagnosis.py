@@ -1,0 +1,167 @@
+"""The diagnosis names what a cluster waits for, and steps in an order in which they work."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from kcluster.observe.diagnosis import texts
+from kcluster.observe.diagnosis.availability import describe_availability
+from kcluster.observe.diagnosis.problems import diagnose, way_back, with_health
+from kcluster.observe.snapshot import (
+    BrokerStatus,
+    ClusterSnapshot,
+    CoordinatorStatus,
+    PartitionStatus,
+    ReplicaStatus,
+    SupervisorStatus,
+)
+from kcluster.wire.bus.faults import ActiveFault
+
+KILLED = {"state": "killed", "is_fenced": True}
+BROKEN = {"state": "failed", "is_fenced": True, "start_failure": "its directory is not its own"}
+FULL_DISK = ActiveFault(1, "disk", "2", "has no free space", since_ms=0)
+
+
+def cluster(brokers=None, coordinator=None, failed_log=None, faults=(), **state) -> ClusterSnapshot:
+    """Three brokers with the partition t-0. `brokers` has the changed fields of each broker."""
+    statuses = [
+        replace(
+            BrokerStatus(id, 1, "running", "", 0, "", is_fenced=False, segments=1),
+            **(brokers or {}).get(id, {}),
+        )
+        for id in (1, 2, 3)
+    ]
+    replicas = [
+        ReplicaStatus(broker.id, "offline", problem="ENOSPC")
+        if broker.id == failed_log
+        else ReplicaStatus(broker.id, "behind" if broker.state == "running" else "down")
+        for broker in statuses
+    ]
+    partition = PartitionStatus("t", 0, 1, 0, isr=[1, 2, 3], elr=[], replicas=replicas)
+    snapshot = ClusterSnapshot(
+        schema=1,
+        name="dev",
+        health="",
+        problems=[],
+        cluster_id="",
+        bootstrap="",
+        directory="",
+        supervisor=SupervisorStatus(1),
+        coordinator=replace(CoordinatorStatus(1, "running", "", 9), **(coordinator or {})),
+        brokers=statuses,
+        partitions=[replace(partition, **state)],
+        faults=list(faults),
+    )
+    return with_health(snapshot)
+
+
+def steps(snapshot: ClusterSnapshot) -> list[str]:
+    return [step.words for step in way_back(diagnose(snapshot))]
+
+
+def advice(snapshot: ClusterSnapshot) -> str:
+    return "\n".join(texts.describe_way_back(diagnose(snapshot)))
+
+
+def test_a_healthy_cluster_has_no_problem_and_gets_no_advice() -> None:
+    assert (cluster().health, diagnose(cluster()), advice(cluster())) == ("ok", [], "")
+
+
+def test_a_fault_has_a_step_and_leaves_the_cluster_healthy() -> None:
+    snapshot = cluster(faults=[FULL_DISK])
+    assert (snapshot.health, snapshot.problems, steps(snapshot)) == ("ok", [], ["heal 1"])
+
+
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [
+        ("killed", ["start-broker --coordinator 2"]),
+        ("paused", ["resume-broker --coordinator", "start-broker 2"]),
+        ("running", ["start-broker 2"]),
+    ],
+)
+def test_a_broker_needs_the_coordinator_first(state: str, expected: list[str]) -> None:
+    assert steps(cluster({2: KILLED}, {"state": state})) == expected
+
+
+@pytest.mark.parametrize(
+    ("coordinator", "faults", "expected"),
+    [
+        ("running", [], ["restart-broker 2"]),
+        ("running", [FULL_DISK], ["heal 1"]),
+        ("killed", [FULL_DISK], ["heal 1", "start-broker --coordinator", "restart-broker 2"]),
+    ],
+)
+def test_a_failed_log_gets_exactly_one_restart(coordinator, faults, expected) -> None:
+    broker = {"disabling_faults": [fault.number for fault in faults]}
+    snapshot = cluster({2: broker}, {"state": coordinator}, failed_log=2, faults=faults)
+    assert steps(snapshot) == expected
+
+
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [
+        ({"elr": [3]}, "broker 3, the last in-sync replica"),
+        ({"elr": [2, 3]}, "broker 2 or broker 3, the last in-sync replicas"),
+        ({"elr": [1, 3]}, "an election"),
+        ({"last_known_elr": [1, 2, 3]}, "brokers 2 and 3, to compare the logs"),
+    ],
+)
+def test_a_partition_without_a_leader_names_what_it_waits_for(state, expected) -> None:
+    snapshot = cluster({2: KILLED, 3: KILLED}, leader=-1, isr=[], **state)
+    assert snapshot.health == "unavailable"
+    assert diagnose(snapshot)[0].waits_for.startswith(expected)
+    assert steps(snapshot) == ["start-broker 2 3"]
+
+
+def test_an_unclean_election_is_advised_only_when_no_complete_replica_can_start() -> None:
+    assert steps(cluster({2: KILLED, 3: BROKEN}, leader=-1, isr=[], elr=[2, 3])) == [
+        "start-broker 2"
+    ]
+    snapshot = cluster({2: KILLED, 3: BROKEN}, leader=-1, isr=[], elr=[3])
+    assert steps(snapshot) == ["start-broker 2", "elect-leaders --unclean t-0"]
+    assert f"--unclean t-0  # {texts.LOSS_WARNING}" in advice(snapshot)
+    assert "no command mends all of this" in advice(snapshot)
+
+
+def test_no_broker_is_started_for_a_coordinator_that_cannot_start() -> None:
+    snapshot = cluster({2: KILLED}, {"state": "failed", "start_failure": "its log is damaged"})
+    assert steps(snapshot) == []
+    assert "its log is damaged" in texts.explain_problems(snapshot)[0]
+    assert advice(snapshot).startswith("no command mends")
+
+
+def test_a_start_that_a_fault_has_failed_is_tried_again_after_the_fault() -> None:
+    snapshot = cluster({2: BROKEN | {"disabling_faults": [1]}}, faults=[FULL_DISK])
+    assert advice(snapshot) == "next: kcluster heal 1\nthen: kcluster start-broker 2"
+
+
+def test_a_possible_loss_is_a_problem_until_the_isr_is_full_and_then_a_warning() -> None:
+    recovering = cluster(isr=[1], may_lack_records=True)
+    assert "1 partition in which records may be missing" in recovering.problems
+    assert advice(recovering) == "the cluster is recovering, and needs no command"
+    recovered = cluster(may_lack_records=True)
+    assert recovered.is_healthy
+    [(text, hint)] = texts.describe_warnings(recovered)
+    assert (text, hint) == ("t-0 got a leader that may have lost records", "kcluster why t-0")
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "expected"),
+    [
+        (cluster(), "each partition has a leader"),
+        (cluster({2: KILLED}, isr=[1, 3]), "each partition has a leader"),
+        (cluster(leader=-1), "writes and reads are refused: t-0"),
+        (cluster(failed_log=1), "writes and reads are refused: t-0"),
+        (cluster({1: KILLED}), "writes and reads get no response: t-0"),
+        (cluster(isr=[1], min_isr=2), "writes with acks=all are refused: t-0"),
+        (cluster({2: KILLED}), "writes with acks=all wait: t-0"),
+        (cluster(failed_log=2), "writes with acks=all wait: t-0"),
+        (cluster(faults=[FULL_DISK]), "requests may also fail because of fault 1"),
+        (cluster(dict.fromkeys((1, 2, 3), KILLED)), "all writes and reads fail"),
+    ],
+)
+def test_each_state_of_a_partition_has_its_effect_on_clients(snapshot, expected) -> None:
+    [line] = describe_availability(snapshot)
+    assert line.startswith(expected)
