@@ -110,8 +110,8 @@ def kill_broker(
     ),
     restart_after: str | None = option(
         "--restart-after TIME",
-        "Start the process again this long after it has exited. Default: never, 1s with"
-        " --wait recovered, 3s with --pause-followers.",
+        "Start the process again this long after it has exited. Default: 1s with --wait recovered,"
+        " 3s with --pause-followers, and otherwise never, unless the cluster has --restart always.",
     ),
     wait: str = option(
         "--wait none|detected|elected|recovered",
@@ -142,7 +142,7 @@ def kill_broker(
     the coordinator begins that session anew; a restart of the cluster or a restored snapshot ends
     it. --silent is refused with --signal TERM or INT, and for the coordinator alone.
 
-    With --power-loss, the ids of all brokers and --coordinator, the whole machine loses its power.
+    With --power-loss, --all and --coordinator, the whole machine loses its power.
 
     \b
     kcluster kill-broker 2

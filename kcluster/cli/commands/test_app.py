@@ -137,8 +137,8 @@ def test_app(
     ),
     jobs: int | None = option(
         "-j, --jobs N",
-        "Number of runs at once. By default, what memory and processors allow. With a fixed port,"
-        " or with --reset and no {run}, only one runs at a time.",
+        "Number of runs at once. By default, what memory, processors and the limit of open files"
+        " allow. With a fixed port, or with --reset and no {run}, only one runs at a time.",
         min=1,
     ),
     brokers: start.Brokers = None,

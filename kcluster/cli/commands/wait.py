@@ -38,7 +38,8 @@ Timeout = Annotated[
     str | None,
     shared_option(
         "--timeout TIME",
-        "Longest time to wait. By default 30s, plus the session of a silently killed broker.",
+        "Longest time to wait. By default 30s, plus the session of a silently killed broker."
+        " A wait for the ISR then goes on as long as a replica rejoins every 30s.",
     ),
 ]
 

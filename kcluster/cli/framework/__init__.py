@@ -6,6 +6,7 @@ traits                 declares whether a command only reads, deletes data, or a
 parameters             declares options and arguments, and reads their values
 numbers                reads the values that are numbers, sizes and durations
 options                declares options that several commands have
+broker_selectors       declares and resolves the options that select brokers
 start_options          declares the options of `up` and `run`
 ineffective_configs    warns about topic configs that have no effect
 option_defaults        takes option values from config files and environment variables

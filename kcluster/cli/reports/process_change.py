@@ -21,6 +21,7 @@ from kcluster.observe.diagnosis.texts import describe_problem, format_steps
 from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
+from kcluster.supervisor_client.find import running_cluster
 from kcluster.supervisor_client.process_commands import process_names
 
 SETTLE_S: Final = 1.0
@@ -102,6 +103,10 @@ def _is_changing(broker: BrokerStatus) -> bool:
     return broker.state != "paused" and not broker.session_left_ms and broker.is_fenced is False
 
 
+def _restarts_always(cluster: str) -> bool:
+    return running_cluster(cluster).restart == "always"
+
+
 def _describe_state(
     snapshot: ClusterSnapshot, ids: Sequence[int], back_after_ms: int | None
 ) -> Iterator[str]:
@@ -119,6 +124,8 @@ def _describe_state(
     if away and back_after_ms is not None:
         verb = "resumed" if is_paused else "started again"
         yield f"{process_names(away)} will be {verb} after {format_duration(back_after_ms)}"
+    elif any(states[id] == "killed" for id in away) and _restarts_always(snapshot.name):
+        yield f"{process_names(away)} will be started again, because of --restart always"
     elif own_steps:
         state = "paused" if is_paused else "down"
         yield f"{process_names(away)} will stay {state} until you run: {format_steps(own_steps)}"

@@ -28,8 +28,8 @@ def format_steps(steps: Sequence[Step], options: str = "") -> str:
     `options` names the cluster, as in " -c dev". Commands leave that to `make_hints_runnable`."""
     commands = []
     for step in steps:
-        command, _, arguments = step.words.partition(" ")
-        commands.append(f"kcluster {command}{options} {arguments}".rstrip())
+        words, dashes, names = step.words.partition(" -- ")
+        commands.append(f"kcluster {words}{options}{dashes}{names}")
     line = " && ".join(commands)
     return f"{line}  # {LOSS_WARNING}" if any(step.can_lose_records for step in steps) else line
 

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from kcluster.supervisor_client.process_commands import VERBS
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -56,3 +57,53 @@ def test_no_note_says_that_writes_work_while_a_fault_is_active(cluster: LiveClus
 def test_scripts_get_no_notes(cluster: LiveCluster) -> None:
     result = kcluster("kill-broker", "2", "-o", "json", "-c", "live")
     assert (json.loads(result.stdout)["reached"], result.stderr) == ("died", "")
+
+
+def test_a_broker_that_cannot_register_is_not_waited_for(cluster: LiveCluster) -> None:
+    """The timeout of these commands is longer than that of the test."""
+    notes_of("kill-broker", 2, "--coordinator")
+    for words in (["start-broker", "2"], ["restart-broker", "1"]):
+        refused = kcluster(*words, "--timeout", "1h", "-c", "live")
+        assert "because the coordinator is killed" in refused.stderr
+        assert "start-broker --coordinator -c live" in refused.stderr
+    assert cluster.status().brokers[0].state == "running"
+    assert "start-broker -c live --coordinator" in notes_of("heal")
+    notes_of("start-broker", "--all")
+    cluster.wait_healthy()
+
+
+def test_all_commands_for_brokers_have_all_selectors() -> None:
+    for wording in VERBS.values():
+        text = ok(wording.name, "--help")
+        for option in (
+            "[ID]",
+            "--coordinator",
+            "--all",
+            "--random",
+            "--leader-of",
+            "--followers-of",
+        ):
+            assert option in text, wording.name
+
+
+@pytest.mark.extended
+def test_each_selector_takes_the_brokers_to_which_its_command_applies(
+    cluster: LiveCluster, topic: str
+) -> None:
+    def ids_in(state: str) -> set[int]:
+        return {broker.id for broker in cluster.status().brokers if broker.state == state}
+
+    leader = cluster.leader(topic)
+    followers = {1, 2, 3} - {leader}
+    notes_of("kill-broker", "--followers-of", f"{topic}-0")
+    assert ids_in("killed") == followers
+    notes_of("start-broker", "--random")
+    assert len(ids_in("killed")) == 1
+    notes_of("start-broker", "--followers-of", f"{topic}-0")
+    assert ids_in("running") == {1, 2, 3}
+    notes_of("pause-broker", "--leader-of", f"{topic}-0")
+    assert ids_in("paused") == {leader}
+    notes_of("resume-broker", "--all")
+    assert "no broker to choose" in kcluster("resume-broker", "--random", "-c", "live").stderr
+    notes_of("stop-broker", "--all")
+    assert ids_in("stopped") == {1, 2, 3}

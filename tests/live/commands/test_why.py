@@ -167,8 +167,8 @@ def test_who_leads_nothing_is_noticed_all_the_same(
     assert [line.split()[-1] for line in result.stdout.splitlines()[:2]] == ["signalled", "died"]
     assert result.stderr.splitlines() == [
         "error: the step 'recovered' was not reached within 1s",
-        "the last step was elected: broker 2 is not back",
-        "try: kcluster status -c idle",
+        "the last step was elected: broker 2 is not back; broker 2 is killed",
+        "try: kcluster start-broker 2 -c idle",
     ]
 
 
@@ -246,8 +246,9 @@ def test_why_says_that_a_dead_leader_has_not_been_replaced(
     assert "does not run" not in ok("why", topic, "-c", "live")
     kill("--coordinator")
     kill(str(leader))
-    last = ok("why", topic, "-c", "live").splitlines()[-1]
-    assert last.startswith(f"now the leader of {topic}-0 does not run (broker {leader}: killed)")
+    lines = ok("why", topic, "-c", "live").splitlines()
+    assert f"now: writes and reads get no response: {topic}-0, whose leader does not run" in lines
+    assert lines[-1] == f"next: kcluster start-broker -c live --coordinator {leader}"
 
 
 def test_why_explains_a_partition_while_no_broker_runs(cluster: LiveCluster, topic: str) -> None:
