@@ -8,14 +8,14 @@
     { did = "page", about = "Groups" }                something that was done in the TUI
 
 A state counts only when it was different at some time since the lesson asked for it. With
-`also_before = true`, it counts at once.
+`also_before = true`, it counts in the first view of the cluster that arrives after that.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, get_args
 
 import msgspec
@@ -341,6 +341,21 @@ def parse_condition(raw: RawCondition) -> Condition:
 # --- waiting --------------------------------------------------------------------------------
 
 
+def _part_read_by(condition: StateCondition, view: ClusterView) -> object:
+    return view.groups if isinstance(condition, GroupCondition) else view.snapshot
+
+
+def without_outdated_snapshot(view: ClusterView, figures: Figures) -> ClusterView:
+    """Return the view, but without its snapshot if that lacks the last election that a step has
+    waited for. Events come from the supervisor and leaders from the coordinator, so even a snapshot
+    that arrives after an event can show the state before it."""
+    match [figures.get(f"Elected.{name}") for name in ("topic", "partition", "leader_epoch")]:
+        case [str(topic), int(index), int(leader_epoch)]:
+            if any(part.leader_epoch < leader_epoch for part in view.partitions(topic, index)):
+                return replace(view, snapshot=None)
+    return view
+
+
 @dataclass(slots=True)
 class ConditionTracker:
     """Waits for the conditions of one step, which have to come true one after the other."""
@@ -376,8 +391,9 @@ class ConditionTracker:
             condition = self.conditions[self.reached]
             if not isinstance(condition, StateCondition):
                 return
-            has_changed = condition.also_before or self.reached in self._was_false
-            if not has_changed or not condition.holds(now, self.before):
+            is_newer = _part_read_by(condition, now) is not _part_read_by(condition, self.before)
+            counts = (condition.also_before and is_newer) or self.reached in self._was_false
+            if not counts or not condition.holds(now, self.before):
                 return
             if isinstance(condition, TopicCondition):
                 self.figures.update(condition.new_record_placeholders(now, self.before))
@@ -387,8 +403,7 @@ class ConditionTracker:
         for place, condition in enumerate(self.conditions):
             if not isinstance(condition, StateCondition):
                 continue
-            state = now.groups if isinstance(condition, GroupCondition) else now.snapshot
-            if state is not None and not condition.holds(now, self.before):
+            if _part_read_by(condition, now) is not None and not condition.holds(now, self.before):
                 self._was_false.add(place)
 
     def on_event(self, event: Happening) -> None:

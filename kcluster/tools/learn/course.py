@@ -24,6 +24,7 @@ from kcluster.tools.learn.conditions import (
     Figures,
     Happening,
     LearnerAction,
+    without_outdated_snapshot,
 )
 from kcluster.tools.learn.lesson import Lesson, LessonStep, ValidatedLesson
 from kcluster.tools.learn.placeholders import fill_in_command, fill_placeholders
@@ -252,10 +253,11 @@ class LessonCourse:
         if lesson is None or lesson.waiting is None or lesson.current_step is None:
             return None
         waiting = lesson.waiting
+        state = without_outdated_snapshot(self.state, lesson.figures)
         for event in happenings:
             waiting.on_event(event)
-            waiting.mark_met_conditions(self.state)
-        waiting.on_cluster_state(self.state)
+            waiting.mark_met_conditions(state)
+        waiting.on_cluster_state(state)
         lesson.figures.update(waiting.figures)
         if not waiting.are_all_met:
             return None

@@ -240,6 +240,36 @@ def test_a_state_counts_only_after_it_was_different(tmp_path: Path) -> None:
     assert lesson_course.update(snapshot(), (), 5 * MS) == StepCompleted(2, "")
 
 
+def test_a_step_does_not_pass_on_the_view_with_which_it_began(tmp_path: Path) -> None:
+    lesson_course = course(
+        tmp_path,
+        'until = [{ event = "Signalled" }]',
+        "until = [{ brokers_down = 0, also_before = true }]",
+    )
+    assert lesson_course.update(snapshot(), [event("Signalled", 2)], 3 * MS) == StepCompleted(1, "")
+    assert lesson_course.on_event(CommandExited("kill-broker 1", 0), 4 * MS) is None
+    assert lesson_course.update(snapshot(states="killed running running"), (), 5 * MS) is None
+    assert lesson_course.update(snapshot(), (), 6 * MS) == StepCompleted(2, "")
+
+
+def test_a_step_does_not_pass_on_a_snapshot_that_lacks_the_election_before(tmp_path: Path) -> None:
+    def elected(isr: Sequence[int]) -> ClusterSnapshot:
+        [partition] = snapshot(isr=isr).partitions
+        partitions = [msgspec.structs.replace(partition, leader=2, leader_epoch=1)]
+        return msgspec.structs.replace(snapshot(), partitions=partitions)
+
+    lesson_course = course(
+        tmp_path,
+        'until = [{ event = "Elected" }]',
+        f'until = [{{ topic = "{TOPIC}", in_sync = 3, also_before = true }}]',
+    )
+    election = event("Elected", 2, topic=TOPIC, leader=2, leader_epoch=1)
+    assert lesson_course.update(snapshot(), [election], 3 * MS) == StepCompleted(1, "")
+    assert lesson_course.update(snapshot(states="killed running running"), (), 4 * MS) is None
+    assert lesson_course.update(elected([2, 3]), (), 5 * MS) is None
+    assert lesson_course.update(elected([1, 2, 3]), (), 6 * MS) == StepCompleted(2, "")
+
+
 def test_states_of_topics(tmp_path: Path) -> None:
     lesson_course = course(
         tmp_path,
