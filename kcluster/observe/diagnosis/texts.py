@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import assert_never
 
 import msgspec
 
 from kcluster.basics.command_hints import command_with_name
-from kcluster.basics.wording import printable
+from kcluster.basics.wording import join_with_and, printable
 from kcluster.observe.diagnosis.availability import describe_availability, partition_names
-from kcluster.observe.diagnosis.problems import Problem, diagnose, steps_for_processes, way_back
-from kcluster.observe.diagnosis.steps import Step
+from kcluster.observe.diagnosis.problems import (
+    Kind,
+    Problem,
+    diagnose,
+    steps_for_processes,
+    way_back,
+)
+from kcluster.observe.diagnosis.steps import Action, Step
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
+from kcluster.supervisor_client.process_commands import process_names
 
 LOSS_WARNING = "this loses the records that the new leaders lack, but nothing else helps"
 
@@ -20,6 +28,41 @@ def describe_problem(problem: Problem) -> str:
     """Return what is wrong, and what it waits for."""
     waiting = f", waiting for {problem.waits_for}" if problem.waits_for else ""
     return printable(problem.text + waiting)
+
+
+def summarize_problems(snapshot: ClusterSnapshot, problems: Sequence[Problem]) -> list[str]:
+    """Return short texts for a place where the last ones may not fit: first the processes and the
+    faults, and then what follows from them for logs, partitions and clients."""
+    causes_first = sorted(problems, key=lambda p: p.kind not in (Kind.PROCESS, Kind.FAULT))
+    texts = [
+        describe_problem(problem)
+        if problem.kind is Kind.NO_LEADER or not problem.steps
+        else problem.text
+        for problem in causes_first
+        if problem.kind is not Kind.UNDER_REPLICATED
+    ]
+    if not snapshot.is_healthy:
+        # A line about partitions has the form "EFFECT: PARTITIONS, REASON".
+        led = [partition for partition in snapshot.partitions if not partition.is_offline]
+        lines = describe_availability(msgspec.structs.replace(snapshot, partitions=led), most=1)
+        texts += [line.rpartition(", ")[0] for line in lines if ": " in line]
+    if count := sum(partition.is_under_replicated for partition in snapshot.partitions):
+        texts.append(f"{count} under-replicated")
+    return list(map(printable, texts))
+
+
+def describe_step(step: Step) -> str:
+    """Return what a step does, such as "start broker 2"."""
+    match step.action:
+        case Action.RESUME | Action.START | Action.RESTART:
+            return f"{step.action.name.lower()} {process_names(step.ids)}"
+        case Action.HEAL:
+            return f"end fault {join_with_and(step.ids)}"
+        case Action.ELECT_UNCLEAN:
+            return "elect leaders that may lack records"
+        case Action.START_REGISTRY:
+            return "start the schema registry"
+    assert_never(step.action)
 
 
 def format_steps(steps: Sequence[Step], options: str = "") -> str:

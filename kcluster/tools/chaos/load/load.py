@@ -18,6 +18,7 @@ import os
 import threading
 import time
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
@@ -232,6 +233,14 @@ class CheckedLoad:
         return "ending" if is_ending else "running", figures
 
     # --- at the end
+
+    def limit_waits(self, settle_s: float, broker_ms: int) -> None:
+        """Lower the time limits of each wait at the end, and of each request to one broker. Call
+        this before `stop_writing`."""
+        self._topic.broker_ms = broker_ms
+        self.plan = replace(self.plan, settle_s=min(settle_s, self.plan.settle_s))
+        for writer in self._writers:
+            writer.drain_s = self.plan.settle_s
 
     def stop_writing(self) -> None:
         """End the writing."""

@@ -43,7 +43,7 @@ class LoadPlan:
 
 @dataclass(frozen=True, slots=True)
 class LoadTask:
-    """The argument of `run_load`. Its fields are the arguments of `CheckedLoad`."""
+    """The argument of `run_load`. Most fields are the arguments of `CheckedLoad`."""
 
     plan: LoadPlan
     command: str
@@ -51,3 +51,6 @@ class LoadTask:
     cluster: str
     bootstrap: str | None = None
     target: ConnectionTarget | None = None
+    waits_for_repair: bool = True
+    """Whether the load waits at its end for a local cluster that cannot recover without a command.
+    A script may still run that command."""

@@ -12,6 +12,9 @@ from typing import Final
 import msgspec
 
 from kcluster.errors import KclusterError
+from kcluster.observe.build_status import request_snapshot
+from kcluster.observe.diagnosis.problems import ENDED, diagnose, way_back
+from kcluster.observe.diagnosis.texts import summarize_problems
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.supervisor_client.control import BusClient
@@ -27,6 +30,14 @@ TICK_S: Final = 0.25
 CLEAN_UP_S: Final = 2.0
 """With a retention by size, the time between two deletions of old segments. By themselves,
 brokers look for old segments every 5 minutes."""
+
+BROKEN_SETTLE_S: Final = 2.0
+"""The time limit of each wait at the end of a load that does not wait for a repair. The brokers
+that work need far less to acknowledge and deliver the last records."""
+
+BROKEN_REQUEST_MS: Final = 1_000
+"""The time limit of a request to one broker in that case. A paused broker does not respond, and a
+new leader names no high watermark while its ISR is too small (KIP-207)."""
 
 
 class WritingEnded(msgspec.Struct, frozen=True):
@@ -55,15 +66,37 @@ def run_load(
             if is_cleaning and load.writing_duration_s >= cleaned_s + CLEAN_UP_S:
                 cleaned_s = load.writing_duration_s
                 _delete_old_segments(task)
+        down = [] if task.waits_for_repair else _give_up_on_repair(load, task.cluster)
         load.stop_writing()
         on_progress(WritingEnded(load.take_figures()))
         on_progress("writing has ended; waiting for acknowledgements and for all replicas in sync")
-        load.stop_and_drain()
+        load.stop_and_drain(down)
         on_progress("reading every replica")
         report = load.check_and_report()
         if problem := last_verdict.save_report(report, task.cluster, task.bootstrap):
             on_progress(problem)
     return report
+
+
+def _give_up_on_repair(load: CheckedLoad, cluster: str) -> list[int]:
+    """If the cluster cannot recover without a command, shorten the waits of the load, and note the
+    reason for its report. Return the ids of the brokers that stay down."""
+    try:
+        with connect(cluster) as control, BusClient() as servers:
+            snapshot = request_snapshot(control, servers)
+    except KclusterError:
+        return []
+    problems = diagnose(snapshot)
+    if snapshot.is_healthy or not way_back(problems):
+        return []
+    load.limit_waits(BROKEN_SETTLE_S, BROKEN_REQUEST_MS)
+    down = [broker.id for broker in snapshot.brokers if broker.state in (*ENDED, "paused")]
+    if down:
+        noun = "broker" if len(down) == 1 else "brokers"
+        load.notes.append(f"{noun} {', '.join(map(str, down))} stayed down")
+    else:
+        load.notes.append(summarize_problems(snapshot, problems)[0])
+    return down
 
 
 def _delete_old_segments(task: LoadTask) -> None:

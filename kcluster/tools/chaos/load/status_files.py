@@ -59,7 +59,7 @@ class PublishedFinding(msgspec.Struct, frozen=True):
 
 
 class PublishedVerdict(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of a load as the TUI shows it: a subset of the fields of `LoadReport`."""
+    """The result of a load as the TUI shows it: some attributes of `LoadReport`."""
 
     verdict: str
     acknowledged: int
@@ -70,6 +70,8 @@ class PublishedVerdict(msgspec.Struct, frozen=True, kw_only=True):
     findings: list[PublishedFinding] = []
     faults_struck: int | None = None
     expired: int = 0
+    incomplete_reasons: list[str] = []
+    brokers_out_of_sync: list[int] = []
 
 
 class PublishedLoad(msgspec.Struct, frozen=True, kw_only=True):

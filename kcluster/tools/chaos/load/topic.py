@@ -42,6 +42,8 @@ SEGMENT_BYTES_MIN: Final = 1 << 20
 class LoadTopic:
     def __init__(self, name: str) -> None:
         self.name = name
+        self.broker_ms = BROKER_MS
+        """How long a request to one broker may take, with its retries."""
 
     def create_if_missing(self, admin: Admin, plan: LoadPlan) -> int:
         """Create the topic if it does not exist, with `min.insync.replicas` one below its
@@ -107,7 +109,7 @@ class LoadTopic:
         disagreeing = []
         for broker in sorted(brokers):
             with contextlib.suppress(KclusterError):
-                partitions = admin.do(ops.partitions_known_to(broker, self.name), BROKER_MS)
+                partitions = admin.do(ops.partitions_known_to(broker, self.name), self.broker_ms)
                 if {state.index: state.leader_epoch for state in partitions} != epochs:
                     disagreeing.append(broker)
         return disagreeing
@@ -123,7 +125,7 @@ class LoadTopic:
             led = [state.index for state in states if state.leader == leader]
             tps = [TopicPartition(self.name, index) for index in led]
             with contextlib.suppress(ApiError):
-                starts = admin.do(ops.offsets(tps, ops.EARLIEST), BROKER_MS)
-                ends = admin.do(ops.offsets(tps), BROKER_MS)
+                starts = admin.do(ops.offsets(tps, ops.EARLIEST), self.broker_ms)
+                ends = admin.do(ops.offsets(tps), self.broker_ms)
                 bounds |= {tp.partition: (starts[tp].offset, ends[tp].offset) for tp in tps}
         return bounds

@@ -216,6 +216,23 @@ class LoadReport(msgspec.Struct, frozen=True, kw_only=True):
     def has_too_few_faults(self) -> bool:
         return (self.faults_struck or 0) < self.min_faults
 
+    @property
+    def incomplete_reasons(self) -> list[str]:
+        """Why the verdict is incomplete, in at least one text; empty for any other verdict."""
+        if self.verdict != "incomplete":
+            return []
+        if not self.sent:
+            return ["no record was sent", *self.notes]
+        reasons = [*self.failed_steps, *self.notes]
+        if self.share is not None and not self.share.is_complete:
+            reasons.append("the share group has not finished all records")
+        return reasons or ["some replicas were not in sync or could not be read"]
+
+    @property
+    def brokers_out_of_sync(self) -> list[int]:
+        """The brokers with a replica that was not in its ISR at the end."""
+        return sorted({replica.broker for replica in self.replicas if not replica.is_in_sync})
+
 
 def with_fault_count(
     report: LoadReport, count: int, min_faults: int, *, has_program: bool

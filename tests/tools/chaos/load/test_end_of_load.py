@@ -139,6 +139,19 @@ def test_a_replica_that_stays_out_of_the_isr_makes_the_load_incomplete(
     assert report.notes == ["load-1 has leader 1 and ISR [1] of [1, 2]"]
 
 
+def test_an_incomplete_load_has_a_reason_even_if_no_wait_has_timed_out(
+    script: ScriptedLoad,
+) -> None:
+    assert finish(start_load(script)).incomplete_reasons == []
+    script.ends[1].isr = [1]
+    load = start_load(script)
+    load.stop_and_drain(down_brokers=[2])
+    report = load.check_and_report()
+    assert (report.verdict, report.notes) == ("incomplete", [])
+    assert report.incomplete_reasons == ["some replicas were not in sync or could not be read"]
+    assert report.brokers_out_of_sync == [2]
+
+
 def test_a_leader_that_names_no_high_watermark_makes_the_load_incomplete(
     script: ScriptedLoad,
 ) -> None:
