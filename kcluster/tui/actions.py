@@ -4,25 +4,32 @@ from __future__ import annotations
 
 import shlex
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import assert_never
 
 from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.basics.wording import join_truncated, join_with_and
 from kcluster.cluster.faults import Faults
 from kcluster.cluster.operations.leader_ahead import kill_leader_ahead_of_isr
-from kcluster.observe.event_traces import FaultSet, convert_event
-from kcluster.observe.outages import Outage
+from kcluster.cluster.operations.repair import repair
+from kcluster.cluster.process_connections import ProcessConnections
+from kcluster.errors import ErrorCode, UsageError
+from kcluster.observe.diagnosis.steps import Action, Step
+from kcluster.observe.diagnosis.texts import LOSS_WARNING, describe_step
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import (
     VERBS,
     ProcessCommand,
     format_process_command,
+    process_names,
 )
 from kcluster.tui.view import View
-from kcluster.tui.widgets.dialog import Menu, MenuChoice
+from kcluster.tui.widgets.dialog import Menu, MenuChoice, confirm_menu
+from kcluster.tui.widgets.lines import wrap_lines
 from kcluster.wire.bus import control as c
 
 SIGNALS = {"y": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
@@ -39,6 +46,9 @@ LOAD = ("load", "--duration", "0", "--rate", "500", "--size", "1000", "--settle"
 a laptop's CPU free. The short `--settle` is for users who end the load while a killed broker stays
 down. With this retention, a segment of each partition rolls every 12 seconds, and the first one is
 deleted after a minute."""
+
+FACT_WIDTH = 48
+"""The width of a line in a question that fits into the smallest terminal."""
 
 FAULTS_SHOWN = 8
 """How many active faults the menu lists, the newest last."""
@@ -57,6 +67,8 @@ class ClusterAction:
     carry_out: Callable[[], object]
     """Performs the action, and raises an error of kcluster when it fails. If it returns a string,
     the string replaces `done`."""
+    takes_down: bool = False
+    """Whether the process is down after the action."""
 
 
 def _supervisor_action(
@@ -90,7 +102,7 @@ def _process_name(id: int) -> str:
 def process_action(view: View, command: ProcessCommand) -> ClusterAction:
     """Return the action that kills, pauses, resumes, starts, restarts or stops processes."""
     verb = VERBS[type(command)]
-    names = ", ".join(map(_process_name, command.ids))
+    names = join_with_and(map(_process_name, command.ids))
     match command:
         case c.Kill(_, number, after_ms):
             again = "" if after_ms is None else f", starts again in {after_ms // 1000} s"
@@ -101,10 +113,12 @@ def process_action(view: View, command: ProcessCommand) -> ClusterAction:
         case c.Pause() | c.Stop():
             done = f"{names} is {verb.state}"
         case _:
-            done = f"{names} runs" if isinstance(command, c.Start) else f"{names} runs again"
+            again = "" if isinstance(command, c.Start) else " again"
+            done = f"{names} {'runs' if len(command.ids) == 1 else 'run'}{again}"
     words = format_process_command(command)
     doing = f"{verb.doing} {names}"
-    return _supervisor_action(view, command, words, doing, done, broker=command.ids[0])
+    action = _supervisor_action(view, command, words, doing, done, broker=command.ids[0])
+    return replace(action, takes_down=isinstance(command, c.Kill | c.Pause | c.Stop))
 
 
 def add_broker_action(view: View) -> ClusterAction:
@@ -124,24 +138,55 @@ def isolate_action(view: View, id: int) -> ClusterAction:
     )
 
 
-def heal_action(view: View, fault_number: int | None = None) -> ClusterAction:
-    """Return the action that ends the fault with this number, or all faults."""
-    if fault_number is None:
+def heal_action(view: View, numbers: Sequence[int] = ()) -> ClusterAction:
+    """Return the action that ends the faults with these numbers, or all faults."""
+    if not numbers:
         return _supervisor_action(view, c.Heal(), "heal", "ending all faults", "no fault is active")
-    doing = f"ending fault {fault_number}"
-    done = f"fault {fault_number} has ended"
-    return _supervisor_action(view, c.Heal([fault_number]), f"heal {fault_number}", doing, done)
+    words = Step(Action.HEAL, tuple(numbers)).words
+    names = f"fault {join_with_and(numbers)}"
+    done = f"{names} {'has' if len(numbers) == 1 else 'have'} ended"
+    return _supervisor_action(view, c.Heal(list(numbers)), words, f"ending {names}", done)
 
 
-def end_outage_action(view: View, outage: Outage) -> ClusterAction:
-    """Return the action that ends an outage: it heals the fault, or resumes or starts the
-    processes."""
-    if outage.kind == "fault":
-        return heal_action(view, convert_event(outage.begun, FaultSet).fault)
-    ids = sorted(outage.away)
-    repairs: dict[str, ProcessCommand] = {"paused": c.Resume(ids), "silent": c.Restart(ids)}
-    action = process_action(view, repairs.get(outage.kind, c.Start(ids)))
-    return replace(action, done=f"{', '.join(map(_process_name, ids))}: running")
+def repair_action(view: View) -> ClusterAction:
+    def repair_cluster() -> None:
+        with ProcessConnections.for_cluster(view.name) as connections:
+            repair(connections, TIMEOUT_MS)
+
+    command = _command_line(view, "repair")
+    return ClusterAction(command, -1, "repairing", "all processes run", repair_cluster)
+
+
+def _unclean_election_action(view: View, step: Step) -> ClusterAction:
+    def elect_any_replica() -> None:
+        with view.admin(TIMEOUT_MS) as admin:
+            elections = admin.elect_leaders(step.partitions, unclean=True)
+        for election in elections:
+            if election.error not in (None, ErrorCode.ELECTION_NOT_NEEDED.name):
+                why = election.message or str(election.error)
+                raise UsageError(f"{election.tp} got no leader", why)
+
+    command = _command_line(view, step.words)
+    return ClusterAction(command, -1, "electing leaders", "leaders are elected", elect_any_replica)
+
+
+def step_action(view: View, step: Step) -> ClusterAction:
+    """Return the action that takes a step of the diagnosis."""
+    ids = list(step.ids)
+    match step.action:
+        case Action.RESUME:
+            return process_action(view, c.Resume(ids))
+        case Action.HEAL:
+            return heal_action(view, ids)
+        case Action.START:
+            return process_action(view, c.Start(ids))
+        case Action.RESTART:
+            return process_action(view, c.Restart(ids))
+        case Action.ELECT_UNCLEAN:
+            return _unclean_election_action(view, step)
+        case Action.START_REGISTRY:
+            return repair_action(view)
+    assert_never(step.action)
 
 
 def elect_leaders_action(view: View) -> ClusterAction:
@@ -173,6 +218,7 @@ def kill_leader_ahead_action(view: View, partition: PartitionStatus) -> ClusterA
         f"killing broker {partition.leader} ahead of its followers",
         "",
         kill_and_report_loss,
+        takes_down=True,
     )
 
 
@@ -183,24 +229,32 @@ def load_test_command_line(view: View) -> str:
 # --- keys and menus -----------------------------------------------------------------------
 
 
-def pause_or_resume_action(view: View) -> ClusterAction:
-    ids = [view.selected]
-    return process_action(
-        view, c.Resume(ids) if view.selected_process_state == "paused" else c.Pause(ids)
-    )
-
-
-def restart_or_start_action(view: View) -> ClusterAction:
-    ids = [view.selected]
-    state = view.selected_process_state
-    if state == "paused":
-        return process_action(view, c.Resume(ids))
-    is_up = state in ("running", "starting")
-    return process_action(view, c.Restart(ids) if is_up else c.Start(ids))
-
-
 PerformAction = Callable[[ClusterAction], object]
 """A callback that performs the action that was chosen in a menu."""
+
+
+def step_question(view: View, step: Step, perform_action: PerformAction) -> Menu | None:
+    """Return the question that comes before a step that can lose records or takes brokers down;
+    None for any other step."""
+    if step.can_lose_records:
+        facts = [
+            join_truncated(map(str, step.partitions), most=1),
+            *wrap_lines(LOSS_WARNING, FACT_WIDTH),
+        ]
+    elif step.action is Action.RESTART:
+        facts = ["a broker serves no client while it restarts"]
+    else:
+        return None
+    action = step_action(view, step)
+    return confirm_menu(f"{describe_step(step)}?", facts, "yes", partial(perform_action, action))
+
+
+def take_down_question(view: View, command: ProcessCommand, perform_action: PerformAction) -> Menu:
+    """Return the question before a command takes down a process that the user has not chosen."""
+    verb = VERBS[type(command)].name.removesuffix("-broker")
+    facts = ["you have not selected it yourself"]
+    confirm = partial(perform_action, process_action(view, command))
+    return confirm_menu(f"{verb} {process_names(command.ids)}?", facts, f"yes, {verb} it", confirm)
 
 
 def kill_menu(view: View, partition: PartitionStatus | None, perform_action: PerformAction) -> Menu:

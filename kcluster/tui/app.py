@@ -18,10 +18,13 @@ from textual.message import Message
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.errors import UsageError
+from kcluster.observe.diagnosis.problems import ENDED
+from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.watch import ClusterUpdate
+from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.tui import actions, keys
 from kcluster.tui.feeds import LoadRunThread, PageFetchThread, run_in_thread, start_action
-from kcluster.tui.frame import BROKERS_LINE, Frame
+from kcluster.tui.frame import Frame
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.page import FAR, Page
 from kcluster.tui.pages import import_page, pages_in_bar
@@ -30,11 +33,11 @@ from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.terminal.driver import TerminalDriver
 from kcluster.tui.terminal.shutdown import TuiShutdownGuard
-from kcluster.tui.view import RecordedKeyPress, View
+from kcluster.tui.view import DOWN, RecordedKeyPress, View
 from kcluster.tui.watch_feed import WatchFeed, error_text
 from kcluster.tui.widgets.canvas import Canvas
 from kcluster.tui.widgets.dialog import Dialog, Menu, MenuChoice, Prompt
-from kcluster.wire.bus.control import Stop
+from kcluster.wire.bus import control as c
 
 LEAVE_RUNNING = "running"
 """The choice to leave the TUI and keep the cluster running."""
@@ -167,6 +170,7 @@ class Top(App[str]):
             self.draw()
 
     def draw(self) -> None:
+        self.view.follow_leader(self.current_page.selected_partition())
         width, height = self._canvas.size
         if height and not self._is_terminal_behind():
             self._canvas.show(self._frame.draw(self.pages, self.dialog, width, height))
@@ -188,17 +192,9 @@ class Top(App[str]):
     def open_partition(self, topic: str, partition: int, records_page: Page | None = None) -> None:
         from kcluster.tui.pages.partition import PartitionPage  # noqa: PLC0415 - slow
 
-        page = PartitionPage(self, topic, partition, records_page)
-        selected_partition = page.selected_partition()
-        if (
-            selected_partition is not None
-            and not selected_partition.is_offline
-            and self.view.selected_process_state == "running"
-        ):
-            # A broker that was killed stays selected, so that `r` starts it.
-            self.view.select_process(selected_partition.leader)
-        self.view.aims_at_leader = True
-        self.open(page)
+        # A broker that is down stays selected, so that `r` brings it back.
+        self.view.aims_at_leader = self.view.selected_process_state not in DOWN
+        self.open(PartitionPage(self, topic, partition, records_page))
 
     def open_records(self, topic: str, partition: int | None = None) -> None:
         from kcluster.tui.pages.records import RecordsPage  # noqa: PLC0415 - slow
@@ -246,6 +242,8 @@ class Top(App[str]):
 
     def perform_action(self, action: actions.ClusterAction) -> None:
         view = self.view
+        if action.takes_down:
+            view.expect_down(action.broker)
         view.add_command_event(action.command, action.broker)
         view.show_note(f"{action.doing}: {action.command}")
 
@@ -259,6 +257,12 @@ class Top(App[str]):
         start_action(
             action, lambda *outcome: self.call_in_event_loop(lambda: show_outcome(*outcome))
         )
+
+    def take_step(self, step: Step) -> None:
+        if question := actions.step_question(self.view, step, self.perform_action):
+            self.show_dialog(question)
+        else:
+            self.perform_action(actions.step_action(self.view, step))
 
     # --- keys and clicks ------------------------------------------------------------------
 
@@ -343,7 +347,7 @@ class Top(App[str]):
                 self.handle_key(name[0], name[0])
         elif self.view.snapshot is not None and y >= self._frame.page_top:
             self.current_page.click(x, y - self._frame.page_top)
-        elif self.view.snapshot is not None and y == BROKERS_LINE:
+        elif self.view.snapshot is not None and y == self._frame.brokers_line:
             id = self._frame.process_id_at(x, self._canvas.size.width)
             if id is not None:
                 self.view.select_process(id)
@@ -467,24 +471,50 @@ class Top(App[str]):
     # --- keys that change the cluster -----------------------------------------------------
 
     def action_kill(self) -> None:
-        view = self.view
         partition = self.current_page.selected_partition()
-        if view.aims_at_leader and partition is not None and not partition.is_offline:
-            view.selected = partition.leader
-        self.show_dialog(actions.kill_menu(view, partition, self.perform_action))
+        self.show_dialog(actions.kill_menu(self.view, partition, self.perform_action))
 
     def action_pause(self) -> None:
-        self.perform_action(actions.pause_or_resume_action(self.view))
+        if self.view.selected_process_state == "paused":
+            self.action_restart()
+        else:
+            self._take_down(c.Pause([self.view.selected]))
 
     def action_restart(self) -> None:
-        self.perform_action(actions.restart_or_start_action(self.view))
+        view = self.view
+        ids = [view.selected]
+        if view.selected_process_state == "paused":
+            self.perform_action(actions.process_action(view, c.Resume(ids)))
+        elif view.selected_process_state in DOWN:
+            self.perform_action(actions.process_action(view, c.Start(ids)))
+        else:
+            self._take_down(c.Restart(ids))
 
     def action_stop(self) -> None:
         if self.view.selected == COORDINATOR:
             note = "the coordinator cannot be stopped alone; k kills it, r starts it again"
             self.view.show_note(note, "warn")
         else:
-            self.perform_action(actions.process_action(self.view, Stop([self.view.selected])))
+            self._take_down(c.Stop([self.view.selected]))
+
+    def _take_down(self, command: ProcessCommand) -> None:
+        """Run a command on the selected process. Ask first, unless the user has chosen that."""
+        view = self.view
+        if view.selected_process_state in ENDED:
+            view.show_note(f"{view.selected_process_name} does not run", "warn")
+        elif view.is_chosen:
+            self.perform_action(actions.process_action(view, command))
+        else:
+            self.show_dialog(actions.take_down_question(view, command, self.perform_action))
+
+    def action_next_step(self) -> None:
+        view = self.view
+        if view.steps:
+            self.take_step(view.steps[0])
+        elif view.needs_user:
+            self.perform_action(actions.repair_action(view))
+        else:
+            view.show_note("the cluster needs no step")
 
     def action_faults(self) -> None:
         self.show_dialog(

@@ -4,6 +4,7 @@ list of keys."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from kcluster.tui import keys
 from kcluster.tui.overview import status_lines
@@ -18,6 +19,7 @@ from kcluster.tui.widgets.lines import (
     clean,
     fit_line,
     plain_text,
+    shorten,
     slice_at_column,
     suffix_that_fits,
     width_of,
@@ -28,15 +30,10 @@ WIDTH_MIN = 60
 """The width of the smallest terminal that shows pages."""
 HEIGHT_MIN = 16
 """The height of the smallest terminal that shows pages."""
-KEYS_WIDTH_MIN = 30
-"""The list of keys needs this much room beside a note."""
 NOTICES_MAX = 3
 """The largest number of notices that are shown at once."""
 ADDRESSES_MAX = 3
 """The largest number of bootstrap addresses that are shown."""
-BROKERS_LINE = 2
-"""The index of the line that summarizes the brokers. It is shown above pages that do not list the
-brokers themselves."""
 BROKERS_FROM = 20
 """The minimum terminal height at which a line about the brokers is shown above each page."""
 
@@ -50,6 +47,9 @@ class Frame:
         self._bar = bar
         self.page_top = 0
         """The index of the terminal line at which the page begins."""
+        self.brokers_line: int | None = None
+        """The index of the line that summarizes the brokers. It is shown above pages that do not
+        list the brokers themselves."""
         self.dialog_at: tuple[int, int, int, int] | None = None
         """The box of the open menu or form: left, top, right, bottom; the last two exclusive."""
 
@@ -62,9 +62,14 @@ class Frame:
         """
         view = self._view
         self.dialog_at = None
+        self.brokers_line = None
         if width < WIDTH_MIN or height < HEIGHT_MIN:
             return _too_small_notice(width, height)
-        lines = [self._top_line(pages[0].name, width), status_lines.health_line(view, width)]
+        lines = [
+            self._top_line(pages[0].name, width),
+            *status_lines.header_lines(view, width, height),
+        ]
+        view.problem_lines = len(lines) - 2
         shown_page: object = pages[-1]
         notices = view.notices[-NOTICES_MAX:] if height >= BROKERS_FROM else view.notices[-1:]
         below = [fit_line(((f" {clean(notice)}", "warn"),), width) for notice in notices]
@@ -77,6 +82,7 @@ class Frame:
             lines += [fit_line((), width)] * (height - len(lines) - len(below)) + below
         else:
             if height >= BROKERS_FROM and not pages[-1].has_brokers:
+                self.brokers_line = len(lines)
                 lines.append(broker_states_line(view, width).line(width))
             self.page_top = len(lines)
             page = pages[-1].draw(width, height - len(lines) - len(below))
@@ -127,8 +133,6 @@ class Frame:
     def process_id_at(self, x: int, width: int) -> int | None:
         """Return the id of the process that is shown at column `x` of the line about the
         brokers."""
-        if self.page_top <= BROKERS_LINE:
-            return None
         return broker_states_line(self._view, width).value_at(x)
 
     def _footer(self, page: Page, dialog: Dialog | None, width: int) -> Line:
@@ -136,20 +140,24 @@ class Frame:
         view = self._view
         if isinstance(dialog, Prompt):
             return dialog.draw_line(width)
-        row = Row()
-        if view.note:
-            row.add(f" {view.note}  ", view.note_style or "focus")
-            if width - row.width < KEYS_WIDTH_MIN:
-                return row.line(width)
-        footer = keys.footer_line(
-            width - row.width,
-            view.broker_hotkeys,
+        general = keys.keys_for_state(
             view.available_keys(keys.KEYS),
-            view.available_keys(page.active_keys()),
+            view.selected,
             view.selected_process_state,
+            has_step=bool(view.steps) or view.needs_user,
+        )
+        keys_that_fit = partial(
+            keys.footer_line,
+            digits=view.broker_hotkeys,
+            general=general,
+            page_keys=view.available_keys(page.active_keys()),
             is_read_only=view.is_read_only,
         )
-        return row.extend(footer).line(width)
+        row = Row()
+        if view.note:
+            room = width - 2 - width_of(plain_text(keys_that_fit(0)))
+            row.add(f" {shorten(view.note, room)} ", view.note_style or "focus")
+        return row.extend(keys_that_fit(width - row.width)).line(width)
 
     def _draw_overlay(self, lines: list[Line], overlay: Sequence[Line], width: int) -> None:
         """Draw `overlay` in the middle of the TUI, on top of `lines`."""

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
 from kcluster.basics.process_ids import COORDINATOR
+from kcluster.observe.diagnosis.problems import ENDED
 from kcluster.tui.widgets.lines import Line, Row
 
 
@@ -62,11 +63,20 @@ KEYS = (
     KeyBinding("n", "next_broker(1)", "n", "", "", only="local"),
     KeyBinding("N", "next_broker(-1)", "N", "", ""),
     KeyBinding(
+        keys="h",
+        action="next_step",
+        shown="h",
+        brief="next step",
+        text="take the next step that mends the cluster; the header names it",
+        breaks=True,
+        only="local",
+    ),
+    KeyBinding(
         keys="k",
         action="kill",
         shown="k",
         brief="kill",
-        text="kill the selected process, or the chosen partition's leader; y confirms",
+        text="kill the selected process, which the last line names; y confirms",
         breaks=True,
         only="local",
     ),
@@ -172,9 +182,12 @@ FORMAT = KeyBinding("f", "format", "f", "format", "show contents as text, JSON o
 COPY = KeyBinding("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
 ORDER = KeyBinding("o", "order", "o", "order", "order the rows in another way")
 
-LEFT_OUT_FIRST = ("stop", "freeze", "log", "events", "load", "pause", "restart", "select", "faults")
+LEFT_OUT_FIRST = ("stop", "freeze", "log", "events", "pause", "load", "restart", "select", "faults")
 """Actions that are left out of the last line when the terminal is narrow, in this order. Keys of
-the page go last."""
+the page follow, and then help and quit."""
+
+FOR_PROCESS = ("kill", "pause", "restart", "stop")
+"""The actions whose target is the selected process."""
 
 
 def binds_key(entries: Sequence[KeyBinding], key: str) -> bool:
@@ -183,46 +196,59 @@ def binds_key(entries: Sequence[KeyBinding], key: str) -> bool:
 
 
 @functools.lru_cache(maxsize=64)
+def keys_for_state(
+    general: tuple[KeyBinding, ...], selected: int, state: str, *, has_step: bool
+) -> tuple[KeyBinding, ...]:
+    """Return those keys of all pages that are of use now, with their texts for the last line.
+    `state` is the state of the process `selected`, and `has_step` says whether `h` has a step to
+    take."""
+    target = "coordinator" if selected == COORDINATOR else str(selected)
+    useful = []
+    for key in general:
+        if key.action == "restart" and state in (*ENDED, "paused"):
+            verb = "resume" if state == "paused" else "start"
+            useful.append(key._replace(action="bring_back", brief=f"{verb} {target}"))
+        elif key.action in FOR_PROCESS:
+            is_useless = (
+                state in ENDED
+                or (key.action == "pause" and state == "paused")
+                or (key.action == "stop" and selected == COORDINATOR)
+            )
+            if not is_useless:
+                useful.append(key._replace(brief=f"{key.brief} {target}"))
+        elif key.action != "next_step" or has_step:
+            useful.append(key)
+    return tuple(useful)
+
+
+@functools.lru_cache(maxsize=64)
 def footer_line(
     width: int,
     digits: str,
     general: tuple[KeyBinding, ...],
     page_keys: tuple[KeyBinding, ...] = (),
-    state: str = "running",
     *,
     is_read_only: bool,
 ) -> Line:
-    """Return the list of keys for the TUI's last line: as many as fit, always with help and quit.
-    `general` are the keys of all pages and `page_keys` the keys of the page, `digits` names the
-    keys that select a broker, such as 1-3, and `state` is the state of the selected process."""
-    if state in ("stopped", "killed", "failed"):
-        general = tuple(
-            key._replace(brief="start", action="start") if key.action == "restart" else key
-            for key in general
-            if key.action not in ("kill", "pause", "stop")
-        )
-    elif state == "paused":
-        general = tuple(
-            key._replace(brief="resume") if key.action == "pause" else key for key in general
-        )
+    """Return the list of keys for the TUI's last line: as many as fit into `width`, and always the
+    keys that undo a fault. `general` are the keys of all pages and `page_keys` the keys of the
+    page, and `digits` names the keys that select a broker, such as 1-3."""
     general = tuple(key for key in general if not binds_key(page_keys, key.keys.partition(",")[0]))
     shown_keys = [
         key for key in (*page_keys, *general) if key.brief and not (is_read_only and key.breaks)
     ]
-    last = [key for key in shown_keys if key.action in ("help", "leave")]
-    rest = [key for key in shown_keys if key not in last]
-    left_out = [*LEFT_OUT_FIRST, "kill", "start", *(key.action for key in reversed(page_keys))]
+    of_page = [key.action for key in reversed(page_keys)]
 
     def name_of(key: KeyBinding) -> str:
         if key.action == "select" and digits:
             return digits
         return key.shown
 
-    for action in left_out:
-        if sum(len(name_of(key)) + len(key.brief) + 3 for key in rest + last) - 1 <= width:
+    for action in (*LEFT_OUT_FIRST, "kill", *of_page, "help", "leave"):
+        if sum(len(name_of(key)) + len(key.brief) + 3 for key in shown_keys) - 1 <= width:
             break
-        rest = [key for key in rest if key.action != action]
+        shown_keys = [key for key in shown_keys if key.action != action]
     row = Row()
-    for key in rest + last:
+    for key in shown_keys:
         row.add("  " if row.width else " ").add(name_of(key), "key").add(f" {key.brief}", "dim")
     return row.line()

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Protocol, TypeVar
 
+from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.actions import ClusterAction
 from kcluster.tui.keys import KeyBinding
@@ -48,6 +49,9 @@ class PageHost(Protocol):
 
     def perform_action(self, action: ClusterAction) -> None:
         """Carry out a command on the cluster, and show it as an event."""
+
+    def take_step(self, step: Step) -> None:
+        """Take a step of the way back. Ask first if it can lose records, or takes a broker down."""
 
     def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
         """Call `function` in a thread, and `on_result` with its result in the event loop. An error
@@ -126,7 +130,7 @@ class Page:
         """Handle a click at this place, counted from the upper left corner of the page."""
 
     def selected_partition(self) -> PartitionStatus | None:
-        """The partition that the page is about, for the menu of faults."""
+        """The partition that the page is about, for the keys that act on its leader."""
         return None
 
     # --- data -----------------------------------------------------------------------------

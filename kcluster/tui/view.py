@@ -17,6 +17,9 @@ import msgspec
 
 from kcluster.basics.addresses import format_address
 from kcluster.basics.process_ids import COORDINATOR, bus_address_of_id
+from kcluster.observe.diagnosis.problems import ENDED, Problem, diagnose, way_back
+from kcluster.observe.diagnosis.steps import Step
+from kcluster.observe.diagnosis.texts import summarize_problems
 from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -66,6 +69,8 @@ EXTERNAL_LEVELS = ("main", "broker", "election", "isr", "topic", "group")
 
 NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 
+DOWN = (*ENDED, "paused")
+"""The states from which the key `r` brings a process back."""
 
 COMMAND = "command"
 """The type of events about what this TUI did itself."""
@@ -111,6 +116,12 @@ class View:
     snapshot: ClusterSnapshot | None = None
     problem: str = ""
     """Why there are no updates; empty while they arrive. The last state stays visible, dimmed."""
+    diagnosis: Sequence[Problem] = ()
+    """The problems of the cluster in `snapshot`."""
+    summary: Sequence[str] = ()
+    """The texts for `diagnosis` in the header."""
+    steps: Sequence[Step] = ()
+    """The steps that end the problems, in the order in which they work."""
     traffic: dict[int, TrafficHistory] = field(default_factory=dict)
     broker_lags: dict[int, BrokerLagHistory] = field(default_factory=dict)
     topic_sizes: TopicSizes = field(default_factory=TopicSizes)
@@ -119,10 +130,16 @@ class View:
     recent_events: deque[ClusterEvent] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
     outages: OutageTracker = field(default_factory=OutageTracker)
     selected: int = 1
-    """A broker's id, or COORDINATOR."""
+    """The target of all keys for a process: a broker's id, or COORDINATOR. It is the process that
+    the user has chosen, or the leader of the partition at which the user aims, or else the first
+    process that is down."""
+    is_chosen: bool = False
+    """Whether the user has chosen the selected process itself, such as by its digit."""
     aims_at_leader: bool = False
-    """Whether the user has chosen a partition after the last process. The key `k` then kills the
-    leader of that partition."""
+    """Whether the user has moved to a partition since. The selection then follows its leader."""
+    problem_lines: int = 0
+    """How many lines the header has for problems and the next step. `Frame` sets it, so that a page
+    can keep its layout when the cluster breaks."""
     level: str = "main"
     is_frozen: bool = False
     note: str = ""
@@ -142,6 +159,9 @@ class View:
     _pending: list[ClusterEvent] = field(default_factory=list)
     _pending_snapshot: ClusterSnapshot | None = None
     _paused_ids: frozenset[int] = frozenset()
+    _down_ids: Sequence[int] = ()
+    _going_down: set[int] = field(default_factory=set)
+    """The processes that this TUI takes down, until a snapshot shows that they are down."""
     _seq: count[int] = field(default_factory=lambda: count(-2, -1))
 
     @property
@@ -167,6 +187,11 @@ class View:
     def external_status(self) -> ExternalStatus | None:
         """The part of the last snapshot that only an external cluster has."""
         return self.snapshot.external if self.snapshot is not None else None
+
+    @property
+    def needs_user(self) -> bool:
+        """Whether a problem has a cause that no step removes."""
+        return any(problem.needs_user for problem in self.diagnosis)
 
     def partition(self, topic: str, index: int | None) -> PartitionStatus | None:
         return self.snapshot.partition(topic, index) if self.snapshot is not None else None
@@ -296,6 +321,9 @@ class View:
 
     def _apply_snapshot(self, snapshot: ClusterSnapshot, events: list[ClusterEvent]) -> None:
         self.snapshot = snapshot
+        self.diagnosis = diagnose(snapshot)
+        self.summary = summarize_problems(snapshot, self.diagnosis)
+        self.steps = way_back(self.diagnosis)
         if not self.past or snapshot.at_ms - self.past[-1].at_ms >= PAST_STEP_MS:
             self.past.append(snapshot)
         self._keep_events(events)
@@ -313,8 +341,23 @@ class View:
         self._paused_ids = frozenset(
             broker.id for broker in snapshot.brokers if broker.state == "paused"
         )
+        self._update_selection(snapshot)
+
+    def _update_selection(self, snapshot: ClusterSnapshot) -> None:
+        """Select the first process that is down, unless the user has made a choice. A choice ends
+        when its process comes back, or when another one goes down without a key of this TUI."""
         if self.selected not in self._selectable_ids():
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
+            self.is_chosen = False
+        down = [id for id in self._selectable_ids() if self.state_of(id) in DOWN]
+        is_back = self.selected in self._down_ids and self.selected not in down
+        if is_back or set(down).difference(self._down_ids, self._going_down):
+            self.is_chosen = False
+            self.aims_at_leader = False
+        self._down_ids = down
+        self._going_down.difference_update(down)
+        if down and not (self.is_chosen or self.aims_at_leader):
+            self.selected = down[0]
 
     def _keep_events(self, events: Sequence[ClusterEvent]) -> None:
         """Add events. To make room, the older routine events go first."""
@@ -374,8 +417,12 @@ class View:
 
     @property
     def selected_process_state(self) -> str:
+        return self.state_of(self.selected)
+
+    def state_of(self, id: int) -> str:
+        """Return the state of a broker, or of COORDINATOR."""
         for broker in self.brokers:
-            if broker.id == self.selected:
+            if broker.id == id:
                 return broker.state
         return self.snapshot.coordinator.state if self.snapshot is not None else ""
 
@@ -403,8 +450,22 @@ class View:
         if id not in ids:
             return False
         self.selected = id
+        self.is_chosen = True
         self.aims_at_leader = False
         return True
+
+    def follow_leader(self, partition: PartitionStatus | None) -> None:
+        """Select the leader of the partition under the cursor, if the user aims at it."""
+        if not self.aims_at_leader or self.is_external:
+            return
+        if partition is not None and not partition.is_offline:
+            self.selected = partition.leader
+            self.is_chosen = False
+
+    def expect_down(self, id: int) -> None:
+        """Select a process that this TUI takes down, so that `r` brings it back."""
+        if self.select_process(id) and id not in self._down_ids:
+            self._going_down.add(id)
 
     # --- events ---------------------------------------------------------------------------
 

@@ -193,7 +193,7 @@ def test_a_read_only_screen_runs_no_commands() -> None:
 
 def test_keys_typed_into_the_filter_run_no_commands() -> None:
     app = after(["slash", *"kq1"])
-    assert (overview(app).partitions.filter, app.view.selected) == ("kq1", 1)
+    assert (overview(app).partitions.filter, app.view.selected) == ("kq1", 3)
     app = after(["slash", *"kq", "backspace", "enter", "2"])
     assert (overview(app).partitions.filter, app.view.selected) == ("k", 2)
     assert overview(after(["slash", *"kq", "escape"])).partitions.filter == ""
@@ -218,7 +218,7 @@ def test_only_rows_that_have_changed_are_redrawn() -> None:
             await pilot.pause()
 
     asyncio.run(run())
-    assert sorted(set(drawn)) == list(range(2, 15)), "the coordinator and the cards"
+    assert sorted(set(drawn)) == [*range(3, 16), 39], "the coordinator, the cards, and the keys"
 
 
 def test_the_screen_follows_the_size_of_the_terminal() -> None:
@@ -287,9 +287,9 @@ def test_clicks_do_what_keys_do(monkeypatch: pytest.MonkeyPatch) -> None:
             assert app.view.selected == 2
             await click("coordinator")
             assert app.view.selected == COORDINATOR
-            await click("orders-3")
+            await click("orders-1")
             assert app.current_page.name == "Overview", "the first click only chooses"
-            await click("orders-3")
+            await click("orders-1")
             assert app.current_page.name == "Partition"
             await click("3 ✗ KILLED")
             assert app.view.selected == 3

@@ -8,7 +8,6 @@ import pytest
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui import keys
 from kcluster.tui.app import Top
-from kcluster.tui.overview import status_lines
 from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.page import Page
 from kcluster.tui.pages import BAR
@@ -21,21 +20,14 @@ from kcluster.tui.widgets.lines import plain_text
 from tests.support.tui import examples
 
 LONG = "payments.settlement.requests.europe-west.v2"
-PROBLEMS = [
-    "broker 1 is killed",
-    "broker 2 is paused",
-    "30 partitions with fewer in-sync replicas than assigned",
-]
 
 
-def view_of(topic: str, problems: list[str] = PROBLEMS) -> View:
+def view_of(topic: str) -> View:
     """A cluster that has only the partition 11 of this topic."""
     snapshot = examples.snapshot()
     only = msgspec.structs.replace(snapshot.partitions[0], topic=topic, partition=11)
     settings = {topic: {"cleanup.policy": "compact,delete"}}
-    snapshot = msgspec.structs.replace(
-        snapshot, partitions=[only], problems=problems, topic_settings=settings
-    )
+    snapshot = msgspec.structs.replace(snapshot, partitions=[only], topic_settings=settings)
     view = View(name="dev")
     view.update(ClusterUpdate(snapshot, []))
     return view
@@ -81,17 +73,3 @@ def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
     terms = [text for _, text, only in TERMS if only != "external"]
     for text in [*(key.text for key in top.view.available_keys(keys.KEYS)), *terms]:
         assert text in words
-
-
-def test_the_figures_of_the_coordinator_give_way_to_problems() -> None:
-    line = plain_text(status_lines.coordinator_line(view_of("orders"), 160))
-    assert "; ".join(PROBLEMS) in line
-    assert "pid 41020" in line
-
-
-def test_problems_that_do_not_fit_fill_their_line_and_are_counted() -> None:
-    view = view_of("orders", PROBLEMS * 3)
-    for width in range(60, 201):
-        line = plain_text(status_lines.coordinator_line(view, width)).rstrip()
-        assert width - len(line) < status_lines.PART_MIN + 2
-        assert line.endswith(f"(+{8 - line.count(';')} more)")

@@ -15,7 +15,6 @@ from kcluster.client_core.consumer_types import OffsetSpec, OffsetSpecType
 from kcluster.client_core.results import Tasks
 from kcluster.observe.readers import Reader, ReaderPartition
 from kcluster.tui.app import Top
-from kcluster.tui.frame import BROKERS_LINE
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
 from kcluster.tui.groups.members import StartedMembers
@@ -37,6 +36,10 @@ def _no_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     """The pages ask no brokers."""
     for page in (Groups, GroupDetailPage):
         monkeypatch.setattr(page, "every_s", 0.0)
+
+
+PAGE_TOP = 4
+"""The lines above the page: the bar, the health, the next step and the brokers."""
 
 
 def shown(size: tuple[int, int], keys: Sequence[str], watch: GroupWatch | None = None) -> str:
@@ -62,7 +65,7 @@ def shown(size: tuple[int, int], keys: Sequence[str], watch: GroupWatch | None =
 )
 def test_the_pictures_of_the_groups(size: tuple[int, int], name: str, keys: Sequence[str]) -> None:
     lines = shown(size, keys).splitlines(keepends=True)
-    page = "".join(lines[BROKERS_LINE + 1 : -1])
+    page = "".join(lines[PAGE_TOP:-1])
     assert_golden("{}-{}x{}".format(name, *size), page)
 
 
@@ -89,7 +92,7 @@ def test_the_picture_of_readers_without_a_group(size: tuple[int, int]) -> None:
         reader("spark-kafka-source-1724113985", 12),
     ]
     lines = shown(size, [], watch).splitlines(keepends=True)
-    assert_golden("readers-{}x{}".format(*size), "".join(lines[BROKERS_LINE + 1 : -1]))
+    assert_golden("readers-{}x{}".format(*size), "".join(lines[PAGE_TOP:-1]))
 
 
 def test_the_page_of_a_streams_group_shows_processes_and_tasks() -> None:
@@ -123,7 +126,7 @@ def test_the_page_of_a_share_group_shows_who_holds_which_records() -> None:
     )
     watch.apply_fetched(fetched, group_examples.snapshot({orders[0]: 50}))
     lines = shown((80, 24), ["enter", "down", "down"], watch).splitlines(keepends=True)
-    assert_golden("share-group-80x24", "".join(lines[BROKERS_LINE + 1 : -1]))
+    assert_golden("share-group-80x24", "".join(lines[PAGE_TOP:-1]))
 
 
 def test_the_page_of_a_share_group_shows_records_that_wait_for_their_dead_letter() -> None:

@@ -133,7 +133,9 @@ def test_each_of_nine_brokers_has_a_row_and_each_replica_its_segments(size):
 
 def test_a_table_without_room_for_all_brokers_shows_those_with_a_problem():
     snapshot = with_broker(examples.large(30, 30), 27, state="killed", pid=None)
-    assert "KILLED" in row_of(lines_of(view_of(snapshot), (80, 24)), "│ 27")
+    view = view_of(snapshot)
+    view.select_process(1)
+    assert "KILLED" in row_of(lines_of(view, (80, 24)), "│ 27")
 
 
 # --- the disk -----------------------------------------------------------------------------
@@ -167,13 +169,13 @@ def test_a_partition_has_its_isr_and_the_legend_explains_its_letters(size):
     assert "down" not in "".join(lines)
 
 
-@pytest.mark.parametrize("size", [(60, 16), *SIZES])
+@pytest.mark.parametrize("size", SIZES)
 def test_the_header_says_that_writes_are_refused_below_min_isr(size):
     snapshot = examples.snapshot()
     assert "refused" not in lines_of(view_of(snapshot), size)[1]
     strict = [replace(partition, min_isr=3) for partition in snapshot.partitions]
     lines = lines_of(view_of(replace(snapshot, partitions=strict)), size)
-    assert "writes refused" in lines[1]
+    assert "writes with acks=all are refused" in lines[1] + lines[2]
     assert "1,2 <min" in row_of(lines, "clicks-0")
 
 
@@ -181,13 +183,16 @@ def test_refused_writes_keep_their_place_beside_partitions_without_a_leader():
     snapshot = examples.snapshot()
     first, *others = [replace(partition, min_isr=3) for partition in snapshot.partitions]
     view = view_of(replace(snapshot, partitions=[replace(first, leader=-1), *others]))
-    assert "without a leader  writes refused" in lines_of(view, (80, 24))[1]
+    header = " ".join(" ".join(lines_of(view, (80, 24))[1:4]).split())
+    assert "1 partition without a leader" in header
+    assert "writes with acks=all are refused" in header
 
 
 def test_a_dead_leader_that_nobody_has_replaced_is_named_beside_the_health_of_status():
     snapshot = with_broker(examples.snapshot(is_third_down=False), 1, state="killed", pid=None)
     lines = lines_of(view_of(replace(snapshot, health="degraded")), (100, 24))
-    assert "DEGRADED  2/3 brokers up  the leader of 4 partitions does not run" in lines[1]
+    assert "DEGRADED  2/3 brokers up  broker 1 is killed" in lines[1]
+    assert "writes and reads get no response: clicks-0 and 3 more" in lines[2]
     assert "in sync" not in row_of(lines, "KILLED")
 
 
@@ -248,7 +253,8 @@ def test_a_key_copies_the_address_and_ends_the_notices_of_the_start():
 def test_the_keys_of_vi_for_moving_up_kill_nothing(keys, monkeypatch):
     started = []
     monkeypatch.setattr("kcluster.tui.app.start_action", lambda action, _: started.append(action))
-    picture(view_of(examples.snapshot()), (80, 24), [*keys, "escape", "k", "y"])
+    view = view_of(examples.snapshot(is_third_down=False))
+    picture(view, (80, 24), [*keys, "escape", "k", "y"])
     assert [action.command for action in started] == ["kcluster kill-broker 1"]
 
 

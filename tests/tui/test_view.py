@@ -276,10 +276,6 @@ def test_each_action_has_its_equivalent_command() -> None:
     ):
         assert actions.process_action(view, sent).command == line
     assert actions.isolate_action(view, 2).command == "kcluster fault link 2-all"
-    assert actions.pause_or_resume_action(view).command == "kcluster pause-broker 2"
-    assert actions.restart_or_start_action(view).command == "kcluster restart-broker 2"
-    view.select_process(3)
-    assert actions.restart_or_start_action(view).command == "kcluster start-broker 3"
     view.name = "test"
     assert actions.process_action(view, c.Stop([3])).command == "kcluster stop-broker 3 -c test"
 
@@ -371,6 +367,8 @@ def test_the_figures_have_the_fields_that_the_load_writes() -> None:
         for field in msgspec.structs.fields(tui_type):
             if field.name == "findings":
                 assert field.name in written_types
+            elif field.name not in written_types:
+                assert isinstance(getattr(tool_type, field.name), property)
             else:
                 assert field.type == written_types[field.name], field.name
 

@@ -1,11 +1,15 @@
-"""Draws the lines about the cluster as a whole: its health, the coordinator, and the load."""
+"""Draws the lines about the cluster as a whole: its health, the next step, the coordinator, and
+the load."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from itertools import accumulate
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import pluralize
+from kcluster.observe.diagnosis.problems import Kind
+from kcluster.observe.diagnosis.texts import describe_step, format_steps
 from kcluster.observe.held_back_texts import partitions_by_transaction
 from kcluster.observe.snapshot import (
     BrokerStatus,
@@ -13,14 +17,13 @@ from kcluster.observe.snapshot import (
     CoordinatorStatus,
     ExternalStatus,
 )
+from kcluster.tools.chaos.load.status_files import PublishedVerdict
 from kcluster.tui.overview.load_figures import LoadState
-from kcluster.tui.overview.partition_rows import count_problems
 from kcluster.tui.overview.traffic_history import TrafficHistory
-from kcluster.tui.view import View
+from kcluster.tui.view import DOWN, View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, Span, clean, shorten, width_of
+from kcluster.tui.widgets.lines import Line, Row, Span, clean, shorten, width_of, wrap_lines
 from kcluster.tui.widgets.symbols import Symbols
-from kcluster.wire.bus.faults import ActiveFault
 
 HEALTH = {
     "ok": ("HEALTHY", "good"),
@@ -28,10 +31,9 @@ HEALTH = {
     "unavailable": ("UNAVAILABLE", "bad"),
 }
 
-DOWN = ("stopped", "killed", "failed", "paused")
-"""The states in which a broker serves no client.
-
-A broker that is starting may serve some already."""
+PROBLEM_LINES = ((36, 3), (24, 2), (20, 1))
+"""From which height of the terminal the problems may have how many lines below the line about the
+health. A lower terminal has neither these lines nor the one with the next step."""
 
 PART_MIN = 12
 """The minimum width to which the description of a problem is shortened."""
@@ -40,90 +42,95 @@ RARE_MS = 5_000
 """The TUI says so when offsets of an external cluster can be older than this."""
 
 
+def header_lines(view: View, width: int, height: int) -> list[Line]:
+    """Draw what is wrong with the cluster, and below it the next step, for a terminal of this
+    size."""
+    lines = [health_line(view, width)]
+    room = next((count for least, count in PROBLEM_LINES if height >= least), 0)
+    if view.snapshot is None or view.problem or not room:
+        return lines
+    rest = view.summary[_count_fitting_problems(view, width) :]
+    texts = wrap_lines(clean("; ".join(rest)), width - 2) if rest else []
+    if len(texts) > room:
+        texts[room - 1 :] = [shorten(" ".join(texts[room - 1 :]), width - 2)]
+    lines += [Row().add(f" {text}", _problem_style(view)).line(width) for text in texts]
+    if view.diagnosis and not view.is_external:
+        lines.append(_next_step_line(view, width))
+    return lines
+
+
 def health_line(view: View, width: int) -> Line:
+    """Draw the health of the cluster, its first problems, and its traffic if there is room."""
     snapshot = view.snapshot
-    name = shorten(clean(view.name), width // 4) if view.is_external else clean(view.name)
-    row = Row().add(f" {name}  ", "title")
-    if snapshot is None:
-        return row.add(view.problem or "connecting to the cluster…", "warn").line(width)
-    word, style = HEALTH[snapshot.health]
-    symbols = view.symbols
-    symbol = {"good": symbols.up, "warn": symbols.warns, "bad": symbols.ended}[style]
-    if view.problem:
-        row.add(f"{symbols.ended} NO RESPONSE  ", "bad").add(clean(view.problem), "warn")
+    row = _draw_health(view, width)
+    if snapshot is None or view.problem:
         return row.line(width)
-    running = sum(view.is_reachable(broker) for broker in snapshot.brokers)
-    is_wide = width >= 110
-    row.add(f"{symbol} {word}", style)
-    row.add(f"  {running}/{len(snapshot.brokers)} brokers up")
-    if view.is_frozen:
-        row.add("  ").add(" FROZEN, space continues ", "reverse")
-    # These words follow the problems, and are never left out.
-    reserved = len("  read-only") if view.is_read_only else 0
-    reserved += len("  every 2s ") if view.is_external else 0
-    reserved += len("  2 faults") if snapshot.faults else 0
-    problems = list(_problem_texts(view, snapshot))
-    room = width - reserved
-    for index, (texts, problem_style) in enumerate(problems):
-        # A long text must leave room for the shortest texts of the serious problems that follow.
-        needed = sum(2 + len(later[-1]) for later, how in problems[index + 1 :] if how == "bad")
-        text = next(
-            (text for text in texts if row.width + 2 + len(text) <= room - needed), texts[-1]
-        )
-        if row.width + 2 + len(text) <= room:
-            row.add(f"  {text}", problem_style)
-    if view.is_read_only:
-        row.add("  ").add("read-only", "dim")
+    if count := _count_fitting_problems(view, width):
+        row.add(f"  {clean('; '.join(view.summary[:count]))}", _problem_style(view))
+    if snapshot.notices:
+        found = f"{pluralize(len(snapshot.notices), 'finding')} on disk"
+        texts = (f"  {found}: see the warnings among the events", f"  {found}")
+        row.add(next((text for text in texts if len(text) <= width - row.width), ""), "dim")
     if snapshot.external is None:
-        end = _draw_traffic_and_uptime(view, snapshot, is_wide=is_wide)
+        end = _draw_traffic_and_uptime(view, snapshot, is_wide=width >= 110)
     else:
         end = _draw_rate_and_poll_interval(view, snapshot.external, width - row.width - 2)
-    if snapshot.faults:
-        row.add(f"  {_faults_text(snapshot.faults, width - row.width - end.width - 4)}", "warn")
     if row.width + 2 + end.width <= width:
         row.pad_to(width - end.width).extend(end.line())
     return row.line(width)
 
 
-def _count_led_by_down_brokers(snapshot: ClusterSnapshot) -> int:
-    """Count the partitions whose leader does not run and has not been replaced."""
-    if snapshot.external is not None:
-        return 0
-    return sum(broker.leads for broker in snapshot.brokers if broker.state in DOWN)
+def _draw_health(view: View, width: int) -> Row:
+    """Draw the part of the first line that is never left out."""
+    snapshot = view.snapshot
+    name = shorten(clean(view.name), width // 4) if view.is_external else clean(view.name)
+    row = Row().add(f" {name}  ", "title")
+    if snapshot is None:
+        return row.add(view.problem or "connecting to the cluster…", "warn")
+    symbols = view.symbols
+    if view.problem:
+        return row.add(f"{symbols.ended} NO RESPONSE  ", "bad").add(clean(view.problem), "warn")
+    word, style = HEALTH[snapshot.health]
+    symbol = {"good": symbols.up, "warn": symbols.warns, "bad": symbols.ended}[style]
+    running = sum(view.is_reachable(broker) for broker in snapshot.brokers)
+    row.add(f"{symbol} {word}", style)
+    row.add(f"  {running}/{len(snapshot.brokers)} brokers up")
+    if view.is_frozen:
+        row.add("  ").add(" FROZEN, space continues ", "reverse")
+    if view.is_read_only:
+        row.add("  ").add("read-only", "dim")
+    return row
 
 
-def _problem_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[list[str], str]]:
-    """Yield the problems for the header, the worst first.
-
-    Each problem has a style and its texts, from the longest to the shortest.
-    """
-    if not snapshot.is_healthy:
-        yield from _unhealthy_texts(view, snapshot)
-    if snapshot.notices:
-        found = f"{pluralize(len(snapshot.notices), 'finding')} on disk"
-        yield [f"{found}: see the warnings among the events", found], "dim"
+def _count_fitting_problems(view: View, width: int) -> int:
+    """Return how many texts of the summary fit into the line about the health."""
+    reserved = len("  every 2s ") if view.is_external else 0
+    room = width - _draw_health(view, width).width - reserved
+    return sum(used <= room for used in accumulate(2 + width_of(text) for text in view.summary))
 
 
-def _unhealthy_texts(view: View, snapshot: ClusterSnapshot) -> Iterator[tuple[list[str], str]]:
-    problems = count_problems(snapshot.partitions)
-    if problems.offline:
-        partitions = pluralize(problems.offline, "partition")
-        yield [f"{partitions} without a leader", f"{problems.offline} offline"], "bad"
-    if count := _count_led_by_down_brokers(snapshot):
-        partitions = pluralize(count, "partition")
-        yield [f"the leader of {partitions} does not run", f"{count} with leader down"], "bad"
-    if count := problems.below_min_isr:
-        texts = [
-            f"acks=all writes refused: {pluralize(count, 'partition')} below min ISR",
-            f"writes refused: {count} below min ISR",
-            "writes refused",
-        ]
-        yield texts, "bad"
-    if snapshot.external is None and snapshot.coordinator.state != "running":
-        mark, state, style = state_label(snapshot.coordinator, snapshot.at_ms, view.symbols)
-        yield [f"coordinator {mark} {state}", f"coordinator {mark}"], style
-    if count := problems.under_replicated:
-        yield [f"{count} under-replicated", f"URP {count}"], "warn"
+def _problem_style(view: View) -> str:
+    return "bad" if view.snapshot is not None and view.snapshot.health == "unavailable" else "warn"
+
+
+def _next_step_line(view: View, width: int) -> Line:
+    """Draw the way back, with the key that takes its first step. A TUI that may not change the
+    cluster shows the command of that step."""
+    row = Row().add(" next: ", "label")
+    if view.steps and view.is_read_only:
+        text = format_steps(view.steps[:1], f" -c {view.name}")
+    elif view.steps:
+        row.add("press ").add("h", "key")
+        text = f" to {'; then '.join(map(describe_step, view.steps))}"
+    elif view.needs_user and view.is_read_only:
+        text = f"remove the cause, and then run kcluster repair -c {view.name}"
+    elif view.needs_user:
+        row.add("no key removes the cause; when you have, press ").add("h", "key")
+        text = " to repair"
+    else:
+        waits = (problem.waits_for for problem in view.diagnosis if problem.waits_for)
+        text = f"wait for {next(waits, 'the cluster to recover')}; no key is needed"
+    return row.add(shorten(clean(text), width - row.width)).line(width)
 
 
 def _draw_traffic_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -> Row:
@@ -151,19 +158,10 @@ def _total_rate(rates: Iterable[float | None]) -> float | None:
     return sum(known_rates) if known_rates else None
 
 
-def _faults_text(faults: Sequence[ActiveFault], width: int) -> str:
-    """The number of active faults, and as many of them as fit."""
-    text = f"{len(faults)} faults" if len(faults) > 1 else "fault"
-    names = [f"{fault.kind} {fault.target}" for fault in faults]
-    which = _join_to_fit(names, width - len(text) - 2)
-    return f"{text}: {which}" if width_of(which) + len(text) + 2 <= width else text
-
-
 def coordinator_line(view: View, width: int) -> Line:
-    """Draw one line about the coordinator, followed by active faults, the problems of the cluster,
-    and transactions that hold consumers back.
+    """Draw one line about the coordinator, followed by transactions that hold consumers back.
 
-    The coordinator's figures are left out if the faults, problems and transactions need the space.
+    The coordinator's figures are left out if the transactions need the space.
     For an external cluster, the line begins with its controller and its id.
     """
     snapshot = view.snapshot
@@ -180,8 +178,7 @@ def coordinator_line(view: View, width: int) -> Line:
         details = [f"id {clean(snapshot.cluster_id)}"] if snapshot.cluster_id else []
         if (others_ms := snapshot.external.offsets_every_ms) > RARE_MS:
             details.insert(0, f"offsets of rows that are not shown: every {others_ms // 1000}s")
-    faults = [f"fault {fault.number}: {fault.text}" for fault in snapshot.faults]
-    problems = [*faults, *snapshot.problems, *_blocking_transactions(snapshot)]
+    problems = _blocking_transactions(snapshot)
     needed = 3 + width_of("; ".join(problems)) if problems else 0
     for detail in details:
         if row.width + 2 + len(detail) + needed > width:
@@ -288,9 +285,36 @@ def load_line(view: View, state: LoadState, width: int) -> Line:
     """Draw as many statistics of a load as fit, the most important first."""
     row = Row()
     for place, (text, style) in enumerate(_load_stats_spans(view, state)):
-        if not place or row.width + len(text.rstrip()) <= width:
-            row.add(text, style)
+        room = width - row.width
+        if width_of(text.rstrip()) <= room:
+            row.add(text[:room], style)
+        elif not place:
+            row.add(shorten(text, width), style)
     return row.line(width)
+
+
+def _verdict_spans(view: View, report: PublishedVerdict) -> list[Span]:
+    verdict = f" {report.verdict.upper()}  lost {report.lost:,}  "
+    count = report.faults_struck
+    spans: list[Span] = []
+    if report.incomplete_reasons:
+        spans.append((f"{verdict}{clean(report.incomplete_reasons[0])}  ", "warn"))
+        behind = report.brokers_out_of_sync
+        if any(view.state_of(id) in DOWN for id in behind):
+            spans.append((f"r before g checks {'it too' if len(behind) == 1 else 'them'}  ", ""))
+    else:
+        if count is not None:
+            triggered = f" {pluralize(count, 'fault') if count else 'no fault'} triggered "
+            spans.append((triggered, "" if count else "warn"))
+        spans.append((verdict, "good" if report.verdict == "ok" else "bad"))
+    return [
+        *spans,
+        *([(f"expired {report.expired:,}  ", "")] if report.expired else []),
+        (f"duplicated {report.duplicated:,}  ", ""),
+        (f"reordered {report.reordered:,}  ", ""),
+        (f"acknowledged {report.acknowledged:,}  ", ""),
+        (f"longest gap {figures.format_latency(report.longest_gap_ms)}", ""),
+    ]
 
 
 def _load_stats_spans(view: View, state: LoadState) -> list[Span]:
@@ -303,24 +327,13 @@ def _load_stats_spans(view: View, state: LoadState) -> list[Span]:
         case "failed":
             return [(f" {view.symbols.ended} {clean(state.problem)}", "bad")]
         case "over" if state.report is not None:
-            report = state.report
-            style = "good" if report.verdict == "ok" else "bad"
-            count = report.faults_struck
-            triggered = f" {pluralize(count, 'fault') if count else 'no fault'} triggered "
-            triggered_style = "" if count else "warn"
-            return [
-                *([] if count is None else [(triggered, triggered_style)]),
-                (f" {report.verdict.upper()}  lost {report.lost:,}  ", style),
-                *([(f"expired {report.expired:,}  ", "")] if report.expired else []),
-                (f"duplicated {report.duplicated:,}  ", ""),
-                (f"reordered {report.reordered:,}  ", ""),
-                (f"acknowledged {report.acknowledged:,}  ", ""),
-                (f"longest gap {figures.format_latency(report.longest_gap_ms)}", ""),
-            ]
+            return _verdict_spans(view, state.report)
     spans: list[Span] = []
     if state.phase == "ending":
-        is_waiting = any(partition.is_under_replicated for partition in view.partitions)
-        activity = "waiting for full ISRs" if is_waiting else "reading every replica"
+        # The TUI's own load does not wait for replicas that need a step.
+        gives_up = state is view.load and bool(view.steps)
+        waits = [p.waits_for for p in view.diagnosis if p.kind is Kind.UNDER_REPLICATED]
+        activity = f"waiting for {waits[0]}" if waits and not gives_up else "reading the replicas"
         spans.append((f" {activity}   ", "warn"))
     if latest is None:
         return spans or [(f" {state.phase}", "warn")]

@@ -5,9 +5,11 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
+from kcluster.observe.diagnosis.problems import steps_for_processes
+from kcluster.observe.diagnosis.steps import Action, Step
+from kcluster.observe.event_traces import FaultSet, convert_event
 from kcluster.observe.outage_texts import describe_outage, describe_trigger, outage_effects
 from kcluster.observe.outages import Outage
-from kcluster.tui import actions
 from kcluster.tui.keys import FILTER, KeyBinding
 from kcluster.tui.list_page import ListPage
 from kcluster.tui.page import PageHost
@@ -32,7 +34,7 @@ class Faults(ListPage[ActiveFault | Outage]):
             "end",
             "d",
             "bring back",
-            "end the fault, or resume or start the brokers of the outage",
+            "end the fault, or take the next step that ends the outage",
             breaks=True,
         ),
         FILTER,
@@ -83,13 +85,24 @@ class Faults(ListPage[ActiveFault | Outage]):
     def on_end(self) -> None:
         row = self.selected_row()
         if isinstance(row, ActiveFault):
-            self.host.perform_action(actions.heal_action(self.view, row.number))
+            self.host.take_step(Step(Action.HEAL, (row.number,)))
         elif row is not None and row.is_over:
             self.view.show_note("this outage is over already")
-        elif row is not None and row.processes_back_at_ns:
-            self.view.show_note("its brokers run again, and will be in sync soon")
+        elif row is not None and (steps := self._steps_to_end(row)):
+            self.host.take_step(steps[0])
         elif row is not None:
-            self.host.perform_action(actions.end_outage_action(self.view, row))
+            self.view.show_note(
+                "no step ends this outage sooner; the header says what it waits for"
+            )
+
+    def _steps_to_end(self, outage: Outage) -> list[Step]:
+        snapshot = self.view.snapshot
+        assert snapshot is not None
+        if outage.kind == "fault":
+            number = convert_event(outage.begun, FaultSet).fault
+            if any(fault.number == number for fault in snapshot.faults):
+                return [Step(Action.HEAL, (number,))]
+        return steps_for_processes(snapshot, outage.away)
 
 
 class OutageEvents(Events):

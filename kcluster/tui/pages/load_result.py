@@ -35,13 +35,14 @@ class LoadResultPage(ScrollPage):
         rows: list[Line] = [EMPTY, status_lines.load_line(self.view, load, width), EMPTY]
         if load.is_running:
             texts = [
-                "The load has stopped writing. It waits until all replicas are in sync, and then"
-                " reads every replica to look for lost records.",
+                "The load has stopped writing. It waits for the replicas that can catch up, and"
+                " then reads every replica to look for lost records.",
                 "q leaves the TUI at once. The result is then printed in the terminal.",
             ]
         else:
             findings = load.report.findings[:FINDINGS_MAX] if load.report is not None else []
             texts = [f"{finding.text}: {': '.join(finding.causes)}" for finding in findings]
+            texts += load.report.incomplete_reasons if load.report is not None else []
             if load.report is not None and load.report.faults_struck == 0:
                 texts.insert(0, NO_FAULT)
             texts.append("q leaves the TUI and prints the whole report; esc stays here.")

@@ -59,7 +59,7 @@ class PanelHeights(NamedTuple):
 def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeights:
     """Divide the height of the page among the panels of the Overview. `rows` is the number of rows
     that the partitions have."""
-    screen = height + FRAME
+    screen = height + FRAME + view.problem_lines
     count = len(view.brokers)
     is_local = not view.is_external
     cards = None

@@ -186,6 +186,43 @@ def test_the_coordinator_dies_and_comes_back_and_the_screen_lives(cluster: LiveC
     play(story)
 
 
+@pytest.mark.extended
+def test_the_steps_in_the_header_mend_three_faults_at_once(cluster: LiveCluster) -> None:
+    ok("fault", "link", "1-3", "-c", "live")
+    ok("pause-broker", "3", "-c", "live")
+    ok("kill-broker", "2", "--coordinator", "-c", "live")
+
+    async def story(screen: Screen) -> None:
+        await screen.until_seen("broker 2 is killed", "broker 3 is paused", "link 1-3")
+        for step in ("resume broker 3", "end fault", "start the coordinator, broker 2"):
+            await screen.until_seen(f"press h to {step}")
+            await screen.press("h")
+        await screen.until_seen("HEALTHY")
+
+    play(story, size=(80, 24))
+
+
+@pytest.mark.extended
+def test_a_load_that_ends_while_a_broker_is_down_says_why_it_is_incomplete(
+    cluster: LiveCluster,
+) -> None:
+    async def story(screen: Screen) -> None:
+        await screen.press("g")
+        await screen.until(
+            lambda: bool(re.search("acknowledged [1-9]", screen.text)), "acknowledged records"
+        )
+        await asyncio.to_thread(ok, "kill-broker", "2", "-c", "live")
+        await screen.press("g")
+        await screen.until_seen("INCOMPLETE  lost 0  broker 2 stayed down  r before g checks it")
+        report = screen.app.view.load.report
+        assert report is not None
+        assert not [reason for reason in report.incomplete_reasons if "ISR" in reason], "it waited"
+        await screen.press("r")
+        await screen.until_seen("HEALTHY")
+
+    play(story, size=(80, 24))
+
+
 def test_the_menu_of_faults_carries_them_out(cluster: LiveCluster) -> None:
     async def story(screen: Screen) -> None:
         await screen.press("2", "c")
@@ -201,6 +238,7 @@ def test_what_cannot_be_is_said_and_the_screen_goes_on(cluster: LiveCluster) -> 
     async def story(screen: Screen) -> None:
         # The next snapshot selects a broker that exists, so nothing may come between these lines.
         screen.app.view.selected = 9
+        screen.app.view.is_chosen = True
         screen.app.action_stop()
         await screen.until_seen("failed:")
         await screen.until_seen("HEALTHY")
