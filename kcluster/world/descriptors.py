@@ -47,6 +47,8 @@ def require_descriptors(brokers: int, what: str) -> None:
 class DescriptorBudget(NamedTuple):
     files: int
     clients: int
+    waiting_files: int
+    """How many files may wait for the threads of the disk. They use descriptors of the clients."""
 
 
 def divide_descriptors(limit: int) -> DescriptorBudget:
@@ -54,4 +56,5 @@ def divide_descriptors(limit: int) -> DescriptorBudget:
     connections."""
     share_of_files = min(FILES_MAX, (limit - OWN) // 3)
     files = max(1, share_of_files)
-    return DescriptorBudget(files, max(CLIENTS_MIN, limit - OWN - files))
+    others = max(0, limit - OWN - files)
+    return DescriptorBudget(files, clients=max(CLIENTS_MIN, others), waiting_files=others // 8)

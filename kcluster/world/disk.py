@@ -12,7 +12,8 @@ too. So the first `Sync` of a file in this incarnation also syncs the directorie
 
 **Threads.** An fsync waits for the device, so it runs in a thread. Everything else is done in the
 loop's thread, because a write to the page cache is faster than a switch between threads. Deletions
-that no operation waits for run in another thread, which also closes replaced files.
+that no operation waits for run in another thread, which also closes replaced files. A file that
+waits for a thread keeps its descriptor, so the loop's thread does the work when too many wait.
 
 **Snapshots** (`processes/datadir/snapshot_files.py`) share files with this disk through hard links.
 A file with several links is replaced by a copy before it is changed. A snapshot links no file that
@@ -84,6 +85,7 @@ class RealDisk:
         *,
         call_in_loop: Callable[..., Any] | None = None,
         open_files_max: int = OPEN_FILES,
+        waiting_files_max: int = OPEN_FILES,
         portable: bool = False,
     ) -> None:
         """All paths are relative to `root`, which is created if it is missing.
@@ -99,6 +101,7 @@ class RealDisk:
         self._files: dict[str, OpenFile] = {}
         """The open files by path, the least recently used first."""
         self._open_files_max = open_files_max
+        self._waiting_files_max = waiting_files_max
         self._durable_names: set[str] = set()
         self._below: dict[str, set[str]] = {}
         """For each directory, the paths in it that `_files` or `_durable_names` may have."""
@@ -307,7 +310,8 @@ class RealDisk:
 
         The kernel deletes it then, and waits until its last pages are written, which takes seconds
         when gigabytes wait for the disk."""
-        if self._call_in_loop is not None and path in self._files:
+        has_room = len(self._replaced) < self._waiting_files_max
+        if self._call_in_loop is not None and path in self._files and has_room:
             # The list has the only reference, so the thread closes the file.
             self._replaced.append(self._files.pop(path))
             if len(self._replaced) == 1:
@@ -450,6 +454,9 @@ class RealDisk:
             with contextlib.suppress(RuntimeError):  # The loop was closed during the fsync.
                 call_in_loop(self._on_sync_done, operation, names, changes, errno)
 
+        if len(self._syncs) > self._waiting_files_max:
+            sync_and_report()
+            return
         if self._threads is None:
             self._threads = ThreadPoolExecutor(SYNC_THREADS, "sync")
         raise_failure_in_loop(self._threads.submit(sync_and_report), call_in_loop)

@@ -37,10 +37,12 @@ class RealWorld:
 
         The Kafka listener needs the disk, so it is set afterwards:
         `world.server = KafkaServer(binds, loop, world.disk)`."""
+        budget = divide_descriptors(open_files.limit())
         self.disk = disk_type(
             root,
             call_in_loop=loop.call_soon_threadsafe,
-            open_files_max=divide_descriptors(open_files.limit()).files,
+            open_files_max=budget.files,
+            waiting_files_max=budget.waiting_files,
         )
         self.bus = bus
         self.server: KafkaServer | None = None

@@ -7,6 +7,7 @@ import asyncio
 import errno
 import gc
 import os
+import queue
 import resource
 import signal
 import subprocess
@@ -359,3 +360,36 @@ def test_the_fallback_of_fdatasync_works(tmp_path: Path) -> None:
     assert disk.perform(Sync("f", 7)) == 0
     assert ended == [SyncCompleted("f", 7, 0)]
     assert resource.getrlimit(resource.RLIMIT_NOFILE)[1] > disk_module.OPEN_FILES
+
+
+def test_syncs_that_wait_for_threads_hold_few_descriptors(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    device_responds = threading.Event()
+
+    def sync_data(fd: int, portable: bool) -> None:
+        if threading.current_thread() is not threading.main_thread():
+            device_responds.wait(PATIENCE_S)
+
+    monkeypatch.setattr(platform, "sync_data", sync_data)
+    calls: queue.SimpleQueue[Any] = queue.SimpleQueue()
+    disk = RealDisk(
+        str(tmp_path),
+        call_in_loop=lambda *call: calls.put(call),
+        open_files_max=2,
+        waiting_files_max=5,
+    )
+    ended: list[SyncCompleted] = []
+    disk.on_synced = ended.append
+    before = psutil.Process().num_fds()
+    for number in range(50):
+        assert disk.perform(append(str(number), 0, b"x")) == 0
+        assert disk.perform(Sync(str(number), number)) == 0
+    held = psutil.Process().num_fds() - before
+    device_responds.set()
+    while len(ended) < 50:
+        function, *arguments = calls.get(timeout=PATIENCE_S)
+        function(*arguments)
+    disk.close()
+    assert held <= 2 + 5
+    assert not any(event.errno for event in ended)
