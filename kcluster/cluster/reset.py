@@ -67,7 +67,7 @@ def plan_content(
     origin = msgspec.structs.replace(origin, schemas=str(schemas or ""))
     content = InitialContent.for_reset(origin, added_file, loaded_projects)
     cluster_file = connection.read_cluster_file()
-    content.plan_for_empty_cluster(cluster_file)
+    content.check_for_empty_cluster(cluster_file)
     content.warn_of_changed_brokers(cluster_file, connection.directory)
     return content
 

@@ -36,7 +36,7 @@ def start(
     warn = warn or spec.warn
     content = spec.content
     if content and spec.is_new:
-        content.plan_for_empty_cluster(spec.expected_cluster_file())
+        content.check_for_empty_cluster(spec.expected_cluster_file())
     supervisor.write(json.dumps(spec.up_request()).encode())
     for line in read_supervisor_lines(supervisor):
         on_line(line)

@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.cli.commands import reset, up
-from kcluster.cli.framework import supervisor_prestart
+from kcluster.cli.framework import option_defaults, supervisor_prestart
 from kcluster.cluster import Cluster
 from kcluster.cluster.project.start_options import ClusterOrigin
 from kcluster.core.metadata.image import ClusterImage
@@ -229,6 +229,14 @@ def test_no_command_deletes_the_default_cluster_below_a_project_that_names_anoth
     error = run(line, "shop/src")
     assert ONLY_DEFAULT in error
     assert f"{file} names cluster shop" in error
+    assert has_records(dev)
+
+
+def test_a_name_in_the_users_config_file_is_only_a_default_too(run: Run, tmp_path: Path) -> None:
+    dev = stopped_cluster()
+    write_file(option_defaults.user_config_file(), 'cluster = "dev"')
+    write_file(tmp_path / "kcluster.toml", 'cluster = "shop"')
+    assert ONLY_DEFAULT in run("up --fresh", "src")
     assert has_records(dev)
 
 

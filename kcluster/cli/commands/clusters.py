@@ -38,7 +38,7 @@ from kcluster.supervisor_client.directories import (
     remove_link,
     suggest_unused_name,
 )
-from kcluster.supervisor_client.entries import foreign_entries
+from kcluster.supervisor_client.entries import foreign_entries, own_entries
 from kcluster.supervisor_client.find import (
     connect,
     is_saved_name,
@@ -157,9 +157,13 @@ def purge(
     permit = project_guard.permit_for_command(context, "purge", directory)
     if lock_holder_pid(directory) is not None:
         stop_cluster(cluster, is_forced=True)
+    links = filter(Path.is_symlink, own_entries(directory, Entry.IN_CLUSTER))
+    targets = [link.resolve() for link in links]
     if directory.exists():  # an ephemeral cluster deletes its directory when it stops
         Workdir.lock_and_load(cluster, directory).purge(permit)
     output.success(f"cluster {cluster} is deleted")
+    for target in targets:
+        output.warning(f"the files in {target} stay, because only the link to them was deleted")
     if foreign_entries(directory, own_kinds=Entry.CLUSTER_FILE):
         output.note(f"{directory} stays, because it has files that kcluster has not made")
 

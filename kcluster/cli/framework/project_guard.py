@@ -26,7 +26,7 @@ if TYPE_CHECKING:
         ProjectCluster,
     )
 
-_CLUSTER_LINE = re.compile(r"^\s*cluster\s*=\s*\W?([\w.-]+)", re.MULTILINE)
+_CLUSTER_LINE = re.compile(r"""^\s*["']?cluster["']?\s*=\s*\W?([\w.-]+)""", re.MULTILINE)
 
 
 def note_overridden_cluster(context: Any) -> None:
@@ -94,12 +94,12 @@ def _cluster_in_project_file(context: Any) -> str | None:
 
 
 def _missed_cluster(context: Any) -> ProjectCluster | None:
-    """Return the cluster that the nearest project's file names, unless an option, a variable or a
-    file has chosen the cluster of the command."""
+    """Return the cluster that the nearest project's file names, unless an option or a variable has
+    chosen the cluster of the command. The user's config file only gives another default."""
     from kcluster.supervisor_client.deletion import ProjectCluster
 
     is_chosen = (
-        value_source(context, "cluster") != "DEFAULT"
+        value_source(context, "cluster") in (TYPED, "ENVIRONMENT")
         or value_source(context, "dir") == TYPED
         or _project_file(context) != option_defaults.PROJECT_FILE
     )

@@ -60,7 +60,9 @@ def print_plan(spec: ClusterSpec) -> None:
             output.print_line(f"would set {config}={value} for the brokers")
         for config, value in spec.configs_dropped_on_restart().items():
             output.print_line(f"would drop -X {config}={value} of the last start")
-        if content and not spec.is_new:
+        if content and spec.is_new:
+            content.check_for_empty_cluster(expected)
+        elif content:
             output.warning("the cluster is stopped, so this list also has what it may have already")
         if content:
             _print_changes(content.plan_for_empty_cluster(expected, output.warning))

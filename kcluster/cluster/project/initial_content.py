@@ -172,6 +172,15 @@ class InitialContent(msgspec.Struct):
                 place = project.location_of("brokers")
                 project.warnings.append(f"{place}: this table takes effect at the next start")
 
+    def check_for_empty_cluster(self, cluster_file: ClusterFile) -> None:
+        """Raise UsageError for what a cluster would refuse that is new, or about to be emptied."""
+        self.plan_for_empty_cluster(cluster_file)
+        with_schemas = [project for project in self.projects if project.schemas]
+        if with_schemas and cluster_file.registry_port:
+            from kcluster.cluster.project import schemas  # noqa: PLC0415 - rarely needed
+
+            schemas.require_first_schemas_complete(with_schemas[0])
+
     def plan_for_empty_cluster(
         self, cluster_file: ClusterFile, warn: OnNote = lambda _: None
     ) -> ProjectPlan:

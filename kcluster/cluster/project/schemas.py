@@ -43,6 +43,18 @@ def parse_schemas(project: Project) -> dict[str, Schema | None]:
     return known
 
 
+def require_first_schemas_complete(project: Project) -> None:
+    """Raise UsageError if the files of the project's first table refer to a schema that none of
+    them defines. An empty registry would refuse them."""
+    index, table = next(iter(project.schemas.items()))
+    if table.path:
+        with project.errors_with_location("schemas", index):
+            try:
+                _schema_files(project, table, None)
+            except NotFound as error:
+                raise UsageError(error.what) from None  # The registry's refusal has this exit code.
+
+
 def unregistered_subjects(project: Project, registry: RegistryClient) -> list[str]:
     """Return the subjects that `register` would give a new version."""
     versions: dict[str, int | None] = {}

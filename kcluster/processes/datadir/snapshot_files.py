@@ -119,6 +119,10 @@ def find_snapshot(cluster_dir: Path, name: str) -> Snapshot:
     for snapshot in snapshots:
         if snapshot.name == name:
             return snapshot
+    if is_valid_cluster_name(name) and (cluster_dir / SNAPSHOTS / name / SNAPSHOT_FILE).exists():
+        why = "that directory is a copy of a snapshot, was renamed, or is damaged"
+        hint = f"give the directory the name that stands in its {SNAPSHOT_FILE}"
+        raise NotFound(f"there is no snapshot {name}", why, hint)
     names = ", ".join(snapshot.name for snapshot in snapshots)
     why = f"snapshots: {names}" if names else "the cluster has none"
     hint = "kcluster snapshot ls" if names else f"kcluster snapshot save {name}"

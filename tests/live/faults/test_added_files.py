@@ -65,6 +65,7 @@ def test_commands_neither_use_nor_delete_what_users_add(up: list[str]) -> None:
     snapshots = json.loads(run("snapshot", "ls", "-o", "json"))["snapshots"]
     assert [snapshot["name"] for snapshot in snapshots] == ["one", "two"]
     assert "is in the way" in kcluster("snapshot", "save", "one.bak", "-c", NAME).stderr
+    assert "is a copy" in kcluster("snapshot", "restore", "one.bak", "-c", NAME).stderr
     run("snapshot", "restore", "two")
     assert records() == ["saved", "later"]
     run("snapshot", "rm", "two")
@@ -85,16 +86,26 @@ def test_commands_neither_use_nor_delete_what_users_add(up: list[str]) -> None:
 
 
 @pytest.mark.parametrize("up", ["default"], indirect=True)
-def test_a_fresh_start_is_refused_before_it_deletes_anything(up: list[str]) -> None:
+def test_a_fresh_start_is_refused_before_it_deletes_anything(up: list[str], tmp_path: Path) -> None:
     run(*up)
     run("produce", "orders", "kept")
     run("down")
     (cluster_directory(NAME) / "security" / "broker.pem").write_text("no certificate")
-    for option, cause in (("--tls", "broker.pem"), ("--topic=wide:99999", "at most 10000")):
+    schema = {"type": "record", "name": "A", "fields": [{"name": "a", "type": "strng"}]}
+    (tmp_path / "a-value.avsc").write_text(json.dumps(schema))
+    causes = {
+        "--tls": "broker.pem",
+        "--topic=wide:99999": "at most 10000",
+        f"--schemas={tmp_path}": "strng",
+    }
+    for option, cause in causes.items():
         assert cause in kcluster(*up, "--fresh", option, "-c", NAME).stderr
     run(*up)
     assert records() == ["kept"]
-    run("purge", "--confirm", NAME)
+    run("down")
+    logs = cluster_directory(NAME) / "logs"
+    logs.symlink_to(shutil.move(logs, tmp_path))
+    assert f"the files in {tmp_path / 'logs'} stay" in run("purge", "--confirm", NAME)
 
 
 @pytest.mark.extended
