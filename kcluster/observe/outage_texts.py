@@ -135,7 +135,8 @@ def _describe_recovery(outage: Outage) -> str:
         return f"in sync again {format_duration_ns(in_sync_ns - returned_ns)} after it was back"
     if in_sync_ns:
         return f"in sync again after {format_duration_ns(in_sync_ns - outage.begun_ns)}"
-    if outage.kind in ("paused", "fault"):
+    has_led = any(victim.led for victim in outage.victims.values())
+    if outage.kind in ("paused", "fault") and not has_led:
         return "no leader moved"
     return (
         f"back after {format_duration_ns(returned_ns - outage.begun_ns)}" if returned_ns else "over"

@@ -74,6 +74,9 @@ REMOVALS: Final = (
 )
 """Causes for which a broker loses a leadership or its place in an ISR, against the user's will."""
 
+NO_FACTS: Final[tuple[tuple[int, bool], list[str]]] = ((0, False), [])
+"""An empty cache for `Outage.facts`."""
+
 
 class PartitionDowntimes:
     """Measures how long partitions were in a bad state, such as without a leader."""
@@ -143,7 +146,7 @@ class Outage:
         self.is_over = False
         self.last_ns = begun.monotonic_ns
         """The time of its last event."""
-        self.facts: tuple[tuple[int, bool], list[str]] = ((0, False), [])
+        self.facts: tuple[tuple[int, bool], list[str]] = NO_FACTS
         """The cache of `outage_effects`: ((number of events, is_over), its result for them)."""
 
     def add(self, event: ClusterEvent) -> None:
@@ -155,6 +158,13 @@ class Outage:
             self.events.append(event)
         else:
             self.more += 1
+
+    def end_downtimes(self, at_ns: int, topic: str | None = None) -> None:
+        """End the downtimes of all partitions, or of those of one topic."""
+        for spans in (self.without_leader, self.below_min_isr):
+            for tp in [tp for tp in spans.open if topic in (None, tp.topic)]:
+                spans.end(tp, at_ns)
+                self.facts = NO_FACTS
 
     @property
     def moved_leaders(self) -> dict[TopicPartition, int]:
@@ -215,6 +225,11 @@ class OutageTracker:
         self._faults: dict[int, Outage] = {}
         """By the number of the fault, oldest first."""
         self._fenced: set[int] = set()
+        self._down_since_ns: dict[int, int] = {}
+        """When each process that is dead or paused has stopped serving."""
+        self._unserved_since_ns: dict[int, dict[TopicPartition, int]] = {}
+        """For each of these brokers, the partitions for which it was elected while it was down,
+        with the time since which nobody has served them."""
         self._first_ns = 0
         """The time of the first event."""
         self._earlier: ClusterSnapshot | None = None
@@ -233,7 +248,7 @@ class OutageTracker:
         if self._middle is None or snapshot.at_ms - self._middle.at_ms >= BEFORE_MS:
             self._earlier = self._middle
             self._middle = snapshot
-        if self.open and snapshot.is_healthy:
+        if snapshot.is_healthy:
             self._end_quiet_outages(snapshot)
 
     def _end_quiet_outages(self, snapshot: ClusterSnapshot) -> None:
@@ -243,13 +258,23 @@ class OutageTracker:
         for outage in list(self.open):
             if outage not in active and snapshot.at_ms - outage.events[-1].at_ms > QUIET_MS:
                 self._end_outage(outage)
+        for outage in self.recent:
+            if outage.is_over and snapshot.at_ms - outage.events[-1].at_ms > QUIET_MS:
+                outage.end_downtimes(outage.last_ns)
 
     def apply_event(self, event: ClusterEvent) -> None:
         self._first_ns = self._first_ns or event.monotonic_ns
         if event.topic:
             self._on_partition_event(event)
             return
-        match trace := trace_of(event):
+        trace = trace_of(event)
+        match trace:
+            case e.Signalled("SIGKILL") | e.Paused() | e.Died():
+                self._down_since_ns.setdefault(event.broker, event.monotonic_ns)
+            case e.Resumed() | t.BrokerUnfenced():
+                self._down_since_ns.pop(event.broker, None)
+                self._unserved_since_ns.pop(event.broker, None)
+        match trace:
             case e.Signalled("SIGKILL"):
                 self._begin_or_extend("killed", event)
             case e.Signalled() | e.Asked():
@@ -287,6 +312,9 @@ class OutageTracker:
         last.add(event)
         self._track_process(last, id, event.incarnation, at, has_ended=kind not in ENDED)
         if before is not None:
+            for tp, since_ns in before.without_leader.open.items():
+                if tp in before.victims[id].led:
+                    last.without_leader.begin(tp, since_ns)
             self._mark_recovered(before, id)
         self._outage_by_process[id] = last
 
@@ -322,8 +350,7 @@ class OutageTracker:
             case e.Died() | e.Started() if id == COORDINATOR and outage is None:
                 if isinstance(trace, e.Started) or is_commanded:
                     # The whole cluster was stopped, or it starts after its supervisor was killed.
-                    for unfinished in list(self.open):
-                        self._end_outage(unfinished)
+                    self._end_all_outages(event.monotonic_ns if is_commanded else None)
                 else:
                     self._begin_or_extend("failed", event)
                 return
@@ -396,14 +423,21 @@ class OutageTracker:
         if not outage.away:
             self._end_outage(outage)
 
+    def _end_all_outages(self, at_ns: int | None) -> None:
+        """End all outages, because the cluster has ended. `at_ns` is None if no event says when."""
+        for outage in self.recent:
+            self._end_outage(outage)
+            outage.end_downtimes(at_ns or outage.last_ns)
+        self._down_since_ns.clear()
+        self._unserved_since_ns.clear()
+
     def _end_outage(self, outage: Outage) -> None:
+        """End the outage. Its partitions may stay without a leader, for example because the same
+        broker was hit again, so their downtimes go on."""
         if outage.is_over:
             return
         outage.is_over = True
         self.open.remove(outage)
-        for spans in (outage.without_leader, outage.below_min_isr):
-            for tp in list(spans.open):
-                spans.end(tp, outage.last_ns)
         self._outage_by_process = {
             id: other for id, other in self._outage_by_process.items() if other is not outage
         }
@@ -464,11 +498,17 @@ class OutageTracker:
 
     def _on_elected(self, tp: TopicPartition, event: ClusterEvent, trace: t.Elected) -> None:
         owner = self._causing_outage(trace.before, trace.cause)
+        # Clients lose the leader when it dies. The controller may learn of that much later: after
+        # the session timeout, or after its own restart.
+        lost_ns = self._down_since_ns.get(trace.before, event.monotonic_ns)
+        since_ns = self._unserved_since_ns.get(trace.before, {}).pop(tp, lost_ns)
+        if trace.leader in self._down_since_ns:
+            self._unserved_since_ns.setdefault(trace.leader, {})[tp] = since_ns
         if trace.leader == NO_LEADER:
             if owner is not None:
-                owner.without_leader.begin(tp, event.monotonic_ns)
+                owner.without_leader.begin(tp, since_ns)
         else:
-            for outage in list(self.open):
+            for outage in self.recent:
                 if outage.without_leader.end(tp, event.monotonic_ns):
                     self._add_to_timelines(outage, event, outage.timelines)
         if owner is not None:
@@ -488,9 +528,10 @@ class OutageTracker:
                 owner.left_ns = owner.left_ns or at
                 owner.shrunk_ns[tp] = at
                 self._add_to_timelines(owner, event, [id])
-        for outage in list(self.open):
+        for outage in self.recent:
             if len(isr) >= min_isr and outage.below_min_isr.end(tp, at):
                 outage.add(event)
+        for outage in list(self.open):
             rejoined_brokers = [
                 id for id, victim in outage.victims.items() if id in isr and tp in victim.out
             ]
@@ -511,10 +552,9 @@ class OutageTracker:
             self._end_if_recovered(outage)
 
     def _on_topic_deleted(self, event: ClusterEvent) -> None:
+        for outage in self.recent:
+            outage.end_downtimes(event.monotonic_ns, event.topic)
         for outage in list(self.open):
-            for spans in (outage.without_leader, outage.below_min_isr):
-                for tp in [tp for tp in spans.open if tp.topic == event.topic]:
-                    spans.end(tp, event.monotonic_ns)
             for id in list(outage.timelines):
                 outage.timelines[id].add_events([event])
             self._end_if_recovered(outage)

@@ -295,6 +295,59 @@ def test_a_partition_without_a_leader_is_named_first() -> None:
     assert cluster.outages.recent[0].is_over
 
 
+def elected(before: int, leader: int, cause: str = "died") -> t.Elected:
+    return t.Elected(
+        topic="orders",
+        partition=0,
+        before=before,
+        leader=leader,
+        leader_epoch=1,
+        source="none" if leader == -1 else "isr",
+        cause=cause,
+    )
+
+
+def test_a_partition_has_no_leader_from_the_kill_on_while_the_coordinator_is_dead() -> None:
+    cluster = Cluster()
+    journal = cluster.journal
+    journal.killed(0, COORDINATOR)
+    journal.killed(1_000, 1)
+    journal.killed(3_000, 2)
+    journal.started(8_000, COORDINATOR)
+    journal.coordinator(8_100, t.BrokerFenced(1, "died"), elected(1, 2))
+    journal.coordinator(8_100, t.BrokerFenced(2, "died"), elected(2, -1))
+    journal.coordinator(9_000, t.BrokerRegistered(2, 9, "crash"), t.BrokerUnfenced(2, 9))
+    journal.coordinator(9_000, elected(-1, 2, "somebody can lead again"))
+    assert cluster.lines[-1].startswith("broker 2 killed: 1 partition without a leader for 8.0 s")
+
+
+def test_the_time_without_a_leader_goes_on_when_the_same_broker_is_hit_again() -> None:
+    cluster = Cluster()
+    journal = cluster.journal
+    expired = t.ControllerCause.SESSION_EXPIRED
+    journal.paused(0, 1)
+    journal.coordinator(3_000, t.BrokerFenced(1, expired), elected(1, -1, expired))
+    journal.killed(5_000, 1)
+    assert all("1 partition without a leader, " in line for line in cluster.lines)
+    journal.coordinator(9_000, t.BrokerRegistered(1, 9, "crash"), t.BrokerUnfenced(1, 9))
+    journal.coordinator(9_000, elected(-1, 1, "somebody can lead again"))
+    assert all("1 partition without a leader for 9.0 s" in line for line in cluster.lines)
+    assert "no leader moved" not in cluster.lines[0]
+
+
+def test_a_leader_that_was_elected_while_paused_serves_when_it_is_resumed() -> None:
+    cluster = Cluster()
+    journal = cluster.journal
+    journal.paused(0, 2)
+    journal.killed(500, 1)
+    journal.coordinator(510, t.BrokerFenced(1, "died"), elected(1, 2))
+    journal.resumed(1_000, 2)
+    journal.killed(60_000, 2)
+    journal.coordinator(60_010, t.BrokerFenced(2, "died"), elected(2, -1))
+    journal.coordinator(62_000, t.BrokerUnfenced(2, 9), elected(-1, 2, "somebody can lead again"))
+    assert "1 partition without a leader for 2.0 s" in cluster.lines[-1]
+
+
 def test_a_process_that_ends_or_hangs_by_itself_has_an_outage() -> None:
     cluster = Cluster(partitions=3)
     cluster.journal.died(0, 1, "SIGSEGV")
