@@ -61,8 +61,22 @@ def test_replicas_share_an_axis_of_offsets() -> None:
 def test_deleted_segments_leave_a_mark_and_a_dead_replica_does_not_shrink_the_others() -> None:
     assert bars(
         replica("leader", [800, 1200], 1600), replica("down", [400], 700, lag=900), largest=800
-    ) == ["·▄▄▄▄▄▖▆▆▆▆▆▆", "·▁▁▁▁▁▁▁▁▁▁▁▁"]
+    ) == ["·▄▄▄▄▄▖▆▆▆▆▆▆", "·▆▆▁▁▁▁▁▁▁▁▁▁"]
+    assert bars(
+        replica("leader", [9000], 9800), replica("down", [0, 200, 400], 600, lag=9200), largest=800
+    ) == ["·▆▆▆▆▆▆▆▆▆▆▆▆", " ▄▖▄▖▆▆▁▁▁▁▁▁"]
 
 
 def test_a_bar_keeps_its_width_with_more_segments_than_columns() -> None:
     assert bars(replica("leader", range(0, 1201, 10), 1200)) == [" ▖▖▖▖▖▖▖▖▖▖▖▆"]
+
+
+def test_a_replica_that_has_records_always_shows_a_segment() -> None:
+    for leader_start, dead_end, largest, width in itertools.product(
+        (0, 500, 90_000), (1, 400, 600), (1200, 10**6), (4, 5, 13)
+    ):
+        leader = replica("leader", [leader_start], leader_start + 1200)
+        dead = replica("down", [0], dead_end, lag=leader.log_end - dead_end)
+        _, bar = bars(leader, dead, largest=largest, width=width)
+        assert len(bar) == width
+        assert "▆▁" in bar

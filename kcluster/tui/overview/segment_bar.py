@@ -2,6 +2,7 @@
 
 leader     ·▄▄▄▖▄▄▄▖▆▆▆      Retention has deleted older segments, and the last one is active.
 follower   ·▄▄▄▖▆▆▁▁▁▁▁      It lacks the leader's newest records.
+dead       ·▄▖▄▆▁▁▁▁▁▁▁      It still has segments that the leader has deleted.
 """
 
 from __future__ import annotations
@@ -13,6 +14,9 @@ from typing import NamedTuple
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.tui.widgets.lines import Line, Span
 from kcluster.tui.widgets.symbols import Symbols
+
+SEGMENT_COLUMNS = 2
+"""The width of a segment that only a replica outside the ISR still has, if there is room."""
 
 
 class SegmentAxis(NamedTuple):
@@ -42,7 +46,14 @@ def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> Segme
     start = min(starts, default=0)
     end = max((replica.log_end or 0 for replica in replicas_with_segments), default=0)
     columns = math.ceil((width - 1) * largest_replica_bytes(partition) / max(largest_bytes, 1))
+    if columns == 1 and any(map(_shows_lag, replicas_with_segments)):
+        columns = 2  # There is a column for the segments, and one for the lag.
     return SegmentAxis(min(start, end - 1), end, columns)
+
+
+def _shows_lag(replica: ReplicaStatus) -> bool:
+    """Even a small lag matters outside of the ISR."""
+    return bool(replica.lag) and replica.role != "in-sync"
 
 
 def segment_bar(replica: ReplicaStatus, axis: SegmentAxis, width: int, symbols: Symbols) -> Line:
@@ -50,10 +61,17 @@ def segment_bar(replica: ReplicaStatus, axis: SegmentAxis, width: int, symbols: 
     if not replica.segments or replica.log_end is None:
         return ((" " * width, ""),)
     end = axis.column(replica.log_end)
-    if replica.lag and replica.role != "in-sync":  # Even a small lag matters outside of the ISR.
+    if _shows_lag(replica):
         last_column = axis.columns - 1
         end = max(0, min(end, last_column))
-    starts = [min(axis.column(base_offset), end) for base_offset, _ in replica.segments]
+    own_axis = axis
+    first_offset, _ = replica.segments[0]
+    if replica.size and (first_offset < axis.start or not end):
+        # The shared axis has no room for these segments. They get up to half of the bar.
+        wanted_columns = min(SEGMENT_COLUMNS * len(replica.segments), axis.columns // 2)
+        end = max(end, wanted_columns if first_offset < axis.start else 1)
+        own_axis = SegmentAxis(first_offset, replica.log_end, end)
+    starts = [min(own_axis.column(base_offset), end) for base_offset, _ in replica.segments]
     last_filled_column = max(0, end - 1)
     starts[-1] = min(starts[-1], last_filled_column)  # The active segment is always visible.
     starts = [min(start, starts[-1]) for start in starts]
