@@ -15,6 +15,7 @@ from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.graphs import graph_rows
 from kcluster.tui.widgets.lines import Line, Span
 from kcluster.tui.widgets.symbols import Symbols
+from kcluster.tui.widgets.trends import TREND_LABELS
 
 FILE_SYSTEM_WARNS = 0.9
 """When this share of a file system is used, it is shown as a warning."""
@@ -26,13 +27,7 @@ ONE_SECOND_FROM = 40
 """A graph with at least this many columns has a column for each second, and a narrower graph has a
 column for every two seconds."""
 
-TRENDS = {
-    "in sync": ("in sync", "good"),
-    "rising": ("↑ rising", "bad"),
-    "falling": ("↓ falling", "good"),
-    "steady": ("→ steady", "warn"),
-    "": ("", ""),
-}
+TRENDS = {**TREND_LABELS, "in sync": ("in sync", "good"), "": ("", "")}
 
 
 class LagGraph(NamedTuple):

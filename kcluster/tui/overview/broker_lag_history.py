@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from kcluster.observe.snapshot import BrokerStatus
+from kcluster.tui.widgets.trends import Trend, trend_between
 
 SECONDS_MAX = 300
 CHANGES_MAX = 50
@@ -19,7 +20,7 @@ NOISE = 100
 """A replica in the ISR always lacks the records that are on their way to it. Up to this number they
 do not count as lag."""
 
-LagTrend = Literal["in sync", "rising", "falling", "steady", ""]
+LagTrend = Trend | Literal["in sync", ""]
 """The trend is empty while it is not known."""
 
 
@@ -85,9 +86,7 @@ class BrokerLagHistory:
         earlier = next((self._lags[second] for second in seconds), None)
         if earlier is None:
             return ""
-        if lag == earlier:
-            return "steady"
-        return "rising" if lag > earlier else "falling"
+        return trend_between(earlier, lag)
 
     def graph_values(self, columns: int, step_s: int) -> list[int | None]:
         """Return the highest lag in each of the last `columns` steps, oldest first. It is None for
