@@ -36,6 +36,7 @@ from kcluster.tui.overview.topic_sizes import TopicSizes
 from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
+from kcluster.tui.widgets.names import Names
 from kcluster.tui.widgets.symbols import UNICODE, Symbols
 from kcluster.wire.bus.events import NO_BROKER, ROUTINE_TYPES, ClusterEvent
 
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from kcluster.client.admin import Admin
     from kcluster.client.transport.connect import ConnectionTarget
     from kcluster.registry.client import RegistryClient
+    from kcluster.tui.groups.watch import GroupWatch
 
 EVENTS_MAX = 2_000
 """The number of events that the view keeps."""
@@ -124,6 +126,9 @@ class View:
     """The steps that end the problems, in the order in which they work."""
     traffic: dict[int, TrafficHistory] = field(default_factory=dict)
     broker_lags: dict[int, BrokerLagHistory] = field(default_factory=dict)
+    groups: GroupWatch | None = None
+    """None until it is needed, because it imports the client. See `shared_watch`."""
+    topic_names: Names = field(default_factory=Names)
     topic_sizes: TopicSizes = field(default_factory=TopicSizes)
     past: deque[ClusterSnapshot] = field(default_factory=lambda: deque(maxlen=PAST_MAX))
     """Snapshots of the last seconds, from which pages compute rates. The newest is last."""
@@ -320,6 +325,8 @@ class View:
                 self.recent_events.extend(events)
 
     def _apply_snapshot(self, snapshot: ClusterSnapshot, events: list[ClusterEvent]) -> None:
+        if snapshot.partitions is not self.partitions:
+            self.topic_names.update(partition.topic for partition in snapshot.partitions)
         self.snapshot = snapshot
         self.diagnosis = diagnose(snapshot)
         self.summary = summarize_problems(snapshot, self.diagnosis)
