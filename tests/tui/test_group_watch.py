@@ -52,7 +52,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
     monkeypatch.setattr(
         group_operations,
         "committed_offsets_by_group",
-        lambda requested: {listing: {} for listing in requested},
+        lambda requested: {listing.group: {} for listing in requested},
     )
     monkeypatch.setattr(group_operations, "describe_listed_groups", list)
     fetcher = GroupFetcher(View(name="dev"))

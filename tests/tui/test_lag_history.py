@@ -140,7 +140,7 @@ def test_the_graph_has_gaps_where_nobody_watched() -> None:
 def test_a_long_watch_keeps_a_bounded_number_of_samples() -> None:
     lag_history = history(written=1, read=1, seconds=5_000)
     assert len(lag_history.samples) <= 17
-    assert len([value for value in lag_history.graph_values(1000) if value is not None]) == 240
+    assert len([value for value in lag_history.graph_values(1000) if value is not None]) == 60
 
 
 @pytest.mark.parametrize(
@@ -175,3 +175,22 @@ def test_a_group_with_an_offline_partition_has_not_caught_up(end: int, lag: int 
     lag_history = LagHistory()
     lag_history.add(0, {TP: 5, TopicPartition("orders", 1): 0}, {TP: end}, {})
     assert (lag_history.lag, lag_history.catch_up_estimate().brief) == (lag, "not known")
+
+
+@pytest.mark.parametrize("every_s", [1, 2, 5])
+def test_the_trend_does_not_depend_on_how_often_members_commit(every_s: int) -> None:
+    for seconds in range(20, 30):
+        for read, trend in ((50, "rising"), (100, "steady"), (200, "falling")):
+            lags = history(written=100, read=read, lag=9_000, every_s=every_s, seconds=seconds)
+            assert lags.trend == trend, seconds
+
+
+def test_a_lag_that_stands_still_is_steady() -> None:
+    after_producers_stop = history(written=100, read=0)
+    for second in range(31, 37):
+        after_producers_stop.add(second * 1000, {TP: 1_000_000}, {TP: 1_003_000}, {})
+    assert (after_producers_stop.lag, after_producers_stop.trend) == (3_000, "steady")
+    under_retention = LagHistory()
+    for second in range(30):
+        under_retention.add(second * 1000, {TP: 0}, {TP: 5_000 + 99 * second}, {TP: 99 * second})
+    assert (under_retention.lag, under_retention.trend) == (5_000, "steady")

@@ -93,6 +93,25 @@ def test_the_history_shows_a_broker_fall_behind_and_catch_up():
     assert history.graph_values(3, 2) == [900, 1000, 0]
 
 
+def test_a_lag_whose_figure_stands_still_is_not_rising():
+    _, trends = history_of(*(("killed", 14_000 + second) for second in range(30)))
+    assert set(trends[1:]) == {"steady"}
+    _, trends = history_of(*(("killed", 200 + second) for second in range(30)))
+    assert set(trends[1:]) == {"rising"}
+
+
+@pytest.mark.parametrize("brokers", [3, 5, 9])
+def test_long_topic_names_leave_room_for_the_bars_and_stay_apart(brokers):
+    snapshot = examples.large(brokers, 2)
+    partitions = [
+        replace(partition, topic=f"com.example.shop.orders.{word}", partition=0)
+        for partition, word in zip(snapshot.partitions, ["created", "cancelled"], strict=True)
+    ]
+    lines = lines_of(view_of(replace(snapshot, partitions=partitions)), (80, 24))
+    assert row_of(lines, "cancelled-0").count("▆") >= 3
+    assert row_of(lines, "created-0")
+
+
 def test_changes_within_one_column_all_get_a_mark():
     history, _ = history_of(("running", 0), ("running", 0), ("paused", 0), ("running", 0))
     assert history.changes_by_column(4, 2) == {2: "paused", 3: "resumed"}

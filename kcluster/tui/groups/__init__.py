@@ -1,5 +1,6 @@
 """This package watches, explains and draws consumer, share and streams groups.
 
+feed         keeps the watch up to date while the TUI is open
 watch        fetches the groups, their members and their offsets
 lag_history  computes the lag of a group, its rate, and when it will have caught up
 lag_reasons  says why a group is behind, and why members are idle

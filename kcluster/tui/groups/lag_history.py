@@ -17,10 +17,12 @@ from typing import Final, NamedTuple
 
 from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import duration_text
+from kcluster.tui.widgets.trends import Trend, trend_between
 
 CELL_MS: Final = 5_000
 """The time that one bar of the lag graph covers. The bar shows the lowest lag in that time."""
-CELLS_MAX: Final = 240
+CELLS_MAX: Final = 60
+"""The history has as many bars as the widest graph, which shows 5 minutes."""
 
 WINDOW_MS: Final = 15_000
 """Rates are measured over this time. Java's consumer commits every 5 s."""
@@ -31,6 +33,8 @@ MEASURED_MS: Final = 6_000
 STUCK_MS: Final = 10_000
 """A partition is stuck when its committed offset has stayed the same for this time, although there
 were records to read."""
+STILL_MS: Final = 6_000
+"""A lag that has not moved for this time is steady, whatever it did before."""
 
 STEADY: Final = 0.05
 """The lag is steady if it changes by less than this share of what producers write."""
@@ -104,6 +108,9 @@ class LagHistory:
         """The samples of the last WINDOW_MS, oldest first."""
         self._cells: deque[tuple[int, int]] = deque(maxlen=CELLS_MAX)
         """The bars of the lag graph, as (time // CELL_MS, lowest lag)."""
+        self._newest_cell = 0
+        self.is_current = True
+        """False while the group coordinator does not respond. No lag or rate is known then."""
 
     # --- data -----------------------------------------------------------------------------
 
@@ -117,6 +124,7 @@ class LagHistory:
     ) -> None:
         """Add a sample of the group's offsets. The arguments are the fields of `OffsetSample`."""
         unfinished = unfinished or {}
+        self.is_current = True
         if not self.committed:
             self.samples.clear()  # What a group reads before its first commit is not known.
         last = self.samples[-1] if self.samples else None
@@ -141,10 +149,17 @@ class LagHistory:
         self.samples.append(sample)
         while len(self.samples) > SAMPLES_MIN and self.sampled_ms > WINDOW_MS:
             self.samples.popleft()
-        cell = at_ms // CELL_MS
+        cell = self._newest_cell = at_ms // CELL_MS
+        if not self.are_all_ends_known:
+            return
         if self._cells and self._cells[-1][0] == cell:
             lag = min(lag, self._cells.pop()[1])
         self._cells.append((cell, lag))
+
+    def add_gap(self, at_ms: int) -> None:
+        """Record that the group's offsets could not be fetched."""
+        self.is_current = False
+        self._newest_cell = at_ms // CELL_MS
 
     def reset_rates(self) -> None:
         """Discard all samples but the last, so that the rates are measured again after the members
@@ -162,15 +177,34 @@ class LagHistory:
     @property
     def lag(self) -> int | None:
         """The total lag of the partitions whose high watermark is known. It is None while the
-        group has not committed an offset. It is also None if the total is 0 but a high watermark
-        is unknown, because that partition may have unread records."""
-        if not self.committed:
+        group has not committed an offset, or its offsets are not current. It is also None if the
+        total is 0 but a high watermark is unknown, because that partition may have unread
+        records."""
+        if not self.committed or not self.is_current:
             return None
-        return self.samples[-1].lag or (0 if self._are_all_ends_known else None)
+        return self.samples[-1].lag or (0 if self.are_all_ends_known else None)
 
     @property
-    def _are_all_ends_known(self) -> bool:
+    def are_all_ends_known(self) -> bool:
         return self.committed.keys() <= self.samples[-1].ends.keys()
+
+    @property
+    def trend(self) -> Trend | None:
+        """The direction in which the lag moves, or None while it is being measured. Unlike
+        `growth_per_s`, it follows the lag itself, which retention can hold steady."""
+        if not self.has_enough_samples:
+            return None
+        last = self.samples[-1]
+        recent = [sample for sample in self.samples if last.at_ms - sample.at_ms <= STILL_MS]
+        if len(recent) > 1 and all(trend_between(s.lag, last.lag) == "steady" for s in recent):
+            return "steady"
+        lags = [sample.lag for sample in self.samples]
+        half = len(lags) // 2
+        earlier_lag = min(lags[:half])
+        lag = min(lags[half:])
+        if abs(lag - earlier_lag) <= self._growth_tolerance_per_s * self.sampled_ms / 2000:
+            return "steady"
+        return trend_between(earlier_lag, lag)
 
     @property
     def lag_style(self) -> str:
@@ -181,7 +215,7 @@ class LagHistory:
         return self.samples[-1].ends.get(tp) if self.samples else None
 
     def lag_of(self, tp: TopicPartition) -> int | None:
-        return self.samples[-1].lag_of(tp) if self.samples else None
+        return self.samples[-1].lag_of(tp) if self.samples and self.is_current else None
 
     @property
     def deleted_unread_counts(self) -> dict[TopicPartition, int]:
@@ -198,17 +232,15 @@ class LagHistory:
     def graph_values(self, count: int) -> list[int | None]:
         """Return the lag for the last `count` bars of the graph, the newest last. A bar without a
         sample is None."""
-        if not self._cells:
-            return [None] * count
         values_by_cell = dict(self._cells)
-        last = self._cells[-1][0]
+        last = self._newest_cell
         return [values_by_cell.get(cell) for cell in range(last - count + 1, last + 1)]
 
     # --- rates ----------------------------------------------------------------------------
 
     @property
     def has_enough_samples(self) -> bool:
-        return bool(self.samples) and self.sampled_ms >= MEASURED_MS
+        return self.is_current and bool(self.samples) and self.sampled_ms >= MEASURED_MS
 
     @property
     def sampled_ms(self) -> int:
@@ -217,6 +249,8 @@ class LagHistory:
 
     @property
     def read_per_s(self) -> float | None:
+        if not self.is_current:
+            return None
         return _records_per_s([(sample.at_ms, sample.read) for sample in self.samples])
 
     @property
@@ -228,6 +262,8 @@ class LagHistory:
     def read_rate(self, *partitions: TopicPartition) -> float | None:
         """Return the rate at which the group reads these partitions together, in records a second.
         A member often reads one after the other, so the sum of their rates would be too high."""
+        if not self.is_current:
+            return None
         samples = [
             sample for sample in self.samples if any(tp in sample.committed for tp in partitions)
         ]
@@ -282,9 +318,11 @@ class LagHistory:
 
     def catch_up_estimate(self) -> CatchUpEstimate:
         lag = self.lag
+        if not self.is_current:
+            return CatchUpEstimate("not known", "not known without its committed offsets", "warn")
         if not self.committed:
             return CatchUpEstimate("", "it has not committed an offset yet", "dim")
-        if lag is None or not self._are_all_ends_known:
+        if lag is None or not self.are_all_ends_known:
             return CatchUpEstimate("not known", "not known: a leader has not responded", "warn")
         if lag == 0 and self.deleted_unread_counts:
             return CatchUpEstimate("none left", "no records are left for it to read", "warn")

@@ -22,6 +22,8 @@ further members when a group is new (`group.initial.rebalance.delay.ms`)."""
 def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
     """Return why the group is behind: the first known cause that applies, with the most certain
     causes checked first. Return "" while the rates are being measured."""
+    if not group.history.is_current:
+        return clean(watch.problem) or "its group coordinator does not respond"
     if group.is_connect_group and group.members:
         return CONNECT_GROUP_TEXT
     explain_stuck = _explain_stuck_records if group.is_share_group else _explain_stuck_members

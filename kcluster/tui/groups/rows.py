@@ -11,7 +11,7 @@ from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.wording import duration_text, pluralize
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.core.group_event_texts import format_range
-from kcluster.tui.groups.lag_history import CELL_MS, LagHistory
+from kcluster.tui.groups.lag_history import CELL_MS, CELLS_MAX, LagHistory
 from kcluster.tui.groups.lag_reasons import (
     explain_deleted_unread,
     explain_idle_members,
@@ -30,7 +30,6 @@ from kcluster.tui.widgets.lines import (
     left,
     right,
     shorten,
-    shorten_partition,
     width_of,
 )
 from kcluster.tui.widgets.symbols import Symbols
@@ -40,8 +39,6 @@ if TYPE_CHECKING:
 
 LABEL = 12
 """The width of the labels in the summary."""
-GRAPH_MAX = 60
-"""The graph shows 5 minutes at most."""
 BAR_MAX = 40
 """The width of the lag bar of a partition that accounts for the whole lag of its group."""
 LOW = 10
@@ -95,7 +92,7 @@ def graph_scale(lag_history: LagHistory, width: int) -> int:
 def graph_width(width: int) -> int:
     """Return the width of a graph that shows whole minutes and fits into `width` cells."""
     minute = 60_000 // CELL_MS
-    return max(0, min(GRAPH_MAX, width) // minute * minute)
+    return max(0, min(CELLS_MAX, width) // minute * minute)
 
 
 def format_rate(per_s: float | None) -> str:
@@ -264,7 +261,8 @@ def draw_row(
     end = watch.high_watermark(tp) if committed is None else history.end_of(tp)
     lag = history.lag_of(tp)
     indent = "" if with_member or group.is_share_group else "  "
-    text = Row().add(left(indent + shorten_partition(*tp, wide - len(indent) - 1), wide))
+    name = watch.topic_names.shorten_partition(*tp, wide - len(indent) - 1)
+    text = Row().add(left(indent + name, wide))
     text.add(right(figures.NONE if committed is None else f"{committed:,}", OFFSET))
     if end is None:
         status = watch.partitions.get(tp)

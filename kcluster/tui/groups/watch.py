@@ -1,6 +1,6 @@
 """Watches the consumer, share and streams groups of a cluster, for the pages that show them.
 
-GroupFetcher    asks the coordinators, in the thread of a page
+GroupFetcher    asks the coordinators, in the thread of `GroupFeed`
 GroupWatch   has what is known of all groups; the pages share it
 
 The ends of the logs come from the snapshots that the TUI receives anyway. So a few requests are
@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.basics.group_members import CONNECT_PROTOCOL_TYPE
-from kcluster.basics.partitions import TopicPartition
+from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
 from kcluster.client.admin import GROUPS_MS, Admin
 from kcluster.client_core import group_operations as ops
 from kcluster.client_core import results
@@ -28,6 +28,7 @@ from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaS
 from kcluster.tui.groups.lag_history import NOBODY_READS, CatchUpEstimate, LagHistory
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.view import View
+from kcluster.tui.widgets.names import Names
 
 if TYPE_CHECKING:
     from kcluster.observe.in_flight_records import InFlight
@@ -37,7 +38,7 @@ EVERY_S: Final = 1.0
 EXTERNAL_EVERY_S: Final = 2.0
 """The poll interval for an external cluster, whose log end offsets do not arrive more often."""
 SHARE: Final = 0.005
-"""A page uses at most this share of a core to ask for groups: large responses come less often."""
+"""The TUI uses at most this share of a core to ask for groups: large responses come less often."""
 
 LIST_S_MAX: Final = 5.0
 """Groups are listed again after this time, so that new ones are soon shown. The offsets of all
@@ -62,10 +63,12 @@ class FetchedGroups(NamedTuple):
     """The lag of share groups, whose start offsets are in `committed`."""
     in_flight: Mapping[str, InFlight] = {}
     """The records in flight of the shown share groups, in a cluster of this machine."""
-    readers: list[Reader] | None = None
-    """The readers without a group; None if they were not requested."""
     ends: Mapping[TopicPartition, int] = {}
     """The high watermarks of the partitions in which a commit was newer than the snapshot."""
+    unanswered: Collection[str] = ()
+    """The groups whose offsets were requested in vain."""
+    problem: str = ""
+    """Why the groups cannot be listed; empty if they can."""
 
 
 class GroupFetcher:
@@ -95,7 +98,8 @@ class GroupFetcher:
         is_whole = time.monotonic() >= self._whole_at
         listed_names = {listing.group for listing in self._listings}
         listings = None
-        if is_whole or time.monotonic() >= self._list_at:
+        problem = self._listing_problem()
+        if not problem and (is_whole or time.monotonic() >= self._list_at):
             listings = self._listings = admin.groups()
             self._list_at = time.monotonic() + LIST_S_MAX
         listings_to_describe = [
@@ -110,6 +114,9 @@ class GroupFetcher:
         for name, starts in (admin.do(ops.share_start_offsets(shared)) if shared else {}).items():
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
+        unanswered = [item.group for item in listings_to_fetch if item.group not in committed]
+        if unanswered:
+            self._list_at = 0.0  # Their group coordinator may have moved.
         ends = self._fetch_passed_ends(admin, committed)
         descriptions = admin.do(ops.describe_listed_groups(listings_to_describe))
         in_flight = self._fetch_in_flight_records(
@@ -130,7 +137,17 @@ class GroupFetcher:
             unfinished=unfinished,
             in_flight=in_flight,
             ends=ends,
+            unanswered=unanswered,
+            problem=problem,
         )
+
+    def _listing_problem(self) -> str:
+        """Say why a listing would only wait for its timeout, and delay the offsets of the groups
+        whose group coordinator runs. Return "" if nothing is known against it."""
+        for partition in self._view.partitions:
+            if partition.topic == OFFSETS_TOPIC and partition.leader_replica.role == "down":
+                return "a group coordinator is down"
+        return ""
 
     def _fetch_passed_ends(
         self, admin: Admin, committed: Mapping[str, Mapping[TopicPartition, int]]
@@ -199,6 +216,13 @@ class WatchedGroup:
         return self.listing.protocol_type == CONNECT_PROTOCOL_TYPE
 
     @property
+    def may_lag(self) -> bool:
+        """Whether the group has committed offsets, or that is not known."""
+        if self.is_connect_group:
+            return False
+        return bool(self.history.committed) or not self.history.is_current
+
+    @property
     def members(self) -> list[GroupMember]:
         return self.described.members if self.described is not None else []
 
@@ -237,15 +261,32 @@ class GroupWatch:
         self.fetch_count = 0
         """The number of fetch results that have been applied. The TUI redraws several times a
         second, and pages reuse their lines while this number stays the same."""
+        self.problem = ""
+        """Why the last fetch has failed, or could not list the groups."""
+        self.names = Names()
+        self.topic_names = Names()
+        self.shown_names: Collection[str] = ()
+        """The groups that a page has drawn last. They are fetched more often than the others."""
         self._worst_first: list[WatchedGroup] | None = None
+        self._largest_lag_first: list[WatchedGroup] | None = None
 
-    def apply_fetched(self, fetched: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
-        self.now_ms = fetched.at_ms
+    def _begin_update(self, at_ms: int, problem: str) -> None:
+        self.now_ms = at_ms
+        self.problem = problem
         self.fetch_count += 1
         self._worst_first = None
+        self._largest_lag_first = None
+
+    def apply_problem(self, problem: str, at_ms: int) -> None:
+        """Record that a fetch has failed or is overdue, so that no lag is known."""
+        self._begin_update(at_ms, problem)
+        for group in self.groups.values():
+            group.history.add_gap(at_ms)
+
+    def apply_fetched(self, fetched: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
+        self._begin_update(fetched.at_ms, fetched.problem)
         self.partitions = {status.tp: status for status in snapshot.partitions} if snapshot else {}
-        if fetched.readers is not None:
-            self.readers = fetched.readers
+        self.topic_names.update(tp.topic for tp in self.partitions)
         if fetched.listed is not None:
             self.is_known = True
             before = self.groups
@@ -255,6 +296,9 @@ class GroupWatch:
                 watched_group.listing = listing
                 watched_group.state = listing.state
                 self.groups[listing.group] = watched_group
+            self.names.update(self.groups)
+        for name in self.groups.keys() & fetched.unanswered:
+            self.groups[name].history.add_gap(fetched.at_ms)
         for group in fetched.described:
             if (watched := self.groups.get(group.group)) is not None:
                 watched.set_description(group)
@@ -290,6 +334,19 @@ class GroupWatch:
             self._worst_first = sorted(self.groups.values(), key=urgency_sort_key)
         return self._worst_first
 
+    def groups_by_lag(self) -> list[WatchedGroup]:
+        """Return the groups that may lag, the largest lag first. A lag that is not known comes
+        before a lag of 0."""
+
+        def lag_sort_key(group: WatchedGroup) -> tuple[int, bool, str]:
+            lag = group.history.lag
+            return -(lag or 0), lag is not None, group.name
+
+        if self._largest_lag_first is None:
+            groups = (group for group in self.groups.values() if group.may_lag)
+            self._largest_lag_first = sorted(groups, key=lag_sort_key)
+        return self._largest_lag_first
+
     def high_watermark(self, tp: TopicPartition) -> int | None:
         """Return the high watermark of a partition, or None while it has no leader that
         responds."""
@@ -299,3 +356,10 @@ class GroupWatch:
     def _leader_replica(self, tp: TopicPartition) -> ReplicaStatus | None:
         status = self.partitions.get(tp)
         return None if status is None else status.leader_replica
+
+
+def shared_watch(view: View) -> GroupWatch:
+    """Return the one watch that all pages of a TUI show."""
+    if view.groups is None:
+        view.groups = GroupWatch()
+    return view.groups

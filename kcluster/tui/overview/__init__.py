@@ -11,6 +11,7 @@ partition_matrix    draws the partitions, with a cell for each replica
 matrix_layout       chooses the columns of that matrix
 partition_rows      decides which partitions are shown, and in which order
 segment_bar         draws the log of one replica as a bar of segments
+group_panel         draws the consumer groups that lag most
 event_panel         draws the last events
 status_lines        draws the health of the cluster, the coordinator and the load
 load_figures        keeps the figures of checked loads

@@ -76,7 +76,7 @@ def draw_cards(view: View, layout: CardLayout, width: int) -> list[Line]:
             *_traffic_lines(view, broker, columns, inner),
             *_lag_lines(view, broker, lag_graphs[broker.id], inner),
             _disk_line(view, broker, inner),
-            *_topic_lines(topics, largest, inner, view.symbols),
+            *_topic_lines(view, topics, largest, inner),
         ]
         cards.append(_draw_frame(view, broker, rows, own_width, layout.height))
     return join_columns(cards)
@@ -215,9 +215,7 @@ def _fold_small_topics(topics: Sequence[TopicSize], rows: int) -> Sequence[Topic
     return [*topics[: rows - 1], others]
 
 
-def _topic_lines(
-    topics: Sequence[TopicSize], largest: int, width: int, symbols: Symbols
-) -> list[Line]:
+def _topic_lines(view: View, topics: Sequence[TopicSize], largest: int, width: int) -> list[Line]:
     """Draw a bar for each topic. A topic of `largest` bytes gets the longest bar."""
     room = width - 2 - TOPIC_FIGURES
     longest = max((width_of(topic.name) for topic in topics), default=0)
@@ -226,8 +224,8 @@ def _topic_lines(
     lines = []
     for topic in topics:
         length = min(bar_width, -(-bar_width * topic.size // max(1, largest)))
-        row = Row().add(f"  {left(clean(topic.name), name_width)} ")
-        row.add(left(symbols.fill * length, bar_width), "bar")
+        row = Row().add(f"  {left(view.topic_names.shorten(topic.name, name_width), name_width)} ")
+        row.add(left(view.symbols.fill * length, bar_width), "bar")
         row.add(right(figures.size(topic.size), 5))
         row.add(right(f"{figures.short_count(topic.segments)} seg", 8), "dim")
         lines.append(row.line())

@@ -15,7 +15,6 @@ from kcluster.tui.widgets.lines import (
     draw_box,
     left,
     shorten,
-    shorten_partition,
     width_of,
 )
 from kcluster.wire.bus.events import NO_BROKER, ROUTINE_TYPES, ClusterEvent
@@ -128,7 +127,7 @@ def event_line(view: View, event: ClusterEvent, width: int, more: int = 0) -> Li
     fitting_width = min(width_of(subject), room_beside_text)
     subject_width = max(usual, fitting_width)
     if event.topic and event.partition >= 0:
-        subject = shorten_partition(event.topic, event.partition, subject_width)
+        subject = view.topic_names.shorten_partition(event.topic, event.partition, subject_width)
     row.add(left(subject, subject_width) + " ")
     row.add(
         shorten(text, max(8, width - row.width - len(after)), view.symbols.more),

@@ -24,6 +24,8 @@ LAG = 5
 
 BAR_MIN = 4
 """A replica has a bar only if there is this much room for it."""
+NAME_BESIDE_BARS = 12
+"""A long name is shortened down to this width to make room for the bars."""
 BAR_BESIDE_SIZE = 8
 """A replica's size is shown only if its bar keeps this width."""
 BAR_MAX = 60
@@ -65,12 +67,14 @@ def choose_layout(
     view: View, rows: PartitionRows, width: int, *, is_below_min_isr: bool
 ) -> MatrixLayout:
     """Divide the inner width of the matrix. `is_below_min_isr` says whether any row that is shown
-    is below `min.insync.replicas`. The high watermark gives way to the lag of the replicas."""
+    is below `min.insync.replicas`. The high watermark gives way to the bars and the lag of the
+    replicas."""
     without = _divide_width(view, rows, width, 0, is_below_min_isr=is_below_min_isr)
     if width < WITH_HIGH_WATERMARK:
         return without
     whole = _divide_width(view, rows, width, HIGH_WATERMARK, is_below_min_isr=is_below_min_isr)
-    return whole if whole.lag == without.lag else without
+    keeps_parts = whole.lag == without.lag and bool(whole.bar) == bool(without.bar)
+    return whole if keeps_parts else without
 
 
 def _divide_width(
@@ -98,9 +102,14 @@ def _divide_width(
     room_beside_cells = room - cells * (WHOLE_CELL - ROLE + role)
     fitting_name_width = min(rows.longest_name, room_beside_cells)
     name = max(name, fitting_name_width)
+    if has_bars:  # A long name gives way to the bars.
+        room_beside_bars = room - cells * (role + BAR_MIN + LAG)
+        name = min(name, max(NAME_BESIDE_BARS, room_beside_bars))
     spare = (room - name) // cells - role
     lag = 0
-    if spare >= LAG and (has_bars or any(broker.max_lag is not None for broker in brokers)):
+    least_bar = BAR_MIN if has_bars else 0
+    has_lags = has_bars or any(broker.max_lag is not None for broker in brokers)
+    if has_lags and spare >= LAG + least_bar:
         lag = LAG
     has_sizes = any(broker.size is not None for broker in brokers)
     reserved_for_bar = BAR_BESIDE_SIZE if has_bars else 0

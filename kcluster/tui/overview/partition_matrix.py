@@ -25,7 +25,6 @@ from kcluster.tui.widgets.lines import (
     draw_box,
     left,
     right,
-    shorten_partition,
 )
 
 ROLES = {
@@ -181,7 +180,7 @@ def _add_partition_columns(
         style = "bad"
     elif partition.is_under_replicated:
         style = "warn"
-    name = shorten_partition(partition.topic, partition.partition, layout.name, view.symbols.more)
+    name = view.topic_names.shorten_partition(partition.topic, partition.partition, layout.name)
     line.add(left(name, layout.name), "reverse" if is_cursor else "")
     line.add(right("none" if partition.is_offline else str(partition.leader), layout.leader))
     isr = ",".join(map(str, partition.isr)) or "none"

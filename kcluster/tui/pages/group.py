@@ -5,7 +5,7 @@ A share group also has its records in flight, and those that have come back.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Hashable, Sequence
 from pathlib import Path
 
 from kcluster.observe.rebalances import GroupHistory, is_about_group
@@ -17,7 +17,7 @@ from kcluster.tui.groups.lag_reasons import member_label
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.rebalances import cached_group_history, event_rows, history_rows
 from kcluster.tui.groups.rows import GroupRow
-from kcluster.tui.groups.watch import FetchedGroups, GroupFetcher, GroupWatch, WatchedGroup
+from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.list_page import ListPage, R
 from kcluster.tui.page import PageHost
@@ -138,9 +138,6 @@ class GroupPageBase(ListPage[R]):
         super().__init__(host)
         self.watch = watch
         self.members = members
-        self._fetcher = GroupFetcher(self.view)
-        self._shown_names: Collection[str] = ()
-        """The names of the groups that are shown, for the thread that fetches them."""
         self._longest = 0
         """The width of the longest name in the list."""
         self._lines: list[Line] = []
@@ -150,18 +147,6 @@ class GroupPageBase(ListPage[R]):
     def group(self) -> WatchedGroup | None:
         """The group to which the keys apply."""
         raise NotImplementedError
-
-    def fetch(self) -> FetchedGroups:
-        fetched = self._fetcher.fetch(self._shown_names)
-        self.every_s = self._fetcher.every_s
-        return fetched
-
-    def apply_fetched(self, fetched: FetchedGroups) -> None:
-        if not self.view.is_frozen:
-            self.watch.apply_fetched(fetched, self.view.snapshot)
-
-    def close_connections(self) -> None:
-        self._fetcher.connections.close()
 
     def _needs_redraw(self, *more: object) -> bool:
         """Whether `_lines` have to be drawn again, because the groups, the cursor, the filter or
@@ -190,7 +175,6 @@ class GroupDetailPage(GroupPageBase[GroupRow]):
     ) -> None:
         super().__init__(host, watch, members)
         self._name = group
-        self._shown_names = {group}
         self._rebalances = RebalanceRows(self.view, group)
         self._is_by_lag = False
         self._summary = 0
@@ -207,9 +191,8 @@ class GroupDetailPage(GroupPageBase[GroupRow]):
 
     # --- data -----------------------------------------------------------------------------
 
-    def fetch(self) -> FetchedGroups:
+    def fetch(self) -> None:
         self._rebalances.fetch()
-        return super().fetch()
 
     # --- rows -----------------------------------------------------------------------------
 
@@ -254,6 +237,7 @@ class GroupDetailPage(GroupPageBase[GroupRow]):
         )
 
     def draw(self, width: int, height: int) -> list[Line]:
+        self.watch.shown_names = {self._name}
         past = self._rebalances.lines(width - 3)
         if self._needs_redraw(width, height, self._is_by_lag, past):
             self._lines = self._draw_uncached(width, height)

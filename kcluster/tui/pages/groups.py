@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 
 from kcluster.basics.command_hints import make_hints_runnable
-from kcluster.observe.readers import groupless_readers
+from kcluster.observe.readers import Reader, groupless_readers
 from kcluster.tui import keys
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
@@ -14,8 +14,9 @@ from kcluster.tui.groups.lag_history import CELL_MS
 from kcluster.tui.groups.lag_reasons import explain_lag
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.readers import readers_box
-from kcluster.tui.groups.watch import FetchedGroups, GroupWatch, WatchedGroup
+from kcluster.tui.groups.watch import WatchedGroup, shared_watch
 from kcluster.tui.page import PageHost
+from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.pages.group import GROUP_KEYS, GroupDetailPage, GroupPageBase
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, width_of
@@ -67,7 +68,9 @@ class Groups(GroupPageBase[WatchedGroup]):
     hint = "/ filter   enter: members and partitions"
 
     def __init__(self, host: PageHost) -> None:
-        super().__init__(host, GroupWatch(), StartedMembers())
+        super().__init__(host, shared_watch(host.view), StartedMembers())
+        self._connections = PageConnections(self.view)
+        self._shown_names: frozenset[str] = frozenset()
         host.at_exit(self.members.stop_all)
 
     @property
@@ -77,12 +80,17 @@ class Groups(GroupPageBase[WatchedGroup]):
     def watched_partitions(self) -> list[tuple[str, int]]:
         return [tp for group in self.visible_rows() for tp in group.partitions]
 
-    def fetch(self) -> FetchedGroups:
-        fetched = super().fetch()
+    def fetch(self) -> list[Reader]:
         if self.view.is_external:
-            return fetched
-        readers = groupless_readers(*self._fetcher.connections.control_and_bus_clients())
-        return fetched._replace(readers=readers)
+            return []
+        return groupless_readers(*self._connections.control_and_bus_clients())
+
+    def apply_fetched(self, fetched: list[Reader]) -> None:
+        if not self.view.is_frozen:
+            self.watch.readers = fetched
+
+    def close_connections(self) -> None:
+        self._connections.close()
 
     # --- rows -----------------------------------------------------------------------------
 
@@ -99,12 +107,15 @@ class Groups(GroupPageBase[WatchedGroup]):
         return f"{group.name} {group_rows.state_label(group)[0]} {' '.join(group.topics)}"
 
     def draw(self, width: int, height: int) -> list[Line]:
-        if self._needs_redraw(width, height):
+        if self._needs_redraw(width, height, self.watch.readers):
             self._lines = self._draw_uncached(width, height)
+        self.watch.shown_names = self._shown_names
         return self._lines
 
     def _draw_uncached(self, width: int, height: int) -> list[Line]:
-        if self.watch.is_known and self.view.is_external:
+        if self.watch.problem:
+            self.nothing = f"the groups are not known: {clean(self.watch.problem)}"
+        elif self.watch.is_known and self.view.is_external:
             self.nothing = "no groups that this user may see"
         elif self.watch.is_known:
             command = make_hints_runnable("kcluster consume TOPIC -g GROUP")
@@ -146,7 +157,8 @@ class Groups(GroupPageBase[WatchedGroup]):
         name, graph, reason = self._column_widths(width)
         history = group.history
         word, style = group_rows.state_label(group)
-        text = Row().add(left(clean(group.name), name - 1) + " ").add(left(word, STATE), style)
+        text = Row().add(left(self.watch.names.shorten(group.name, name - 1), name))
+        text.add(left(word, STATE), style)
         members = figures.NONE if group.described is None else str(len(group.members))
         text.add(right(members, MEMBERS))
         text.add(right(figures.short_count(history.lag), LAG), history.lag_style).add("  ")

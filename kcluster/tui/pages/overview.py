@@ -1,8 +1,9 @@
-"""The first page: brokers, partitions with their replicas, events, and the load."""
+"""The first page: brokers, partitions with their replicas, groups, events, and the load."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.observe.outages import Outage
@@ -16,11 +17,15 @@ from kcluster.tui.overview.event_panel import event_panel
 from kcluster.tui.overview.partition_matrix import draw_matrix, row_at, shown_rows
 from kcluster.tui.overview.partition_rows import InternalTopicsRow, PartitionRows
 from kcluster.tui.page import Page, PageHost
+from kcluster.tui.pages import import_page
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.faults import OutageEvents, outage_line
 from kcluster.tui.view import View, next_in_cycle
 from kcluster.tui.widgets.dialog import filter_prompt
 from kcluster.tui.widgets.lines import Line, Row, draw_box
+
+if TYPE_CHECKING:
+    from kcluster.tui.groups.watch import WatchedGroup
 
 EVENTS_MORE = 10
 
@@ -35,6 +40,10 @@ lists all outages."""
 
 CARDS_FROM = 30
 """The minimum height of the terminal at which brokers have cards, and the coordinator a line."""
+
+GROUP_ROWS = ((44, 5), (36, 3))
+"""The number of groups in their box, by the least height of the terminal. A lower terminal has one
+line for all groups."""
 
 PARTITIONS_MIN = 7
 """The events are left out if the partitions would otherwise get fewer lines than this."""
@@ -54,6 +63,18 @@ class PanelHeights(NamedTuple):
     load: int
     unknown: int = 0
     """The height of the lines that say what an external cluster did not provide."""
+    groups: int = 0
+    """The height of the groups that lag most, which follow the partitions."""
+
+
+def _groups_height(view: View, screen: int) -> int:
+    """Return the height of the groups in a terminal of `screen` lines."""
+    if view.groups is None:
+        return 0
+    count = len(view.groups.groups_by_lag())
+    if not count:
+        return 1 if view.groups.problem else 0
+    return next((2 + min(count, rows) for least, rows in GROUP_ROWS if screen >= least), 1)
 
 
 def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeights:
@@ -83,7 +104,8 @@ def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeight
     shows_outage = bool(view.outages.recent) and screen >= 20
     outage = 1 if shows_outage else 0
     unknown = min(len(status_lines.missing_info_texts(view)), screen // 10)
-    rest = height - coordinator - brokers - outage - load - unknown
+    groups = _groups_height(view, screen)
+    rest = height - coordinator - brokers - groups - outage - load - unknown
     # A kill gives seven lines of events: command, signal, end, fencing, ISR, election, groups.
     sizes = ((44, 9), (36, 7), (30, 5), (22, 4))
     events = next((lines for least, lines in sizes if screen >= least), 0)
@@ -102,6 +124,7 @@ def panel_heights(view: View, rows: int, width: int, height: int) -> PanelHeight
         events=events,
         load=load,
         unknown=unknown,
+        groups=groups,
     )
 
 
@@ -154,6 +177,9 @@ class Overview(Page):
             cards=None, coordinator=0, brokers=0, partitions=0, outage=0, events=0, load=0
         )
         self._width = 0
+        self._shown_groups: Sequence[WatchedGroup] = ()
+        self._group_lines: tuple[object, list[Line]] = (None, [])
+        """The state for which the groups were drawn last, and their lines."""
         if self.view.is_external:
             self.every_s = 0.0  # The page fetches only loads, which need a local cluster.
 
@@ -179,6 +205,8 @@ class Overview(Page):
             )
         is_active = self.panel == "partitions"
         lines += draw_matrix(view, self.partitions, width, room.partitions, is_active=is_active)
+        if room.groups:
+            lines += self._draw_groups(width, room.groups)
         if room.outage:
             lines.append(_newest_outage_line(view, width, is_active=self.panel == "outage"))
         if room.events:
@@ -194,9 +222,23 @@ class Overview(Page):
             lines.append(((label, "label"), *figures))
         return lines + status_lines.missing_info_lines(view, width, room.unknown)
 
+    def _draw_groups(self, width: int, height: int) -> list[Line]:
+        from kcluster.tui.overview import group_panel  # noqa: PLC0415 - it imports the client
+
+        watch = self.view.groups
+        assert watch is not None
+        state = (watch.fetch_count, width, height)
+        if self._group_lines[0] != state:
+            lines = group_panel.group_panel(watch, width, height, self.view.symbols)
+            self._group_lines = (state, lines)
+        self._shown_groups = group_panel.shown_groups(watch, height)
+        watch.shown_names = {group.name for group in self._shown_groups}
+        return self._group_lines[1]
+
     def watched_partitions(self) -> list[tuple[str, int]]:
         rows = shown_rows(self.partitions, self._heights.partitions)
-        return [row.tp for row in rows if isinstance(row, PartitionStatus)]
+        of_groups = [tp for group in self._shown_groups for tp in group.history.committed]
+        return [*(row.tp for row in rows if isinstance(row, PartitionStatus)), *of_groups]
 
     # --- loads of other terminals ---------------------------------------------------------
 
@@ -255,6 +297,7 @@ class Overview(Page):
         """Select a broker or a partition. A click on the chosen partition goes into it."""
         room = self._heights
         matrix_top = room.coordinator + room.brokers
+        outage_top = matrix_top + room.partitions + room.groups
         if y < matrix_top:
             id = self._process_id_at(x, y - room.coordinator)
             if id is not None:
@@ -267,9 +310,11 @@ class Overview(Page):
                     self.open_selected()
                 self.partitions.cursor = row.tp
                 self.view.aims_at_leader = True
-        elif y < matrix_top + room.partitions + room.outage:
+        elif y < outage_top:
+            self.host.switch_to(import_page("Groups"))
+        elif y < outage_top + room.outage:
             self.host.open(OutageEvents(self.host, _shown_outage(self.view)))
-        elif y < matrix_top + room.partitions + room.outage + room.events:
+        elif y < outage_top + room.outage + room.events:
             self.panel = "events"
 
     def _process_id_at(self, x: int, y: int) -> int | None:

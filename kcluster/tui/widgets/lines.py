@@ -56,12 +56,6 @@ def shorten(text: str, width: int, more: str = "…") -> str:
     return (chop_cells(text, width - width_of(more)) or [""])[0] + more
 
 
-def shorten_partition(topic: str, partition: int, width: int, more: str = "…") -> str:
-    """The name of a partition in at most `width` cells. Only its topic is shortened."""
-    number = f"-{partition}"
-    return shorten(clean(topic), width - len(number), more) + number
-
-
 def suffix_that_fits(text: str, width: int) -> str:
     """Return as many characters from the end as fit into `width` cells, which is at least 1."""
     text = text[-width:]
