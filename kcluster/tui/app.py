@@ -25,6 +25,7 @@ from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.tui import actions, keys
 from kcluster.tui.feeds import LoadRunThread, PageFetchThread, run_in_thread, start_action
 from kcluster.tui.frame import Frame
+from kcluster.tui.groups.feed import GroupFeed
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.page import FAR, Page
 from kcluster.tui.pages import import_page, pages_in_bar
@@ -99,6 +100,7 @@ class Top(App[str]):
         self.load_left: LoadRunThread | None = None
         """The load whose report is still to be printed after the user has left the TUI."""
         self._watch = watch
+        self._group_feed = GroupFeed(view, partial(self.call_in_event_loop, draws=False))
         self._page_thread: PageFetchThread | None = None
         self._load_thread: LoadRunThread | None = None
         self._bar = {name[0]: name for name in pages_in_bar(view)}
@@ -120,6 +122,7 @@ class Top(App[str]):
         if self._watch is not None:
             self._watch.on_found = lambda: self.post_message(self.UpdateQueued())
             self.on_top_update_queued()
+            self._group_feed.start()
         if self.ending is not None:
             exit_soon = partial(self.call_in_event_loop, self._exit_without_asking)
             self.ending.set_exit_callback(exit_soon)
@@ -134,6 +137,7 @@ class Top(App[str]):
     def on_unmount(self) -> None:
         if self._watch is not None:
             self._watch.stop()
+            self._group_feed.stop()
         if self._load_thread is not None and self.view.load.is_running and self.load_left is None:
             self._load_thread.kill()
         if self._page_thread is not None:
