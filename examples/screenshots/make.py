@@ -26,8 +26,10 @@ from pathlib import Path
 from textual.pilot import Pilot
 
 from kcluster.tui.app import Top
+from kcluster.tui.groups.watch import shared_watch
 from kcluster.tui.pages.learn import Learn
 from kcluster.tui.start import TuiLauncher
+from kcluster.tui.view import View
 from kcluster.tui.watch_feed import WatchFeed
 from kcluster.tui.widgets.colours import DARK
 
@@ -60,8 +62,8 @@ def fill(topic: str, rate: int) -> subprocess.Popen[bytes]:
     )
 
 
-def read(group: str, topic: str) -> subprocess.Popen[bytes]:
-    command = kcluster("consume", topic, "-g", group, "--from", "start", "-q")
+def read(group: str, topic: str, *options: str) -> subprocess.Popen[bytes]:
+    command = kcluster("consume", topic, "-g", group, "--from", "start", "-q", *options)
     return subprocess.Popen(command, stdout=subprocess.DEVNULL)
 
 
@@ -120,6 +122,10 @@ class Photographer:
         (self._directory / f"{name}.svg").write_text(self._app.render_svg(), encoding="utf-8")
 
 
+def is_falling_behind(view: View, group: str) -> bool:
+    return shared_watch(view).groups[group].history.trend == "rising"
+
+
 async def take_all(directory: Path) -> None:
     watch = WatchFeed(NAME)
     watch.start()
@@ -144,7 +150,8 @@ async def take_all(directory: Path) -> None:
         await screen.until(lambda: view.selected_process_state == "killed", "the death of broker 3")
         await screen.wait(DEAD_S)
         await screen.press("1")
-        await screen.take("overview", 120, 38)
+        await screen.until(lambda: is_falling_behind(view, "billing"), "the lag of billing")
+        await screen.take("overview", 120, 42)
         await screen.press("slash", *moved, "enter", "enter")
         await screen.take("partition", 110, 26)
         await screen.press("3", "r")
@@ -184,7 +191,9 @@ def main() -> None:
         try:
             for topic, options in TOPICS.items():
                 subprocess.run(kcluster("topic", "create", topic, *options), check=True)
-            writing += [fill("orders", 500), fill("clicks", 200), pay(), read("billing", "orders")]
+            writing += [fill("orders", 500), fill("clicks", 200), pay()]
+            # The group billing reads slower than the load writes, so that its lag rises.
+            writing += [read("billing", "orders", "--rate", "250"), read("audit", "payments")]
             asyncio.run(take_all(directory))
         finally:
             for each in writing:
