@@ -21,6 +21,7 @@ from kcluster.wire.bus.faults import ActiveFault
 KILLED = {"state": "killed", "is_fenced": True}
 BROKEN = {"state": "failed", "is_fenced": True, "start_failure": "its directory is not its own"}
 FULL_DISK = ActiveFault(1, "disk", "2", "has no free space", since_ms=0)
+CUT_LINK = ActiveFault(1, "link", "2-all", "drops all messages", since_ms=0)
 
 
 def cluster(brokers=None, coordinator=None, failed_log=None, faults=(), **state) -> ClusterSnapshot:
@@ -125,6 +126,10 @@ def test_an_unclean_election_is_advised_only_when_no_complete_replica_can_start(
     assert "no command mends all of this" in advice(snapshot)
 
 
+def test_no_unclean_election_is_advised_while_a_complete_replica_starts_again() -> None:
+    assert steps(cluster({3: BROKEN | {"state": "starting"}}, leader=-1, isr=[], elr=[3])) == []
+
+
 def test_no_broker_is_started_for_a_coordinator_that_cannot_start() -> None:
     snapshot = cluster({2: KILLED}, {"state": "failed", "start_failure": "its log is damaged"})
     assert steps(snapshot) == []
@@ -165,3 +170,22 @@ def test_a_possible_loss_is_a_problem_until_the_isr_is_full_and_then_a_warning()
 def test_each_state_of_a_partition_has_its_effect_on_clients(snapshot, expected) -> None:
     [line] = describe_availability(snapshot)
     assert line.startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("state", "fault", "expected"),
+    [
+        ("running", CUT_LINK, "may be refused"),
+        ("paused", CUT_LINK, "are refused"),
+        ("running", FULL_DISK, "are refused"),
+    ],
+)
+def test_a_broker_that_is_cut_off_may_still_act_as_a_leader(state, fault, expected) -> None:
+    broker = {"state": state, "is_fenced": True, "disabling_faults": [1]}
+    snapshot = cluster({2: broker}, faults=[fault], leader=-1)
+    assert next(describe_availability(snapshot)).startswith(f"writes and reads {expected}: t-0")
+
+
+def test_new_idempotent_producers_need_the_coordinator() -> None:
+    lines = describe_availability(cluster(coordinator={"state": "killed"}))
+    assert any(line.startswith("new idempotent producers may wait") for line in lines)

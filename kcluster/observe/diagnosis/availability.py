@@ -25,15 +25,19 @@ def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> I
     if len(down) == len(snapshot.brokers):
         yield "all writes and reads fail, because no broker runs"
         return
+    links = {fault.number for fault in snapshot.faults if fault.kind == "link"}
+    cut_off = {b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down
     by_effect: dict[tuple[str, str], list[PartitionStatus]] = {}
     for partition in snapshot.partitions:
-        if effect := _find_effect(partition, down):
+        if effect := _find_effect(partition, down, cut_off):
             by_effect.setdefault(effect, []).append(partition)
     for (what, why), partitions in by_effect.items():
         yield f"{what}: {partition_names(partitions, most)}, {why}"
     unnoticed = [b for b in snapshot.brokers if b.id in down and b.is_fenced is False]
     if snapshot.coordinator.state != "running":
         yield "without the coordinator, no leader is elected and no ISR changes"
+        # A broker that has no block of ids asks the controller for one (KIP-730).
+        yield "new idempotent producers may wait, because the coordinator gives out producer ids"
     elif unnoticed and by_effect:
         left_ms = max(broker.session_left_ms or snapshot.broker_session_ms for broker in unnoticed)
         yield (
@@ -47,9 +51,15 @@ def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> I
         yield "each partition has a leader and enough in-sync replicas for writes with acks=all"
 
 
-def _find_effect(partition: PartitionStatus, down: set[int]) -> tuple[str, str] | None:
-    """Return what happens to the requests for a partition and why, or None if they succeed."""
+def _find_effect(
+    partition: PartitionStatus, down: set[int], cut_off: set[int]
+) -> tuple[str, str] | None:
+    """Return what happens to the requests for a partition and why, or None if they succeed. The
+    brokers in `cut_off` run, but do not reach the coordinator."""
     failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
+    if partition.is_offline and any(replica.broker in cut_off for replica in partition.replicas):
+        why = "because there is no leader, but a broker that is cut off may still act as one"
+        return "writes and reads may be refused", why
     if partition.is_offline:
         return "writes and reads are refused", "because there is no leader"
     if partition.leader in down:

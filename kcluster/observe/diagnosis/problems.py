@@ -279,12 +279,14 @@ class _Diagnosis:
         return "an election" if self._coordinator.state == "running" else "the coordinator"
 
     def _needs_unclean_election(self, partition: PartitionStatus) -> bool:
-        """Whether the brokers that a partition waits for cannot come back."""
+        """Whether the brokers that a partition waits for cannot come back. A broker that is
+        starting may succeed, although its last start has failed."""
         if self._is_stuck(COORDINATOR):
             return False
+        gone = {b.id for b in self._brokers.values() if b.state in ENDED and self._is_stuck(b.id)}
         if complete := partition.isr or partition.elr:
-            return all(map(self._is_stuck, complete))
-        return any(map(self._is_stuck, partition.last_known_elr))
+            return gone.issuperset(complete)
+        return not gone.isdisjoint(partition.last_known_elr)
 
     def _replication(self) -> Iterator[Problem]:
         under_replicated = [p for p in self._snapshot.partitions if p.is_under_replicated]

@@ -246,6 +246,8 @@ class CommandHandler:
                 at_ns=at_ns,
                 fields=fields,
             )
+            if is_deadly and command.signal != signal.SIGKILL:
+                self._resume_if_paused(process)  # A paused process handles no other signal.
         if not is_deadly:
             return c.Done(command.ids, events)
         deadline = monotonic_ms() + command.timeout_ms
@@ -298,8 +300,10 @@ class CommandHandler:
         if not supervisor.comes_back(COORDINATOR):
             state = supervisor.processes[COORDINATOR].state
             return f"it cannot register, because the coordinator is {state}"
-        for fault in supervisor.faults.disabling_faults(id):
-            if fault.kind == "link" and fault.ends_ms is None:
+        links = [fault for fault in supervisor.faults.disabling_faults(id) if fault.kind == "link"]
+        # The coordinator has to write a registration to its disk.
+        for fault in links + supervisor.faults.disabling_faults(COORDINATOR):
+            if fault.ends_ms is None:
                 return f"it cannot register, because of fault {fault.number}: {fault.text}"
         return ""
 

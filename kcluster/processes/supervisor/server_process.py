@@ -104,8 +104,8 @@ class ServerProcess(msgspec.Struct, kw_only=True):
 
     @property
     def start_failure(self) -> str:
-        """Why the last start has failed, as the process has reported it. It stays while the process
-        is started again, until that succeeds."""
+        """Why the last start has failed. It stays while the process is started again, until that
+        succeeds."""
         return "" if self.was_ready else self.failure or self._start_failure
 
     def begin_incarnation(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
@@ -153,6 +153,9 @@ class ServerProcess(msgspec.Struct, kw_only=True):
             self.set_state("starting", wall_ms)
             return 0
         self.set_state("failed", wall_ms)
+        if os.WIFEXITED(status):
+            # A process that fails before it has joined the bus has only its log for the reason.
+            self._start_failure = f"{self.last_end}: see its log"
         is_refused = os.WIFEXITED(status) and os.WEXITSTATUS(status) == EXIT_REFUSED
         if policy == "no" or is_refused:
             return None
