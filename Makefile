@@ -29,8 +29,8 @@ PLAIN_SUITES = test-long test-java test-kafkas test-node test-browser test-clien
 SETUPS = setup-test setup-fuzz setup-browser setup-docs
 PARTS = part-core part-tools part-front-ends part-live part-macos
 
-.PHONY: up help setup check fix test test-all test-extended test-catalogue test-portable \
-	platform-packages bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
+.PHONY: up help setup check fix test test-all test-extended test-catalogue test-advice \
+	test-portable platform-packages bench bench-kafka soak sim fuzz mutate mutants screenshots docs lock \
 	$(PLAIN_SUITES) $(SETUPS) $(PARTS)
 
 up: $(RUN_READY)  ## start a cluster: three brokers when it is new
@@ -40,7 +40,7 @@ help:
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' Makefile
 	@echo
 	@echo "These suites take long or need other programs; see docs/internals/contributing.md:"
-	@echo $(PLAIN_SUITES) test-catalogue test-portable | fold -s -w 78 | sed 's/^/  /'
+	@echo $(PLAIN_SUITES) test-catalogue test-advice test-portable | fold -s -w 78 | sed 's/^/  /'
 	@echo
 	@echo "Each target sets up what it needs in $(VENV). PY=/path/to/python uses your own instead."
 
@@ -136,6 +136,10 @@ ALL_TRIALS_TEST = test_all_trials_give_a_service_the_same_exit_code
 test-catalogue: $(TEST_READY)
 	$(PY) -m pytest -n 10 --maxschedchunk 1 \
 		tests/live/trials/test_catalogue.py::$(if $(ALL_TRIALS),$(ALL_TRIALS_TEST),$(OWN_TRIALS_TEST))
+
+# Each case has a cluster of its own, and mostly waits.
+test-advice: $(TEST_READY)
+	$(PY) -m pytest -n 12 --maxschedchunk 1 tests/live/faults/test_way_back.py
 
 bench: $(TEST_READY)  ## measure how fast a cluster takes records
 	$(PY) -m kcluster.cli.main bench produce

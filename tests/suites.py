@@ -26,6 +26,7 @@ MARKED_SUITES = (
     "image",
     "platforms",
     "catalogue",
+    "advice",
     "long",
     "extended",
 )

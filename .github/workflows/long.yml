@@ -1,6 +1,6 @@
 # Runs each night what takes too long for a push: the long suite, the catalogue of services with
-# known bugs, the tests of each push in another order, and seeds of the simulator that no earlier
-# run has tried.
+# known bugs, the sweep that follows the advice of `kcluster status`, the tests of each push in
+# another order, and seeds of the simulator that no earlier run has tried.
 name: long
 
 on:
@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [long, catalogue]
+        suite: [long, catalogue, advice]
     runs-on: ubuntu-latest
     timeout-minutes: 180
     steps:

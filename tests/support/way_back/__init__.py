@@ -1,0 +1,7 @@
+"""Breaks a real cluster, and mends it by doing only what `kcluster status` prints.
+
+cases    the kinds of faults, and their pairs and sequences
+status   reads the text of `kcluster status`
+clients  writes and reads with confluent-kafka, and finds lost records
+run      takes a cluster through one case
+"""
