@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from kcluster.basics.wording import duration_text, join_truncated, join_with_and
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -19,20 +19,38 @@ def partition_names(partitions: Iterable[PartitionStatus], most: int = NAMED_MAX
     return join_truncated((str(partition.tp) for partition in ordered), most)
 
 
-def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> Iterator[str]:
-    """Yield the lines for a cluster on this machine. A line names at most `most` partitions."""
-    down = {broker.id for broker in snapshot.brokers if broker.state != "running"}
-    if len(down) == len(snapshot.brokers):
-        yield "all writes and reads fail, because no broker runs"
-        return
+class Effect(NamedTuple):
+    """What happens to the requests for a partition, and why."""
+
+    what: str
+    why: str
+
+
+def find_effects(snapshot: ClusterSnapshot) -> dict[Effect, list[PartitionStatus]]:
+    """Return the partitions of a cluster on this machine whose requests fail or wait."""
+    down = _down_ids(snapshot)
     links = {fault.number for fault in snapshot.faults if fault.kind == "link"}
     cut_off = {b.id for b in snapshot.brokers if links.intersection(b.disabling_faults)} - down
-    by_effect: dict[tuple[str, str], list[PartitionStatus]] = {}
+    by_effect: dict[Effect, list[PartitionStatus]] = {}
     for partition in snapshot.partitions:
         if effect := _find_effect(partition, down, cut_off):
             by_effect.setdefault(effect, []).append(partition)
-    for (what, why), partitions in by_effect.items():
-        yield f"{what}: {partition_names(partitions, most)}, {why}"
+    return by_effect
+
+
+def _down_ids(snapshot: ClusterSnapshot) -> set[int]:
+    return {broker.id for broker in snapshot.brokers if broker.state != "running"}
+
+
+def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> Iterator[str]:
+    """Yield the lines for a cluster on this machine. A line names at most `most` partitions."""
+    down = _down_ids(snapshot)
+    if len(down) == len(snapshot.brokers):
+        yield "all writes and reads fail, because no broker runs"
+        return
+    by_effect = find_effects(snapshot)
+    for effect, partitions in by_effect.items():
+        yield f"{effect.what}: {partition_names(partitions, most)}, {effect.why}"
     unnoticed = [b for b in snapshot.brokers if b.id in down and b.is_fenced is False]
     if snapshot.coordinator.state != "running":
         yield "without the coordinator, no leader is elected and no ISR changes"
@@ -51,26 +69,24 @@ def describe_availability(snapshot: ClusterSnapshot, most: int = NAMED_MAX) -> I
         yield "each partition has a leader and enough in-sync replicas for writes with acks=all"
 
 
-def _find_effect(
-    partition: PartitionStatus, down: set[int], cut_off: set[int]
-) -> tuple[str, str] | None:
+def _find_effect(partition: PartitionStatus, down: set[int], cut_off: set[int]) -> Effect | None:
     """Return what happens to the requests for a partition and why, or None if they succeed. The
     brokers in `cut_off` run, but do not reach the coordinator."""
     failed = {replica.broker for replica in partition.replicas if replica.role == "offline"}
     if partition.is_offline and any(replica.broker in cut_off for replica in partition.replicas):
         why = "because there is no leader, but a broker that is cut off may still act as one"
-        return "writes and reads may be refused", why
+        return Effect("writes and reads may be refused", why)
     if partition.is_offline:
-        return "writes and reads are refused", "because there is no leader"
+        return Effect("writes and reads are refused", "because there is no leader")
     if partition.leader in down:
-        return "writes and reads get no response", "whose leader does not run"
+        return Effect("writes and reads get no response", "whose leader does not run")
     if partition.leader in failed:
-        return "writes and reads are refused", "because the log of the leader has failed"
+        return Effect("writes and reads are refused", "because the log of the leader has failed")
     if partition.is_below_min_isr:
         why = f"because the ISR is smaller than min.insync.replicas={partition.min_isr}"
-        return "writes with acks=all are refused", why
+        return Effect("writes with acks=all are refused", why)
     if down.intersection(partition.isr):
-        return "writes with acks=all wait", "whose ISR has a broker that is down"
+        return Effect("writes with acks=all wait", "whose ISR has a broker that is down")
     if failed.intersection(partition.isr):
-        return "writes with acks=all wait", "whose ISR has a log that has failed"
+        return Effect("writes with acks=all wait", "whose ISR has a log that has failed")
     return None

@@ -9,7 +9,11 @@ import msgspec
 
 from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.wording import join_with_and, printable
-from kcluster.observe.diagnosis.availability import describe_availability, partition_names
+from kcluster.observe.diagnosis.availability import (
+    describe_availability,
+    find_effects,
+    partition_names,
+)
 from kcluster.observe.diagnosis.problems import (
     Kind,
     Problem,
@@ -42,10 +46,9 @@ def summarize_problems(snapshot: ClusterSnapshot, problems: Sequence[Problem]) -
         if problem.kind is not Kind.UNDER_REPLICATED
     ]
     if not snapshot.is_healthy:
-        # A line about partitions has the form "EFFECT: PARTITIONS, REASON".
-        led = [partition for partition in snapshot.partitions if not partition.is_offline]
-        lines = describe_availability(msgspec.structs.replace(snapshot, partitions=led), most=1)
-        texts += [line.rpartition(", ")[0] for line in lines if ": " in line]
+        for effect, partitions in find_effects(snapshot).items():
+            if led := [partition for partition in partitions if not partition.is_offline]:
+                texts.append(f"{effect.what}: {partition_names(led, most=1)}")
     if count := sum(partition.is_under_replicated for partition in snapshot.partitions):
         texts.append(f"{count} under-replicated")
     return list(map(printable, texts))
