@@ -81,10 +81,14 @@ class _ReadOnlyAdmin(Admin):
 
 
 def connect_admin(
-    target: ConnectionTarget, timeout_ms: int = OPERATION_MS, timeouts: Timeouts = FOR_COMMANDS
+    target: ConnectionTarget,
+    timeout_ms: int = OPERATION_MS,
+    timeouts: Timeouts = FOR_COMMANDS,
+    *,
+    client_id: str | None = None,
 ) -> Admin:
     """Connect to the cluster of a `ConnectionTarget`. The caller closes the client."""
-    return (_ReadOnlyAdmin if target.is_read_only else Admin)(
+    admin = (_ReadOnlyAdmin if target.is_read_only else Admin)(
         target.where,
         cluster=target.cluster,
         user=target.user,
@@ -92,3 +96,6 @@ def connect_admin(
         timeout_ms=timeout_ms,
         timeouts=timeouts,
     )
+    if client_id is not None:
+        admin._driver.client_id = client_id
+    return admin

@@ -39,6 +39,7 @@ from kcluster.tui.widgets.lines import Line, clean
 from kcluster.tui.widgets.names import Names
 from kcluster.tui.widgets.symbols import UNICODE, Symbols
 from kcluster.wire.bus.events import NO_BROKER, ROUTINE_TYPES, ClusterEvent
+from kcluster.wire.bus.request_fault import TUI_CLIENT_ID
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
@@ -255,7 +256,9 @@ class View:
         from kcluster.client.admin import connect_admin  # noqa: PLC0415 - as above
         from kcluster.client_core.admin import OPERATION_MS  # noqa: PLC0415 - as above
 
-        admin = connect_admin(self.connection_target, timeout_ms or OPERATION_MS)
+        admin = connect_admin(
+            self.connection_target, timeout_ms or OPERATION_MS, client_id=TUI_CLIENT_ID
+        )
         if self.is_external:
             try:
                 admin.cluster()  # Pages name brokers by id, so the client needs their addresses.

@@ -145,6 +145,7 @@ class Driver:
     ) -> None:
         """Prepare to run the state machine `core` over `transport`. `on_unsupported` is passed to
         `VersionNegotiator`. With `logs_waits`, long waits are logged to LOGGER."""
+        self.client_id = CLIENT_ID
         self._logs_waits = logs_waits
         self.lock = threading.RLock()
         self._core = core
@@ -249,7 +250,7 @@ class Driver:
             if outgoing.broker_id in unreachable:
                 continue
             parts = request_frame(
-                outgoing.request, outgoing.version, outgoing.correlation, CLIENT_ID
+                outgoing.request, outgoing.version, outgoing.correlation, self.client_id
             )
             if not self._transport.send(outgoing.broker_id, b"".join(parts)):
                 unreachable.add(outgoing.broker_id)

@@ -32,7 +32,7 @@ from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import API_VERSIONS, SHARE_FETCH
 from kcluster.wire.bus.faults import STRUCK_CLIENTS_MAX, FaultStruck
-from kcluster.wire.bus.request_fault import RequestFault
+from kcluster.wire.bus.request_fault import TUI_CLIENT_ID, RequestFault
 from kcluster.wire.codec.message import Message, Struct, encode
 from kcluster.wire.error_responses import (
     entries_for_partition,
@@ -302,7 +302,9 @@ class RequestFaults(msgspec.Struct, eq=False, kw_only=True):
         is_for_any_api = fault.api is None and header.api_key != API_VERSIONS
         if header.api_key != fault.api and not is_for_any_api:
             return False
-        if fault.client_id is not None and fault.client_id != header.client_id:
+        is_for_any_client = fault.client_id is None and header.client_id != TUI_CLIENT_ID
+        is_named = fault.client_id is not None and fault.client_id == header.client_id
+        if not (is_for_any_client or is_named):
             return False
         if isinstance(request, fetch.FetchRequest):
             if fault.error in _OF_SESSIONS and not request.is_incremental:

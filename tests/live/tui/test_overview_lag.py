@@ -44,7 +44,9 @@ def test_the_overview_follows_a_group_and_creates_no_topic(own_cluster, is_exter
             assert {partition.topic for partition in cluster.status().partitions} == {topic}
             await screen.press("O")
             ok("consume", topic, "-g", "billing", "--from", "start", "-n", "10", "-c", "lag")
+            ok("fault", "request", "--api", "OffsetFetch", "--close", "--times", "1", "-c", "lag")
             await screen.until_seen("billing 490 → steady")
+            assert [fault.struck for fault in cluster.status().faults] == [0]
             coordinator = app.view.groups.groups["billing"].coordinator
             cluster.kill(coordinator)
             await screen.until_seen("billing not known")
