@@ -107,3 +107,16 @@ def test_a_clean_shutdown_is_not_silent() -> None:
     process.ends_silently = True
     process.record_exit(0, "no", 10, 10)
     assert not process.as_state().has_silent_end
+
+
+@pytest.mark.parametrize(
+    ("status", "was_ready", "expected"),
+    [(78 << 8, False, "exit 78: see its log"), (EXIT_1, True, ""), (signal.SIGKILL, False, "")],
+)
+def test_an_exit_without_a_reason_is_a_start_failure_if_the_process_was_never_ready(
+    status: int, was_ready: bool, expected: str
+) -> None:
+    process = started()
+    process.was_ready = was_ready
+    process.record_exit(status, "on-failure", 10, 10)
+    assert process.start_failure == expected
