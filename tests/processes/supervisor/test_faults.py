@@ -25,6 +25,8 @@ Toys = Callable[..., ToyCluster]
 
 TOYS = ("broker-1", "coordinator")
 
+HOUR_MS = 3_600_000
+"""A broker that is cut off is restarted only if the fault has an end."""
 CUT = LinkFault([1], [COORDINATOR], drop=True)
 
 
@@ -37,7 +39,7 @@ def told(home: Path, process: str) -> list[str]:
 def test_each_process_is_told_its_own_faults_also_after_a_restart(toys: Toys, home: Path) -> None:
     cluster = toys(brokers=2).wait_up()
     with cluster.control() as control:
-        [active] = control.run_command(c.SetFault(CUT)).faults
+        [active] = control.run_command(c.SetFault(CUT, for_ms=HOUR_MS)).faults
         assert (active.number, active.kind, active.target) == (1, "link", "1-coordinator")
         assert control.describe().faults == [active]
         # A toy writes to its log after it has confirmed its faults.
@@ -100,7 +102,7 @@ def test_a_failed_start_names_the_fault(toys: Toys, home: Path) -> None:
     cluster = toys(brokers=1).wait_up()
     (home / "toys" / "broker-1" / "misbehave").write_text("slow")
     with cluster.control() as control:
-        control.run_command(c.SetFault(CUT))
+        control.run_command(c.SetFault(CUT, for_ms=HOUR_MS))
         with pytest.raises(UsageError) as raised:
             control.run_command(c.Restart([1], timeout_ms=100))
     assert raised.value.why.endswith("with fault 1: link 1-coordinator: drops all messages")
