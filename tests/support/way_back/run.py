@@ -31,7 +31,8 @@ POLL_S = 0.5
 
 def run_case(case: Case) -> None:
     with _new_cluster() as cluster:
-        cluster.compare_with_clients()
+        for _ in range(2):  # A power failure does not take the first record of a log.
+            cluster.compare_with_clients()
         for fault in case.faults:
             cluster.apply(fault, may_be_refused=fault is not case.faults[0])
             cluster.write_for(SESSION_S + 1 if case.is_patient else 0)
@@ -52,7 +53,8 @@ def run_case(case: Case) -> None:
             status = cluster.await_end_of_recovery()
         assert status.is_ok, status.text
         cluster.compare_with_clients()
-        assert cluster.clients.lost_records(case.safe_topics) == []
+        lost = cluster.clients.lost_records(case.safe_topics)
+        assert not lost, f"acknowledged records are lost: {lost}"
 
 
 @contextlib.contextmanager
