@@ -20,6 +20,10 @@ REGISTRY = -3
 """The id that stands for the schema registry among the processes. It is no address, because the
 registry is not on the bus (ZeroMQ)."""
 
+TUI_CLIENT_ID = "kcluster-top"
+"""The client id with which the TUI asks for groups and the like. A fault affects this client only
+if it names it. Otherwise an open TUI could use up the fault that is meant for an application."""
+
 OUTPUT_COORDINATOR = 0
 """The id of the coordinator in JSON output, if the broker ids do not begin at 0."""
 

@@ -11,14 +11,13 @@ from typing import assert_never
 
 from kcluster.basics.command_hints import make_hints_runnable
 from kcluster.basics.process_ids import COORDINATOR
-from kcluster.basics.wording import join_truncated, join_with_and
+from kcluster.basics.wording import join_with_and
 from kcluster.cluster.faults import Faults
 from kcluster.cluster.operations.leader_ahead import kill_leader_ahead_of_isr
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
-from kcluster.errors import ErrorCode, UsageError
 from kcluster.observe.diagnosis.steps import Action, Step
-from kcluster.observe.diagnosis.texts import LOSS_WARNING, describe_step
+from kcluster.observe.diagnosis.texts import describe_step
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import (
@@ -29,7 +28,6 @@ from kcluster.supervisor_client.process_commands import (
 )
 from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Menu, MenuChoice, confirm_menu
-from kcluster.tui.widgets.lines import wrap_lines
 from kcluster.wire.bus import control as c
 
 SIGNALS = {"y": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
@@ -46,9 +44,6 @@ LOAD = ("load", "--duration", "0", "--rate", "500", "--size", "1000", "--settle"
 a laptop's CPU free. The short `--settle` is for users who end the load while a killed broker stays
 down. With this retention, a segment of each partition rolls every 12 seconds, and the first one is
 deleted after a minute."""
-
-FACT_WIDTH = 48
-"""The width of a line in a question that fits into the smallest terminal."""
 
 FAULTS_SHOWN = 8
 """How many active faults the menu lists, the newest last."""
@@ -157,19 +152,6 @@ def repair_action(view: View) -> ClusterAction:
     return ClusterAction(command, -1, "repairing", "all processes run", repair_cluster)
 
 
-def _unclean_election_action(view: View, step: Step) -> ClusterAction:
-    def elect_any_replica() -> None:
-        with view.admin(TIMEOUT_MS) as admin:
-            elections = admin.elect_leaders(step.partitions, unclean=True)
-        for election in elections:
-            if election.error not in (None, ErrorCode.ELECTION_NOT_NEEDED.name):
-                why = election.message or str(election.error)
-                raise UsageError(f"{election.tp} got no leader", why)
-
-    command = _command_line(view, step.words)
-    return ClusterAction(command, -1, "electing leaders", "leaders are elected", elect_any_replica)
-
-
 def step_action(view: View, step: Step) -> ClusterAction:
     """Return the action that takes a step of the diagnosis."""
     ids = list(step.ids)
@@ -182,8 +164,6 @@ def step_action(view: View, step: Step) -> ClusterAction:
             return process_action(view, c.Start(ids))
         case Action.RESTART:
             return process_action(view, c.Restart(ids))
-        case Action.ELECT_UNCLEAN:
-            return _unclean_election_action(view, step)
         case Action.START_REGISTRY:
             return repair_action(view)
     assert_never(step.action)
@@ -234,17 +214,11 @@ PerformAction = Callable[[ClusterAction], object]
 
 
 def step_question(view: View, step: Step, perform_action: PerformAction) -> Menu | None:
-    """Return the question that comes before a step that can lose records or takes brokers down;
-    None for any other step."""
-    if step.can_lose_records:
-        facts = [
-            join_truncated(map(str, step.partitions), most=1),
-            *wrap_lines(LOSS_WARNING, FACT_WIDTH),
-        ]
-    elif step.action is Action.RESTART:
-        facts = ["a broker serves no client while it restarts"]
-    else:
+    """Return the question that comes before a step that restarts brokers; None for any other
+    step."""
+    if step.action is not Action.RESTART and not step.restarted_ids:
         return None
+    facts = ["a broker serves no client while it restarts"]
     action = step_action(view, step)
     return confirm_menu(f"{describe_step(step)}?", facts, "yes", partial(perform_action, action))
 
@@ -322,7 +296,8 @@ def faults_menu(
                 kill_leader_ahead_action(view, partition),
             )
     if id != COORDINATOR:
-        add_choice("c", "kill the coordinator", process_action(view, c.Kill([COORDINATOR])))
+        # The key is not c, which opens this menu, so that pressing it twice kills nothing.
+        add_choice("C", "kill the coordinator", process_action(view, c.Kill([COORDINATOR])))
     add_choice("e", "elect preferred leaders", elect_leaders_action(view))
     add_choice("a", "add a broker", add_broker_action(view))
     return Menu(

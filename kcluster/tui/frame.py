@@ -140,6 +140,8 @@ class Frame:
         view = self._view
         if isinstance(dialog, Prompt):
             return dialog.draw_line(width)
+        if dialog is not None:  # It takes all keys, and lists its own.
+            return Row().add(f" {view.note}", view.note_style or "focus").line(width)
         general = keys.keys_for_state(
             view.available_keys(keys.KEYS),
             view.selected,

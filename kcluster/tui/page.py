@@ -51,7 +51,7 @@ class PageHost(Protocol):
         """Carry out a command on the cluster, and show it as an event."""
 
     def take_step(self, step: Step) -> None:
-        """Take a step of the way back. Ask first if it can lose records, or takes a broker down."""
+        """Take a step of the way back. Ask first if it takes a broker down."""
 
     def run_in_thread(self, function: Callable[[], T], on_result: Callable[[T], object]) -> None:
         """Call `function` in a thread, and `on_result` with its result in the event loop. An error

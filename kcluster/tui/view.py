@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 import msgspec
 
 from kcluster.basics.addresses import format_address
-from kcluster.basics.process_ids import COORDINATOR, bus_address_of_id
+from kcluster.basics.process_ids import COORDINATOR, TUI_CLIENT_ID, bus_address_of_id
 from kcluster.observe.diagnosis.problems import ENDED, Problem, diagnose, way_back
 from kcluster.observe.diagnosis.steps import Step
 from kcluster.observe.diagnosis.texts import summarize_problems
@@ -39,7 +39,6 @@ from kcluster.tui.widgets.lines import Line, clean
 from kcluster.tui.widgets.names import Names
 from kcluster.tui.widgets.symbols import UNICODE, Symbols
 from kcluster.wire.bus.events import NO_BROKER, ROUTINE_TYPES, ClusterEvent
-from kcluster.wire.bus.request_fault import TUI_CLIENT_ID
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin

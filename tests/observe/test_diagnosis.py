@@ -98,6 +98,8 @@ def test_a_failed_log_gets_exactly_one_restart(coordinator, faults, expected) ->
     broker = {"disabling_faults": [fault.number for fault in faults]}
     snapshot = cluster({2: broker}, {"state": coordinator}, failed_log=2, faults=faults)
     assert steps(snapshot) == expected
+    words = " ".join(map(texts.describe_step, way_back(diagnose(snapshot))))
+    assert words.count("restart broker 2") == 1
 
 
 @pytest.mark.parametrize(
@@ -117,17 +119,23 @@ def test_a_partition_without_a_leader_names_what_it_waits_for(state, expected) -
 
 
 def test_an_unclean_election_is_advised_only_when_no_complete_replica_can_start() -> None:
-    assert steps(cluster({2: KILLED, 3: BROKEN}, leader=-1, isr=[], elr=[2, 3])) == [
-        "start-broker 2"
-    ]
+    assert "unclean" not in advice(cluster({2: KILLED, 3: BROKEN}, leader=-1, isr=[], elr=[2, 3]))
     snapshot = cluster({2: KILLED, 3: BROKEN}, leader=-1, isr=[], elr=[3])
-    assert steps(snapshot) == ["start-broker 2", "elect-leaders --unclean t-0"]
-    assert f"--unclean t-0  # {texts.LOSS_WARNING}" in advice(snapshot)
-    assert "no command mends all of this" in advice(snapshot)
+    step, safe_way, last_resort = advice(snapshot).splitlines()
+    assert step == "next: kcluster start-broker 2"
+    assert safe_way.endswith("then run kcluster repair")
+    assert last_resort.endswith(f"--unclean t-0  # {texts.LOSS_WARNING}")
+    assert "unclean" not in texts.explain_problems(snapshot)[1]
 
 
 def test_no_unclean_election_is_advised_while_a_complete_replica_starts_again() -> None:
-    assert steps(cluster({3: BROKEN | {"state": "starting"}}, leader=-1, isr=[], elr=[3])) == []
+    snapshot = cluster({3: BROKEN | {"state": "starting"}}, leader=-1, isr=[], elr=[3])
+    assert "unclean" not in advice(snapshot)
+
+
+def test_a_replica_of_a_removed_broker_gets_no_step() -> None:
+    snapshot = cluster({3: KILLED}, leader=-1, isr=[], elr=[3])
+    assert steps(replace(snapshot, brokers=snapshot.brokers[:2])) == []
 
 
 def test_no_broker_is_started_for_a_coordinator_that_cannot_start() -> None:

@@ -115,7 +115,7 @@ def test_a_read_only_tui_shows_the_command_of_the_step(tui: Tui) -> None:
     assert tui.commands == []
 
 
-def test_a_step_that_can_lose_records_needs_a_yes(tui: Tui) -> None:
+def test_the_next_step_tries_a_failed_broker_again_and_loses_no_records(tui: Tui) -> None:
     snapshot = cluster("running running failed")
     *others, third = snapshot.brokers
     orphan = replace(snapshot.partitions[-1], leader=-1, isr=[3])
@@ -123,19 +123,15 @@ def test_a_step_that_can_lose_records_needs_a_yes(tui: Tui) -> None:
     tui.show(with_health(replace(snapshot, brokers=brokers, partitions=[orphan])))
     assert "its port is in use" in tui.words()
     tui.press("h")
-    assert "this loses the records" in tui.words()
-    tui.press("enter", "h", "h")
-    assert tui.commands == []
-    tui.press("h", "y")
-    assert tui.commands == ["elect-leaders --unclean orders-3"]
+    assert tui.commands == ["repair"]
 
 
 @pytest.mark.parametrize("action", Action)
 def test_each_kind_of_step_runs_its_own_command(tui: Tui, action: Action) -> None:
-    step = Step(action, (2,), (cluster().partitions[-1].tp,))
+    step = Step(action, (2,))
     assert actions.step_action(tui.app.view, step).command == f"kcluster {step.words}"
     tui.app.take_step(step)
-    assert (not tui.commands) == (action in (Action.RESTART, Action.ELECT_UNCLEAN))
+    assert (not tui.commands) == (action is Action.RESTART)
 
 
 # --- the target of keys

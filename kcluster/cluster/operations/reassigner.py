@@ -21,6 +21,8 @@ from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.observe.build_status import build_snapshot, request_broker_reports
+from kcluster.observe.diagnosis.problems import diagnose, way_back
+from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.control import SupervisorExited
 
@@ -273,7 +275,12 @@ class Reassigner:
             why = f"{ongoing[0].tp} waits until these are in sync: {brokers}"
         count = pluralize(len(ongoing), "partition")
         what = f"{count} not yet reassigned after {format_duration(timeout_ms)}"
-        return ClusterTimeout(what, why, f"kcluster reassign --wait -c {self.cluster}, or --cancel")
+        hint = f"kcluster reassign --wait -c {self.cluster}, or --cancel"
+        snapshot = self._connections.snapshot()
+        if way_back(diagnose(snapshot)):
+            problems, steps = explain_problems(snapshot)
+            return ClusterTimeout(what, f"{why}; {problems}", f"{steps} && {hint}")
+        return ClusterTimeout(what, why, hint)
 
     def unregister(self, broker: int) -> None:
         """Unregister a broker that has been stopped, unless that has been done already."""

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from kcluster.basics.process_ids import SUPERVISOR
+from kcluster.basics.process_ids import SUPERVISOR, TUI_CLIENT_ID
 from kcluster.core.broker import replica_lookup
 from kcluster.core.broker.advertised_addresses import leader_endpoints
 from kcluster.core.broker.connection import NAME_CHARACTERS
@@ -32,7 +32,7 @@ from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import API_VERSIONS, SHARE_FETCH
 from kcluster.wire.bus.faults import STRUCK_CLIENTS_MAX, FaultStruck
-from kcluster.wire.bus.request_fault import TUI_CLIENT_ID, RequestFault
+from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.codec.message import Message, Struct, encode
 from kcluster.wire.error_responses import (
     entries_for_partition,

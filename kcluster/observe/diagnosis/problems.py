@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 import msgspec
 
 from kcluster.basics.addresses import format_address
+from kcluster.basics.partitions import TopicPartition
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.basics.wording import join_with_and, pluralize, printable
 from kcluster.observe.diagnosis.availability import partition_names
@@ -52,6 +53,8 @@ class Problem(msgspec.Struct, frozen=True):
     """Whether the cause is one that no command of kcluster removes."""
     process_id: int | None = None
     """The process that has a problem of the kind PROCESS."""
+    last_resort: Sequence[TopicPartition] = ()
+    """The partitions that need an unclean election if the user cannot remove that cause."""
 
 
 def diagnose(snapshot: ClusterSnapshot) -> list[Problem]:
@@ -130,7 +133,9 @@ class _Diagnosis:
 
     def _is_stuck(self, id: int) -> bool:
         """Whether a process is down, and would not start after any step."""
-        process = self._processes[id]
+        process = self._processes.get(id)
+        if process is None:  # The broker has been removed, although it still has a replica.
+            return True
         if process.state in ("running", "paused"):
             return False
         if process.start_failure and not process.disabling_faults:
@@ -147,13 +152,16 @@ class _Diagnosis:
 
     def _own_steps(self, id: int) -> Iterator[Step]:
         process = self._processes[id]
+        needs_restart = self._needs_restart(id)
         if process.disabling_faults:
-            yield Step(Action.HEAL, tuple(process.disabling_faults))
+            is_restarted = id in self._with_failed_logs and not needs_restart
+            restarted_ids = (id,) if is_restarted else ()
+            yield Step(Action.HEAL, tuple(process.disabling_faults), restarted_ids=restarted_ids)
         if process.state == "paused":
             yield Step(Action.RESUME, (id,))
         elif process.state in ENDED and not self._is_stuck(id):
             yield Step(Action.START, (id,))
-        elif self._needs_restart(id) and not self._is_stuck(COORDINATOR):
+        elif needs_restart and not self._is_stuck(COORDINATOR):
             yield Step(Action.RESTART, (id,))
 
     def _needs_restart(self, id: int) -> bool:
@@ -253,11 +261,14 @@ class _Diagnosis:
             if others and self._needs_unclean_election(partition):
                 awaited.update(others)
                 lossy.append(partition.tp)
-        steps = self.steps_for(awaited)
-        if lossy:
-            steps.append(Step(Action.ELECT_UNCLEAN, partitions=tuple(lossy)))
         waits = [f"{wait} ({partition_names(same)})" for wait, same in by_wait.items()]
-        return Problem(Kind.NO_LEADER, text, waits_for="; ".join(waits), steps=steps)
+        return Problem(
+            Kind.NO_LEADER,
+            text,
+            waits_for="; ".join(waits),
+            steps=self.steps_for(awaited),
+            last_resort=lossy,
+        )
 
     def _describe_election(self, partition: PartitionStatus) -> str:
         """Return what a partition without a leader waits for. `core/controller/election.py` has the

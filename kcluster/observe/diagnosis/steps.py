@@ -8,13 +8,12 @@ from typing import assert_never
 
 import msgspec
 
-from kcluster.basics.partitions import TopicPartition
 from kcluster.supervisor_client.process_commands import format_process_command
 from kcluster.wire.bus import control as c
 
 
 class Action(enum.IntEnum):
-    """What a step does. Steps work in this order."""
+    """What a step does. Steps work in this order, and none of them loses records."""
 
     RESUME = enum.auto()
     """It comes first, because it needs nothing, and the other steps may need the coordinator."""
@@ -23,7 +22,6 @@ class Action(enum.IntEnum):
     START = enum.auto()
     RESTART = enum.auto()
     """A broker that restarts has to register with a running coordinator."""
-    ELECT_UNCLEAN = enum.auto()
     START_REGISTRY = enum.auto()
     """The schema registry needs the leader of its topic."""
 
@@ -32,12 +30,8 @@ class Step(msgspec.Struct, frozen=True):
     action: Action
     ids: tuple[int, ...] = ()
     """The ids of the processes, or with HEAL the numbers of the faults."""
-    partitions: tuple[TopicPartition, ...] = ()
-    """The partitions that get a leader with ELECT_UNCLEAN."""
-
-    @property
-    def can_lose_records(self) -> bool:
-        return self.action is Action.ELECT_UNCLEAN
+    restarted_ids: tuple[int, ...] = ()
+    """The brokers that HEAL restarts, because the faults have failed their logs."""
 
     @property
     def words(self) -> str:
@@ -52,11 +46,6 @@ class Step(msgspec.Struct, frozen=True):
                 return format_process_command(c.Start(ids))
             case Action.RESTART:
                 return format_process_command(c.Restart(ids))
-            case Action.ELECT_UNCLEAN:
-                names = list(map(str, self.partitions))
-                if any(name.startswith("-") for name in names):
-                    names.insert(0, "--")
-                return " ".join(["elect-leaders --unclean", *names])
             case Action.START_REGISTRY:
                 return "repair"
         assert_never(self.action)
@@ -71,7 +60,7 @@ def merge_steps(steps: Iterable[Step]) -> list[Step]:
         Step(
             action=action,
             ids=tuple(sorted({id for step in same for id in step.ids})),
-            partitions=tuple(sorted({tp for step in same for tp in step.partitions})),
+            restarted_ids=tuple(sorted({id for step in same for id in step.restarted_ids})),
         )
         for action, same in sorted(by_action.items())
     ]

@@ -25,7 +25,7 @@ from kcluster.observe.diagnosis.steps import Action, Step
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 from kcluster.supervisor_client.process_commands import process_names
 
-LOSS_WARNING = "this loses the records that the new leaders lack, but nothing else helps"
+LOSS_WARNING = "this loses the records that the new leaders lack"
 
 
 def describe_problem(problem: Problem) -> str:
@@ -60,24 +60,22 @@ def describe_step(step: Step) -> str:
         case Action.RESUME | Action.START | Action.RESTART:
             return f"{step.action.name.lower()} {process_names(step.ids)}"
         case Action.HEAL:
-            return f"end fault {join_with_and(step.ids)}"
-        case Action.ELECT_UNCLEAN:
-            return "elect leaders that may lack records"
+            restart = f", and restart {process_names(step.restarted_ids)}"
+            return f"end fault {join_with_and(step.ids)}{restart if step.restarted_ids else ''}"
         case Action.START_REGISTRY:
             return "start the schema registry"
     assert_never(step.action)
 
 
 def format_steps(steps: Sequence[Step], options: str = "") -> str:
-    """Return one line for a shell that takes these steps. A comment warns if they can lose records.
+    """Return one line for a shell that takes these steps.
 
     `options` names the cluster, as in " -c dev". Commands leave that to `make_hints_runnable`."""
     commands = []
     for step in steps:
         words, dashes, names = step.words.partition(" -- ")
         commands.append(f"kcluster {words}{options}{dashes}{names}")
-    line = " && ".join(commands)
-    return f"{line}  # {LOSS_WARNING}" if any(step.can_lose_records for step in steps) else line
+    return " && ".join(commands)
 
 
 def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
@@ -89,6 +87,11 @@ def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:
         yield "no command mends all of this: remove the cause, and then run kcluster repair"
     elif problems and not steps:
         yield "the cluster is recovering, and needs no command"
+    if names := [str(tp) for problem in problems for tp in problem.last_resort]:
+        if any(name.startswith("-") for name in names):
+            names.insert(0, "--")
+        command = f"kcluster elect-leaders --unclean {' '.join(names)}"
+        yield f"only if the cause cannot be removed: {command}  # {LOSS_WARNING}"
 
 
 def describe_partitions(

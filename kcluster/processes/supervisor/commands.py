@@ -148,9 +148,12 @@ class CommandHandler:
         processes = []
         for id, process in sorted(supervisor.processes.items()):
             broker = brokers.get(id)
+            state = process.as_state()
+            if self._is_paused(process):
+                state = msgspec.structs.replace(state, state="paused")
             processes.append(
                 c.ProcessInfo(
-                    process.as_state(),
+                    state,
                     host=cluster.local_host if broker else "",
                     port=broker.port if broker else 0,
                     data_dir=str(supervisor.workdir.data_dir(id)),
@@ -264,7 +267,7 @@ class CommandHandler:
         deadline = monotonic_ms() + command.timeout_ms
         started = [supervisor.processes[id] for id in command.ids]
         for process in started:
-            if process.state == "paused":
+            if self._is_paused(process):
                 hint = self._command_hint(format_process_command(c.Resume([process.id])))
                 raise UsageError(f"{process_name(process.id)} is paused, not stopped", "", hint)
         if late_ids := await self._await_exits(started, deadline):
@@ -386,7 +389,7 @@ class CommandHandler:
         await faults.await_confirmation()
         processes = supervisor.processes.values()
         is_all = not command.numbers
-        paused = [process for process in processes if is_all and process.state == "paused"]
+        paused = [process for process in processes if is_all and self._is_paused(process)]
         for process in paused:
             supervisor.resume(process)
         log_stopping_faults = [tracked.fault for tracked in healed if tracked.fault.stops_logs]
@@ -440,24 +443,35 @@ class CommandHandler:
         if len(supervisor.processes) - len(set(command.ids)) < 2:
             why = "a cluster needs at least one broker"
             raise UsageError("the last broker cannot be removed", why, self._command_hint("purge"))
+        what = f"broker {', '.join(map(str, command.ids))} cannot be removed"
+        if not supervisor.comes_back(COORDINATOR):
+            why = f"the coordinator is {supervisor.processes[COORDINATOR].state}"
+            raise UsageError(what, why, self._way_back(COORDINATOR))
         done = await self._stop_processes(c.Stop(command.ids, command.timeout_ms))
         # Removing a broker deletes its data, so metadata must say first that it has no replicas.
         deadline = monotonic_ms() + command.timeout_ms
         remaining_partitions = await supervisor.metadata.partitions_on_brokers(
             command.ids, deadline
         )
-        what = f"broker {', '.join(map(str, command.ids))} cannot be removed"
         hint = self._command_hint("status")
         if remaining_partitions is None:
             raise UsageError(what, "the coordinator does not respond", hint)
         if remaining_partitions:
             raise UsageError(what, f"it still has a replica of {remaining_partitions[0]}", hint)
+        if any(supervisor.processes[id].is_active for id in command.ids):
+            raise UsageError(what, "another command has started it again", hint)
         for id in command.ids:
             supervisor.remove_broker(id)
         return done
 
+    def _is_paused(self, process: ServerProcess) -> bool:
+        """Whether a command has paused the process, or somebody has sent it SIGSTOP."""
+        if process.state == "running" and not self._snapshots.is_busy:
+            return process_table.is_suspended(process.pid)
+        return process.state == "paused"
+
     def _resume_if_paused(self, process: ServerProcess) -> None:
-        if process.state == "paused":
+        if self._is_paused(process):
             self._supervisor.resume(process)
 
     # --- refusals -------------------------------------------------------------------------

@@ -44,6 +44,11 @@ class SnapshotCommands:
         self._lock = asyncio.Lock()
         self._seals = 0
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a command is being carried out, which may have paused all processes."""
+        return self._lock.locked()
+
     async def execute(self, command: c.SaveSnapshot | c.RestoreSnapshot) -> c.Done:
         """Save or restore a snapshot.
 

@@ -200,7 +200,8 @@ def _add_partition_columns(
 
 def _high_watermark_text(partition: PartitionStatus, layout: MatrixLayout) -> str:
     high_watermark = partition.leader_replica.high_watermark
-    if high_watermark is None:
+    # The files of a leader that is down may have a much older high watermark.
+    if high_watermark is None or partition.leader_replica.role == "down":
         return figures.NONE
     text = f"{high_watermark:,}"
     return text if len(text) < layout.high_watermark else figures.short_count(high_watermark)

@@ -14,10 +14,6 @@ from kcluster.errors import ErrorCode, InvalidInput
 EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOLLOWER"
 DELAY_MAX_MS: Final = 3_600_000
 
-TUI_CLIENT_ID: Final = "kcluster-top"
-"""The client id with which the TUI asks for groups and the like. A fault affects this client only
-if it names it. Otherwise an open TUI could use up the fault that is meant for an application."""
-
 
 class BrokerFaultMixin:
     """The methods of a fault whose field `brokers` says which processes carry it out."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 
 import pytest
 
@@ -107,3 +109,10 @@ def test_each_selector_takes_the_brokers_to_which_its_command_applies(
     assert "no broker to choose" in kcluster("resume-broker", "--random", "-c", "live").stderr
     notes_of("stop-broker", "--all")
     assert ids_in("stopped") == {1, 2, 3}
+
+
+def test_a_process_that_somebody_else_has_suspended_counts_as_paused(cluster: LiveCluster) -> None:
+    os.kill(cluster.status().coordinator.pid, signal.SIGSTOP)
+    cluster.wait(lambda status: status.problems == ["the coordinator is paused"], "it is noticed")
+    notes_of("resume-broker", "--coordinator")
+    cluster.wait_healthy()

@@ -161,11 +161,12 @@ def test_a_power_failure_takes_unsynced_data_before_the_next_start(toys: Toys, h
     cluster = toys(brokers=1, restart="always").wait_up()
     data_dir = home / "toys" / "broker-1"
     (data_dir / "t-0").mkdir()
-    (data_dir / "t-0" / "0.log").write_bytes(b"synced" + bytes(100_000))
-    SyncedSizes(data_dir).set("t-0/0.log", 6)
+    segment = "t-0/00000000000000000000.log"
+    (data_dir / segment).write_bytes(b"synced" + bytes(100_000))
+    SyncedSizes(data_dir).set(segment, 6)
     with cluster.control() as control:
         control.run_command(c.Kill([1], loses_power=True))
-        content = (data_dir / "t-0" / "0.log").read_bytes()
+        content = (data_dir / segment).read_bytes()
         assert content.startswith(b"synced")
         assert content != b"synced" + bytes(100_000)
         control.run_command(c.Start([1]))
@@ -364,14 +365,22 @@ def test_an_error_of_the_operating_system_at_the_start_is_reported(
 ) -> None:
     (home / "toys").mkdir(parents=True)
     (home / "toys" / "lock").touch()
-    (home / "toys" / "logs").touch()
+    (home / "toys" / "cluster.json.tmp").mkdir()
     refused = toys(brokers=1).read()
     assert isinstance(refused, c.Refused)
     assert (refused.what, refused.hint) == (
         "cluster toys cannot start",
         "kcluster up -c toys --dir PATH",
     )
-    assert refused.why == f"File exists at {home}/toys/logs"
+    assert refused.why == f"Is a directory at {home}/toys/cluster.json.tmp"
+
+
+def test_a_file_in_the_place_of_a_directory_is_named(toys: Toys, home: Path) -> None:
+    (home / "toys").mkdir(parents=True)
+    (home / "toys" / "logs").touch()
+    refused = toys(brokers=1).read()
+    assert isinstance(refused, c.Refused)
+    assert refused.what == f"{home}/toys/logs is not a directory"
 
 
 def test_the_error_for_a_broker_that_cannot_register_names_the_killed_coordinator(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -42,6 +43,7 @@ class Screen:
             def __init__(self, *_: object, **__: object) -> None:
                 self.do = topic.do
                 self.close = topic.close
+                self._driver = SimpleNamespace()
 
             def __enter__(self) -> MadeUpAdmin:
                 return self

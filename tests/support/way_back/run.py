@@ -41,9 +41,12 @@ def run_case(case: Case) -> None:
                 causes.enter_context(cluster.unable_to_start(process))
             cluster.compare_with_clients()
             steps = cluster.follow_steps()
-            unclean = [step for step in steps if "--unclean" in step]
-            assert bool(unclean) == case.needs_unclean_election, steps
-            assert all("# this loses" in step for step in unclean), "the step has no warning"
+            assert not any("--unclean" in step for step in steps), steps
+            last_resort = cluster.status().last_resort
+            assert bool(last_resort) == case.needs_unclean_election, last_resort
+            for step in last_resort:
+                assert "# this loses" in step, "the step has no warning"
+                cluster.take_step(step)
             status = cluster.await_end_of_recovery()
             assert bool(status.step_after_user) == bool(case.unable_to_start), status.text
             if case.unable_to_start:

@@ -40,6 +40,10 @@ class Status:
         return self._lines("(?:next|then): (.*)")
 
     @property
+    def last_resort(self) -> list[str]:
+        return self._lines("only if the cause cannot be removed: (.*)")
+
+    @property
     def step_after_user(self) -> str | None:
         """The command to run when the user has removed a cause that no command mends."""
         return next(iter(self._lines("no command mends all of this: .* then run (.*)")), None)
