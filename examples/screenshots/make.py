@@ -26,7 +26,6 @@ from pathlib import Path
 from textual.pilot import Pilot
 
 from kcluster.tui.app import Top
-from kcluster.tui.groups.watch import shared_watch
 from kcluster.tui.pages.learn import Learn
 from kcluster.tui.start import TuiLauncher
 from kcluster.tui.view import View
@@ -123,7 +122,7 @@ class Photographer:
 
 
 def is_falling_behind(view: View, group: str) -> bool:
-    return shared_watch(view).groups[group].history.trend == "rising"
+    return view.group_watch().groups[group].history.trend == "rising"
 
 
 async def take_all(directory: Path) -> None:

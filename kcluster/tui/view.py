@@ -127,7 +127,7 @@ class View:
     traffic: dict[int, TrafficHistory] = field(default_factory=dict)
     broker_lags: dict[int, BrokerLagHistory] = field(default_factory=dict)
     groups: GroupWatch | None = None
-    """None until it is needed, because it imports the client. See `shared_watch`."""
+    """None until it is needed, because it imports the client. See `group_watch`."""
     topic_names: Names = field(default_factory=Names)
     topic_sizes: TopicSizes = field(default_factory=TopicSizes)
     past: deque[ClusterSnapshot] = field(default_factory=lambda: deque(maxlen=PAST_MAX))
@@ -249,6 +249,14 @@ class View:
             return self.snapshot.bootstrap.split(",")
         brokers = sorted(self.brokers, key=lambda broker: broker.state != "running")
         return [format_address(broker.host, broker.port) for broker in brokers]
+
+    def group_watch(self) -> GroupWatch:
+        """Return the one watch of groups that all pages show."""
+        from kcluster.tui.groups.watch import GroupWatch  # noqa: PLC0415 - as above
+
+        if self.groups is None:
+            self.groups = GroupWatch()
+        return self.groups
 
     def admin(self, timeout_ms: int | None = None) -> Admin:
         """Connect to the cluster. The caller closes the client."""

@@ -17,6 +17,7 @@ from kcluster.cli.framework import command_loader
 from kcluster.cluster.asynchronous import AsyncFaults
 from kcluster.cluster.faults import Faults
 from kcluster.cluster.process_control import KillOptions
+from kcluster.cluster.process_lookup import RoleSelector
 from kcluster.cluster.spec import ClusterSpec
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.directories import list_recorded_clusters
@@ -231,11 +232,12 @@ RENAMED = {
         # A Cluster ends with its program, and is ephemeral unless it has a directory.
         ("up", Cluster, "detach no_tui attached ephemeral no_auth dry_run"),
         # A loop repeats a kill, and `Cluster.chaos` has a checked load.
-        ("kill-broker", Cluster.kill, "times interval check"),
-        ("pause-broker", Cluster.pause, "followers_of"),
-        ("start-broker", Cluster.start, ""),
-        ("stop-broker", Cluster.stop, ""),
-        ("restart-broker", Cluster.restart, ""),
+        ("kill-broker", Cluster.kill, "times interval check followers_of"),
+        # These methods take several ids, and `follower_of`.
+        ("pause-broker", Cluster.pause, "followers_of random_one"),
+        ("start-broker", Cluster.start, "followers_of random_one"),
+        ("stop-broker", Cluster.stop, "followers_of random_one"),
+        ("restart-broker", Cluster.restart, "followers_of random_one"),
         ("add-broker", Cluster.add_broker, ""),
         *(
             (f"fault {name}", getattr(Faults, name), "")
@@ -249,6 +251,7 @@ def test_python_has_each_option_of_a_command(command: str, method, left_out: str
         definition = definition.commands[word]
     offered = {*inspect.signature(method).parameters, "name"}
     offered |= set(KillOptions.__annotations__) if "options" in offered else {"controller"}
+    offered |= set(RoleSelector.__annotations__) if "role" in offered else set()
     lacking = {
         option.name
         for option in definition.params

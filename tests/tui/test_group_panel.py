@@ -12,7 +12,8 @@ from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.tui.app import Top
 from kcluster.tui.groups import feed
-from kcluster.tui.groups.watch import FetchedGroups, GroupFetcher, GroupWatch
+from kcluster.tui.groups.fetcher import GroupFetcher
+from kcluster.tui.groups.watch import FetchedGroups, GroupWatch
 from kcluster.tui.pages.groups import Groups
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import plain_text, width_of

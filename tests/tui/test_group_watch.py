@@ -10,9 +10,10 @@ import pytest
 
 from kcluster.client_core import group_operations
 from kcluster.client_core.results import GroupListing, Offset
-from kcluster.tui.groups import watch as group_watch
+from kcluster.tui.groups import fetcher as group_fetcher
+from kcluster.tui.groups.fetcher import GroupFetcher
 from kcluster.tui.groups.lag_history import LagHistory
-from kcluster.tui.groups.watch import FetchedGroups, GroupFetcher
+from kcluster.tui.groups.watch import FetchedGroups, GroupWatch
 from kcluster.tui.view import View
 from tests.support.tui import examples, group_examples
 
@@ -48,7 +49,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
             return operation
 
     monkeypatch.setattr(View, "admin", lambda *_: Admin())
-    monkeypatch.setattr(group_watch, "time", clock)
+    monkeypatch.setattr(group_fetcher, "time", clock)
     monkeypatch.setattr(
         group_operations,
         "committed_offsets_by_group",
@@ -72,8 +73,8 @@ def test_large_answers_are_asked_for_less_often(monkeypatch: pytest.MonkeyPatch)
     assert lists(monkeypatch, 0.00001, 30) == (30, 0, 30)
     assert lists(monkeypatch, 0.0002, 30) == (11, 19, 11)
     whole, partial_count, listings = lists(monkeypatch, 0.002, 60)
-    assert whole <= 2 + 60 * group_watch.WHOLE_SHARE / (0.002 * 50)
-    assert listings >= 60 / (2 * group_watch.LIST_S_MAX), "new groups are still noticed"
+    assert whole <= 2 + 60 * group_fetcher.WHOLE_SHARE / (0.002 * 50)
+    assert listings >= 60 / (2 * group_fetcher.LIST_S_MAX), "new groups are still noticed"
     assert partial_count <= 15
 
 
@@ -103,7 +104,7 @@ def test_a_commit_that_is_newer_than_the_snapshot_gets_a_newer_log_end(monkeypat
     admin.do.side_effect = [{"billing": {tp: committed}}, []]
     admin.offsets.return_value = {tp: Offset(committed + 7, timestamp=-1, leader=1)}
     monkeypatch.setattr(View, "admin", lambda *_: admin)
-    watch = group_watch.GroupWatch()
+    watch = GroupWatch()
     watch.apply_fetched(GroupFetcher(view).fetch(["billing"]), view.snapshot)
     history = watch.groups["billing"].history
     assert (history.end_of(tp), history.lag) == (committed + 7, 7)

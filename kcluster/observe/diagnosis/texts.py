@@ -71,11 +71,7 @@ def format_steps(steps: Sequence[Step], options: str = "") -> str:
     """Return one line for a shell that takes these steps.
 
     `options` names the cluster, as in " -c dev". Commands leave that to `make_hints_runnable`."""
-    commands = []
-    for step in steps:
-        words, dashes, names = step.words.partition(" -- ")
-        commands.append(f"kcluster {words}{options}{dashes}{names}")
-    return " && ".join(commands)
+    return " && ".join(f"kcluster {step.words}{options}" for step in steps)
 
 
 def describe_way_back(problems: Sequence[Problem]) -> Iterator[str]:

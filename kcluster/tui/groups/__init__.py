@@ -1,7 +1,8 @@
 """This package watches, explains and draws consumer, share and streams groups.
 
 feed         keeps the watch up to date while the TUI is open
-watch        fetches the groups, their members and their offsets
+fetcher      fetches the groups, their members and their offsets
+watch        keeps what is known of them
 lag_history  computes the lag of a group, its rate, and when it will have caught up
 lag_reasons  says why a group is behind, and why members are idle
 rebalances   says why a group has rebalanced

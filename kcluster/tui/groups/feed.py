@@ -14,7 +14,8 @@ from kcluster.tui.view import View
 from kcluster.tui.watch_feed import error_text
 
 if TYPE_CHECKING:
-    from kcluster.tui.groups.watch import GroupFetcher, GroupWatch
+    from kcluster.tui.groups.fetcher import GroupFetcher
+    from kcluster.tui.groups.watch import GroupWatch
 
 LOOK_S: Final = 0.25
 """How often the feed checks whether the cluster can have groups, until it can."""
@@ -37,7 +38,7 @@ class GroupFeed(threading.Thread):
         while not self._is_needed():
             if self._stops.wait(LOOK_S):
                 return
-        from kcluster.tui.groups.watch import GroupFetcher  # noqa: PLC0415 - it imports the client
+        from kcluster.tui.groups.fetcher import GroupFetcher  # noqa: PLC0415 - imports the client
 
         fetcher = GroupFetcher(self._view)
         while not self._stops.is_set():
@@ -77,7 +78,5 @@ class GroupFeed(threading.Thread):
         self._do_soon(functools.partial(self._change_unless_frozen, change))
 
     def _change_unless_frozen(self, change: Callable[[GroupWatch], None]) -> None:
-        from kcluster.tui.groups.watch import shared_watch  # noqa: PLC0415 - as above
-
         if not self._view.is_frozen:
-            change(shared_watch(self._view))
+            change(self._view.group_watch())

@@ -1,49 +1,23 @@
-"""Watches the consumer, share and streams groups of a cluster, for the pages that show them.
-
-GroupFetcher    asks the coordinators, in the thread of `GroupFeed`
-GroupWatch   has what is known of all groups; the pages share it
-
-The ends of the logs come from the snapshots that the TUI receives anyway. So a few requests are
-enough, however many groups and partitions there are. Groups that are not shown are asked
-for less often when their responses are large.
-"""
+"""Keeps what is known of the consumer, share and streams groups, for the pages that show them."""
 
 from __future__ import annotations
 
-import contextlib
 import itertools
-import time
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.basics.group_members import CONNECT_PROTOCOL_TYPE
-from kcluster.basics.partitions import OFFSETS_TOPIC, TopicPartition
-from kcluster.client.admin import GROUPS_MS, Admin
-from kcluster.client_core import group_operations as ops
+from kcluster.basics.partitions import TopicPartition
 from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember
-from kcluster.errors import ApiError
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.groups.lag_history import NOBODY_READS, CatchUpEstimate, LagHistory
-from kcluster.tui.page_sources import PageConnections
-from kcluster.tui.view import View
 from kcluster.tui.widgets.names import Names
 
 if TYPE_CHECKING:
     from kcluster.observe.in_flight_records import InFlight
     from kcluster.observe.readers import Reader
-
-EVERY_S: Final = 1.0
-EXTERNAL_EVERY_S: Final = 2.0
-"""The poll interval for an external cluster, whose log end offsets do not arrive more often."""
-SHARE: Final = 0.005
-"""The TUI uses at most this share of a core to ask for groups: large responses come less often."""
-
-LIST_S_MAX: Final = 5.0
-"""Groups are listed again after this time, so that new ones are soon shown. The offsets of all
-groups are asked for as often, unless these requests take more than WHOLE_SHARE of a core."""
-WHOLE_SHARE: Final = 0.01
 
 REBALANCES: Final = frozenset(
     {"PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"}
@@ -69,112 +43,6 @@ class FetchedGroups(NamedTuple):
     """The groups whose offsets were requested in vain."""
     problem: str = ""
     """Why the groups cannot be listed; empty if they can."""
-
-
-class GroupFetcher:
-    """Fetches groups and their offsets. Only one thread uses it."""
-
-    def __init__(self, view: View) -> None:
-        self._view = view
-        self.connections = PageConnections(view, GROUPS_MS)
-        self._last_admin: Admin | None = None
-        self._listings: list[GroupListing] = []
-        self._list_at = 0.0
-        """When the groups are listed again, in monotonic seconds."""
-        self._whole_at = 0.0
-        """When the offsets of all groups are asked for again."""
-        self.every_s = EVERY_S
-        """How long to wait before the next `fetch`."""
-
-    def fetch(self, shown_groups: Collection[str]) -> FetchedGroups:
-        """Fetch the groups and their offsets.
-
-        `shown_groups` has the names of the groups that the page shows. New groups are described,
-        too."""
-        began_s = time.thread_time()
-        admin = self.connections.admin()
-        is_first = admin is not self._last_admin
-        self._last_admin = admin
-        is_whole = time.monotonic() >= self._whole_at
-        listed_names = {listing.group for listing in self._listings}
-        listings = None
-        problem = self._listing_problem()
-        if not problem and (is_whole or time.monotonic() >= self._list_at):
-            listings = self._listings = admin.groups()
-            self._list_at = time.monotonic() + LIST_S_MAX
-        listings_to_describe = [
-            item
-            for item in self._listings
-            if item.group in shown_groups or item.group not in listed_names
-        ]
-        listings_to_fetch = self._listings if is_whole else listings_to_describe
-        committed = admin.do(ops.committed_offsets_by_group(listings_to_fetch))
-        shared = [listing for listing in listings_to_fetch if listing.type == results.SHARE]
-        unfinished = {}
-        for name, starts in (admin.do(ops.share_start_offsets(shared)) if shared else {}).items():
-            committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
-            unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
-        unanswered = [item.group for item in listings_to_fetch if item.group not in committed]
-        if unanswered:
-            self._list_at = 0.0  # Their group coordinator may have moved.
-        ends = self._fetch_passed_ends(admin, committed)
-        descriptions = admin.do(ops.describe_listed_groups(listings_to_describe))
-        in_flight = self._fetch_in_flight_records(
-            [item.group for item in shared if item.group in shown_groups]
-        )
-        now_s = time.monotonic()
-        used_s = time.thread_time() - began_s
-        if is_whole and not is_first:  # The first call also connects to the brokers.
-            usual_pause_s = min(used_s / SHARE, LIST_S_MAX)
-            self._whole_at = now_s + max(usual_pause_s, used_s / WHOLE_SHARE)
-        least_s = EXTERNAL_EVERY_S if self._view.is_external else EVERY_S
-        self.every_s = max(least_s, used_s / SHARE if not is_whole else 0)
-        return FetchedGroups(
-            at_ms=int(now_s * 1000),
-            listed=listings,
-            committed=committed,
-            described=descriptions,
-            unfinished=unfinished,
-            in_flight=in_flight,
-            ends=ends,
-            unanswered=unanswered,
-            problem=problem,
-        )
-
-    def _listing_problem(self) -> str:
-        """Say why a listing would only wait for its timeout, and delay the offsets of the groups
-        whose group coordinator runs. Return "" if nothing is known against it."""
-        for partition in self._view.partitions:
-            if partition.topic == OFFSETS_TOPIC and partition.leader_replica.role == "down":
-                return "a group coordinator is down"
-        return ""
-
-    def _fetch_passed_ends(
-        self, admin: Admin, committed: Mapping[str, Mapping[TopicPartition, int]]
-    ) -> dict[TopicPartition, int]:
-        """Return the high watermarks that committed offsets have passed since the last snapshot."""
-        leaders = {partition.tp: partition.leader_replica for partition in self._view.partitions}
-        passed = {
-            tp
-            for offsets in committed.values()
-            for tp, offset in offsets.items()
-            if tp in leaders and leaders[tp].role == "leader"
-            if offset > (leaders[tp].high_watermark or 0)
-        }
-        with contextlib.suppress(ApiError):  # A leader has just changed.
-            return {tp: end.offset for tp, end in admin.offsets(passed).items()} if passed else {}
-        return {}
-
-    def _fetch_in_flight_records(self, names: list[str]) -> dict[str, InFlight]:
-        if not names or self._view.is_external:
-            return {}
-        from kcluster.observe.in_flight_records import request_in_flight_records  # noqa: PLC0415 - few have share groups
-
-        only_group = names[0] if len(names) == 1 else None
-        by_group = request_in_flight_records(
-            *self.connections.control_and_bus_clients(), only_group
-        )
-        return {name: by_group.get(name, {}) for name in names}
 
 
 @dataclass(slots=True)
@@ -356,10 +224,3 @@ class GroupWatch:
     def _leader_replica(self, tp: TopicPartition) -> ReplicaStatus | None:
         status = self.partitions.get(tp)
         return None if status is None else status.leader_replica
-
-
-def shared_watch(view: View) -> GroupWatch:
-    """Return the one watch that all pages of a TUI show."""
-    if view.groups is None:
-        view.groups = GroupWatch()
-    return view.groups

@@ -14,7 +14,7 @@ from kcluster.tui.groups.lag_history import CELL_MS
 from kcluster.tui.groups.lag_reasons import explain_lag
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.readers import readers_box
-from kcluster.tui.groups.watch import WatchedGroup, shared_watch
+from kcluster.tui.groups.watch import WatchedGroup
 from kcluster.tui.page import PageHost
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.pages.group import GROUP_KEYS, GroupDetailPage, GroupPageBase
@@ -68,7 +68,7 @@ class Groups(GroupPageBase[WatchedGroup]):
     hint = "/ filter   enter: members and partitions"
 
     def __init__(self, host: PageHost) -> None:
-        super().__init__(host, shared_watch(host.view), StartedMembers())
+        super().__init__(host, host.view.group_watch(), StartedMembers())
         self._connections = PageConnections(self.view)
         self._shown_names: frozenset[str] = frozenset()
         host.at_exit(self.members.stop_all)

@@ -54,6 +54,7 @@ def test_a_port_that_is_taken_while_certificates_are_made_is_not_used(
             stack.enter_context(socket.create_server(("127.0.0.1", first)))
 
         monkeypatch.setattr(certificates, "ensure_certificate", prepare)
+        monkeypatch.setattr(certificates, "require_usable_certificate", lambda directory: None)
         workdir = startup._lock_dir_and_configure(Up("dev", has_tls=True))
         stack.callback(workdir.release)
         assert workdir.cluster.brokers[0].port > first
