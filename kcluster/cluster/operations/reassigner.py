@@ -136,8 +136,11 @@ class Reassigner:
         try:
             return _retry(call_with_new_admin, TRANSIENT.union(also_retried))
         except ApiError as error:
-            kind = ClusterTimeout if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
-            raise kind(failure_message, str(error), f"kcluster status -c {self.cluster}") from None
+            if error.code is ErrorCode.REQUEST_TIMED_OUT:
+                problems, hint = explain_problems(self._connections.snapshot())
+                raise ClusterTimeout(failure_message, f"{error}; {problems}", hint) from None
+            hint = f"kcluster status -c {self.cluster}"
+            raise UsageError(failure_message, str(error), hint) from None
 
     # --- state ----------------------------------------------------------------------------
 

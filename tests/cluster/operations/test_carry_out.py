@@ -13,6 +13,7 @@ from kcluster.client_core.replica_operations import unregister_broker
 from kcluster.cluster.operations import reassigner as carry_out
 from kcluster.cluster.operations.reassigner import Reassigner
 from kcluster.cluster.operations.reassignment_plan import Move
+from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated
 from kcluster.errors import ApiError, ErrorCode, UsageError
@@ -21,6 +22,7 @@ from kcluster.wire.messages.incremental_alter_configs import (
     AlterConfigsResourceResponse,
     IncrementalAlterConfigsResponse,
 )
+from tests.support.tui import examples
 
 MOVE = Move("orders", 0, [1], [2])
 
@@ -71,7 +73,9 @@ def reassigner() -> Reassigner:
         )
     )
     connections: Any = SimpleNamespace(
-        control=SimpleNamespace(name="dev"), metadata_image=lambda: image
+        control=SimpleNamespace(name="dev"),
+        metadata_image=lambda: image,
+        snapshot=lambda: examples.snapshot(is_third_down=True),
     )
     return Reassigner(connections)
 
@@ -91,6 +95,17 @@ def test_setting_a_throttle_is_repeated_after_a_timeout(
     codes += [ErrorCode.REQUEST_TIMED_OUT, ErrorCode.NONE, ErrorCode.NONE]
     reassigner.start([MOVE], 1000, is_dry_run=False)
     assert not codes
+
+
+def test_the_last_timeout_names_the_problem_and_the_way_back(
+    reassigner: Reassigner, codes: list[ErrorCode], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(carry_out.clock, "attempts_within", lambda *_: range(2))
+    codes += [ErrorCode.REQUEST_TIMED_OUT] * 2
+    with pytest.raises(ClusterTimeout, match="the throttle was not changed") as raised:
+        reassigner.start([MOVE], 1000, is_dry_run=False)
+    assert "broker 3 is killed" in raised.value.why
+    assert raised.value.hint == "kcluster start-broker 3 -c dev"
 
 
 def test_a_refused_throttle_is_not_repeated(reassigner: Reassigner, codes: list[ErrorCode]) -> None:
