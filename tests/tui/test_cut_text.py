@@ -8,6 +8,7 @@ import pytest
 from kcluster.observe.watch import ClusterUpdate
 from kcluster.tui import keys
 from kcluster.tui.app import Top
+from kcluster.tui.overview import status_lines
 from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.page import Page
 from kcluster.tui.pages import BAR
@@ -73,3 +74,18 @@ def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
     terms = [text for _, text, only in TERMS if only != "external"]
     for text in [*(key.text for key in top.view.available_keys(keys.KEYS)), *terms]:
         assert text in words
+
+
+@pytest.mark.parametrize("height", [16, 24, 48])
+def test_the_header_has_each_problem_or_shows_that_it_is_cut(height: int) -> None:
+    snapshot = examples.snapshot()
+    strict = [msgspec.structs.replace(partition, min_isr=3) for partition in snapshot.partitions]
+    view = View(name="dev")
+    view.update(ClusterUpdate(msgspec.structs.replace(snapshot, partitions=strict), []))
+    assert len(view.summary) > 2
+    for width in range(60, 201):
+        lines = status_lines.header_lines(view, width, height)
+        header = " ".join(plain_text(line).strip() for line in lines)
+        if not all(text in header for text in view.summary):
+            assert header.endswith("…")
+            assert not plain_text(lines[-1]).endswith("   "), "the last line is full"

@@ -188,7 +188,7 @@ def test_a_partition_has_its_isr_and_the_legend_explains_its_letters(size):
     assert "down" not in "".join(lines)
 
 
-@pytest.mark.parametrize("size", SIZES)
+@pytest.mark.parametrize("size", [(60, 16), *SIZES])
 def test_the_header_says_that_writes_are_refused_below_min_isr(size):
     snapshot = examples.snapshot()
     assert "refused" not in lines_of(view_of(snapshot), size)[1]

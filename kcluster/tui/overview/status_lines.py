@@ -31,9 +31,12 @@ HEALTH = {
     "unavailable": ("UNAVAILABLE", "bad"),
 }
 
-PROBLEM_LINES = ((36, 3), (24, 2), (20, 1))
+PROBLEM_LINES = ((36, 3), (24, 2), (0, 1))
 """From which height of the terminal the problems may have how many lines below the line about the
-health. A lower terminal has neither these lines nor the one with the next step."""
+health."""
+
+NEXT_STEP_HEIGHT = 20
+"""A lower terminal has no line with the next step."""
 
 PART_MIN = 12
 """The minimum width to which the description of a problem is shortened."""
@@ -46,15 +49,15 @@ def header_lines(view: View, width: int, height: int) -> list[Line]:
     """Draw what is wrong with the cluster, and below it the next step, for a terminal of this
     size."""
     lines = [health_line(view, width)]
-    room = next((count for least, count in PROBLEM_LINES if height >= least), 0)
-    if view.snapshot is None or view.problem or not room:
+    if view.snapshot is None or view.problem:
         return lines
+    room = next(count for least, count in PROBLEM_LINES if height >= least)
     rest = view.summary[_count_fitting_problems(view, width) :]
     texts = wrap_lines(clean("; ".join(rest)), width - 2) if rest else []
     if len(texts) > room:
         texts[room - 1 :] = [shorten(" ".join(texts[room - 1 :]), width - 2)]
     lines += [Row().add(f" {text}", _problem_style(view)).line(width) for text in texts]
-    if view.diagnosis and not view.is_external:
+    if view.diagnosis and not view.is_external and height >= NEXT_STEP_HEIGHT:
         lines.append(_next_step_line(view, width))
     return lines
 
