@@ -1,7 +1,8 @@
 """The names that kcluster gives to the entries of a cluster's directory.
 
-An entry with any other name is not ours, such as the backup `broker-1.bak` or `.DS_Store`. It is
-not read, copied or deleted. `supervisor_client/entries.py` lists our entries on disk.
+An entry with any other name is not ours, such as the backup `broker-1.bak` or `.DS_Store`. kcluster
+does not read or copy it, and deletes it only as a part of a partition, a snapshot, `logs` or
+`security`. `supervisor_client/entries.py` lists our entries on disk.
 """
 
 from __future__ import annotations

@@ -16,7 +16,6 @@ from kcluster.cluster.thread_connections import PerThreadConnections
 from kcluster.cluster.timeout_error import ClusterTimeout
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, NotRunning
-from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.diagnosis.texts import explain_problems
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.client_settings import ClientSettings, client_settings
@@ -114,7 +113,7 @@ class LocalConnection(ClusterConnection):
 
     def status(self) -> ClusterSnapshot:
         """Return the state of all brokers and partitions."""
-        return request_snapshot(self.control, self.bus_client)
+        return self.of_thread.snapshot()
 
     def running_ids(self) -> list[int]:
         return self.of_thread.ids_in_state("running")

@@ -1,4 +1,4 @@
-"""Deletes the files of a cluster. The entries that are not ours stay; see `entries.py`."""
+"""Deletes the files of a cluster. `entries.py` says in which directories a user's entries stay."""
 
 from __future__ import annotations
 

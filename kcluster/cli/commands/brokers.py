@@ -10,6 +10,7 @@ from kcluster.basics.addresses import format_address
 from kcluster.basics.process_ids import COORDINATOR
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_selectors import (
+    ALIVE,
     SELECTORS,
     All,
     BrokerSelection,
@@ -39,8 +40,6 @@ from kcluster.wire.bus import control as c
 app = typer.Typer()
 
 Timeout = Annotated[str, shared_option("--timeout TIME", "Longest time to wait.")]
-
-ALIVE = ("running", "paused")
 
 
 def _run_process_command(connections: ProcessConnections, command: ProcessCommand) -> None:

@@ -17,9 +17,9 @@ from msgspec.structs import asdict
 
 from kcluster.basics.process_ids import COORDINATOR, process_id_for_json
 from kcluster.basics.wording import duration_text, format_duration, pluralize
-from kcluster.cli.commands.brokers import ALIVE
 from kcluster.cli.framework import output
 from kcluster.cli.framework.broker_selectors import (
+    ALIVE,
     SELECTORS,
     All,
     BrokerSelection,

@@ -41,6 +41,9 @@ FollowersOf = Annotated[
 SELECTORS: Final = ("ids", "coordinator", "all", "random_one", "leader_of", "followers_of")
 """The names of these parameters, of which a command needs at least one."""
 
+ALIVE: Final = ("running", "paused")
+"""The states of the brokers that a command can stop or kill."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class BrokerSelection:

@@ -16,7 +16,7 @@ class Action(enum.IntEnum):
     """What a step does. Steps work in this order, and none of them loses records."""
 
     RESUME = enum.auto()
-    """It comes first, because it needs nothing, and the other steps may need the coordinator."""
+    """This step comes first, because the others may need a coordinator that is paused."""
     HEAL = enum.auto()
     """A fault may keep a process from starting."""
     START = enum.auto()

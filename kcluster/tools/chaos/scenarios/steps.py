@@ -15,7 +15,6 @@ from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import InvalidInput, NotFound, UsageError
-from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.event_traces import Died, trace_of
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
@@ -173,7 +172,7 @@ class StepRunner:
             self._due[place] = PendingStep(due.step, float("inf"), has_run=due.has_run)
 
     def _cluster_state(self) -> ClusterSnapshot:
-        return request_snapshot(self._connections.control, self._connections.bus_client)
+        return self._connections.snapshot()
 
     def _run_step_command(self, text: str, is_over: Callable[[], bool]) -> set[int]:
         """Run one command of a step. Returns the brokers that have exited meanwhile without the
