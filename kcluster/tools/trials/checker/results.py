@@ -1,9 +1,9 @@
 """The results of a program, and the kinds of problems that a trial can find in them.
 
-A result is a record of an output topic, a request to an HTTP sink, or a line that the command of
-`--state` prints. It is divided into fields: `key`, `header NAME`, and `value.a.b[0]` for each part
-of a JSON value. The end of a long list of numbers is only one field, and so are the last of very
-many columns.
+A result is a record of an output topic, a request to an HTTP sink, a row of a table, or a line that
+the command of `--state` prints. It is divided into fields: `key`, `header NAME`, `value.a.b[0]` for
+each part of a JSON value, and `orders.amount` for a column of a table. The end of a long list of
+numbers is only one field, and so are the last of very many columns.
 """
 
 from __future__ import annotations
@@ -68,6 +68,9 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
     fields: dict[str, str]
     resource: str | None = None
     """The target of a PUT or a DELETE, whose repetition has no effect (RFC 9110, 9.2.2)."""
+    is_removed: bool = False
+    """Whether this is a row that its table had before the run, and that the run has changed or
+    deleted. Such a row is no result of that run; see `tables.py`."""
 
     @classmethod
     def parse(
@@ -88,8 +91,17 @@ class ResultRecord(msgspec.Struct, frozen=True, omit_defaults=True, dict=True):
 
     @classmethod
     def from_value(cls, value: str) -> ResultRecord:
-        """Parse a result that has no key, headers or partition, such as a row of a database."""
+        """Parse a result that has no key, headers or partition, such as a line of `--state`."""
         return cls.parse(0, None, value, {})
+
+    @classmethod
+    def from_row(
+        cls, table: str, columns: Mapping[str, object], *, is_removed: bool = False
+    ) -> ResultRecord:
+        """Return the result for a row of a table. `columns` has a JSON value for each column."""
+        row = dict(columns)
+        value = json.dumps(row, ensure_ascii=False)
+        return cls(0, None, value, _flatten_json(table, row), is_removed=is_removed)
 
     def fingerprint(self, names: frozenset[str]) -> Fingerprint:
         """Return the fingerprint of the fields with these names. The last one is remembered."""
